@@ -32,10 +32,10 @@ const (
 	root = "checkpoints/"
 	// chunkDir is the subdirectory that holds a training job's chunks.
 	chunkDir = "chunks/"
-	// parallel is the concurrency of deletes and the minimum concurrency of reads.
-	parallel    = 4
-	valueBytes  = 4
-	chunkValues = chunkBytes / valueBytes
+	// minConcurrency is the concurrency of deletes and the minimum concurrency of reads.
+	minConcurrency = 4
+	valueBytes     = 4
+	chunkValues    = chunkBytes / valueBytes
 	// maxOverhead bounds the bytes that zstd framing can add to a chunk.
 	maxOverhead = 1024
 )
@@ -158,7 +158,7 @@ func Commit(ctx context.Context, store blob.Store, m Manifest) (key string, err 
 	if err != nil {
 		return "", err
 	}
-	same, err := existing.same(ctx, store, &m)
+	same, err := existing.sameState(ctx, store, &m)
 	if err == nil && !same {
 		err = ErrConflict
 	}

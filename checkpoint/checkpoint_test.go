@@ -160,11 +160,11 @@ func TestPartEqualComparesContent(t *testing.T) {
 	store := openMemory(t)
 	state := partitions(10)[0]
 	state.Tables = []sparse.Rows{tableRows(5), {Width: 2}}
-	part := func(change func(s *checkpoint.State)) checkpoint.Part {
+	part := func(mutate func(s *checkpoint.State)) checkpoint.Part {
 		s := state
 		s.Slots = [][]float32{slices.Clone(state.Slots[0]), slices.Clone(state.Slots[1])}
 		s.Tables = []sparse.Rows{tableRows(5), {Width: 2}}
-		change(&s)
+		mutate(&s)
 		p, err := checkpoint.WritePart(t.Context(), store, s, "")
 		if err != nil {
 			t.Fatal(err)
@@ -172,7 +172,7 @@ func TestPartEqualComparesContent(t *testing.T) {
 		return p
 	}
 	report := part(func(*checkpoint.State) {})
-	for name, change := range map[string]func(s *checkpoint.State){
+	for name, mutate := range map[string]func(s *checkpoint.State){
 		"a parameter":                    func(s *checkpoint.State) { s.Slots[0][3]++ },
 		"the optimizer's state":          func(s *checkpoint.State) { s.Slots[1][3]++ },
 		"the digest of earlier versions": func(s *checkpoint.State) { s.Chain[0]++ },
@@ -183,13 +183,13 @@ func TestPartEqualComparesContent(t *testing.T) {
 		"the offset":                     func(s *checkpoint.State) { s.First++ },
 		"only the version":               func(s *checkpoint.State) { s.Version++ },
 	} {
-		if other := part(change); report.Equal(other) || other.Equal(report) {
+		if other := part(mutate); report.Equal(other) || other.Equal(report) {
 			t.Errorf("two reports that differ in %s count as equal", name)
 		}
 	}
-	again := part(func(*checkpoint.State) {})
-	again.Slots[0][0].Stored, again.Slots[0][0].Born = 1, 1
-	if !report.Equal(again) {
+	identical := part(func(*checkpoint.State) {})
+	identical.Slots[0][0].Stored, identical.Slots[0][0].Born = 1, 1
+	if !report.Equal(identical) {
 		t.Error("two reports of the same content differ")
 	}
 }
@@ -200,7 +200,7 @@ func TestCommitRejectsInvalidManifests(t *testing.T) {
 	for i := range states {
 		states[i].Tables = []sparse.Rows{tableRows(5)}
 	}
-	good := write(t, store, states)
+	valid := write(t, store, states)
 	for name, corrupt := range map[string]func(*checkpoint.Manifest){
 		"no parts":                  func(m *checkpoint.Manifest) { m.Parts = nil },
 		"a missing part":            func(m *checkpoint.Manifest) { m.Parts = m.Parts[1:] },
@@ -220,8 +220,8 @@ func TestCommitRejectsInvalidManifests(t *testing.T) {
 		"no model digest":     func(m *checkpoint.Manifest) { m.ModelDigest = "" },
 		"a version too large": func(m *checkpoint.Manifest) { m.Version = 1e12 },
 	} {
-		m := *good
-		m.Parts = slices.Clone(good.Parts)
+		m := *valid
+		m.Parts = slices.Clone(valid.Parts)
 		corrupt(&m)
 		if key, err := checkpoint.Commit(t.Context(), store, m); err == nil || errors.Is(err, checkpoint.ErrConflict) {
 			t.Errorf("%s: Commit = %q, %v; want a validation error", name, key, err)
@@ -245,14 +245,14 @@ func TestCorruptionIsDetected(t *testing.T) {
 			r.Fatal(err)
 		}
 		original := slices.Clone(content)
-		at := rapid.IntRange(0, len(content)-1).Draw(r, "at")
+		offset := rapid.IntRange(0, len(content)-1).Draw(r, "at")
 		switch rapid.SampledFrom([]string{"flip", "cut", "grow"}).Draw(r, "damage") {
 		case "flip":
-			content[at] ^= 1 << rapid.IntRange(0, 7).Draw(r, "bit")
+			content[offset] ^= 1 << rapid.IntRange(0, 7).Draw(r, "bit")
 		case "cut":
-			content = content[:at]
+			content = content[:offset]
 		case "grow":
-			content = append(content, content[:at+1]...)
+			content = append(content, content[:offset+1]...)
 		}
 		if err := clean.Put(t.Context(), object.Key, content); err != nil {
 			r.Fatal(err)
@@ -287,7 +287,7 @@ func TestCorruptChunkIsRewritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := objects[0].Key
-	damage := func() {
+	corrupt := func() {
 		if err := store.Put(t.Context(), key, []byte("torn")); err != nil {
 			t.Fatal(err)
 		}
@@ -295,12 +295,12 @@ func TestCorruptChunkIsRewritten(t *testing.T) {
 			t.Fatalf("Verify does not name the torn chunk: %v", err)
 		}
 	}
-	damage()
+	corrupt()
 	write(t, store, states) // the same version
 	if err := m.Verify(t.Context(), store); err != nil {
 		t.Error(err)
 	}
-	damage()
+	corrupt()
 	// Later checkpoints reuse the corrupt chunk until one of them scrubs it.
 	for base := m.Key(); ; {
 		states[0].Version++
@@ -317,20 +317,20 @@ func TestCorruptChunkIsRewritten(t *testing.T) {
 func TestListSkipsCorruptManifest(t *testing.T) {
 	store := openMemory(t)
 	states := partitions(10)
-	var damaged string
-	for _, at := range []struct {
+	var corruptKey string
+	for _, c := range []struct {
 		lineage uint32
 		version uint64
 	}{{10, 200}, {9, 200}, {1, 1000}, {1, 100}} {
-		states[0].Lineage, states[0].Version = at.lineage, at.version
-		damaged = write(t, store, states).Key()
+		states[0].Lineage, states[0].Version = c.lineage, c.version
+		corruptKey = write(t, store, states).Key()
 	}
-	if err := store.Put(t.Context(), damaged, []byte("{}")); err != nil {
+	if err := store.Put(t.Context(), corruptKey, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
 	manifests, err := checkpoint.List(t.Context(), store, "checkpoints/01J9ZX/")
-	if !errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), damaged) {
-		t.Errorf("the error does not name %s: %v", damaged, err)
+	if !errors.Is(err, checkpoint.ErrDamaged) || !strings.Contains(err.Error(), corruptKey) {
+		t.Errorf("the error does not name %s: %v", corruptKey, err)
 	}
 	var got [][2]uint64
 	for _, m := range manifests {

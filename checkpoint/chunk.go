@@ -68,17 +68,17 @@ func (r *chunkReader) close() {
 }
 
 // load reads a chunk and delivers it to its destination.
-func (r *chunkReader) load(ctx context.Context, store blob.Store, training string, p *chunkRead) error {
-	raw, err := r.read(ctx, store, training, p.chunk, p.into)
-	if err == nil && p.consume != nil {
-		p.consume(raw)
+func (r *chunkReader) load(ctx context.Context, store blob.Store, training string, req *chunkRead) error {
+	raw, err := r.read(ctx, store, training, req.chunk, req.dst)
+	if err == nil && req.consume != nil {
+		req.consume(raw)
 	}
 	return err
 }
 
-// read returns the verified, decompressed content of a chunk. It uses into, which must be large enough, or, if into is
+// read returns the verified, decompressed content of a chunk. It uses dst, which must be large enough, or, if dst is
 // nil, an internal buffer that is valid until the next call.
-func (r *chunkReader) read(ctx context.Context, store blob.Store, training string, chunk Chunk, into []byte) ([]byte, error) {
+func (r *chunkReader) read(ctx context.Context, store blob.Store, training string, chunk Chunk, dst []byte) ([]byte, error) {
 	key := chunkKey(training, chunk)
 	content, err := store.Get(ctx, key, int64(chunk.Bytes)+maxOverhead)
 	if errors.Is(err, blob.ErrNotFound) {
@@ -96,7 +96,7 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 			return nil, err
 		}
 	}
-	target := into
+	target := dst
 	if target == nil {
 		if cap(r.raw) < chunk.Bytes {
 			r.raw = make([]byte, chunk.Bytes)
@@ -110,9 +110,9 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 	if got := digest(raw); got != chunk.SHA256 || len(raw) != chunk.Bytes { // The size in the manifest may be the corrupt part.
 		return nil, &ChunkError{key, fmt.Errorf("content mismatch: expected %d bytes, got %d bytes with digest %s", chunk.Bytes, len(raw), got)}
 	}
-	if into != nil && unsafe.SliceData(raw) != unsafe.SliceData(into) {
-		copy(into, raw) // The decoder reallocated because it did not know the size in advance.
-		raw = into
+	if dst != nil && unsafe.SliceData(raw) != unsafe.SliceData(dst) {
+		copy(dst, raw) // The decoder reallocated because it did not know the size in advance.
+		raw = dst
 	}
 	return raw, nil
 }

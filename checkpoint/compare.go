@@ -25,23 +25,23 @@ func Same(ctx context.Context, store blob.Store, training string, p, q Part) (bo
 	if p.Equal(q) || !p.hasShapeOf(q) {
 		return p.Equal(q), nil
 	}
-	both := &Manifest{Training: training, Lineage: p.Lineage, Version: p.Version, Parts: []Part{p, q}}
-	for i := range both.Parts {
+	combined := &Manifest{Training: training, Lineage: p.Lineage, Version: p.Version, Parts: []Part{p, q}}
+	for i := range combined.Parts {
 		var err error
-		if both.Parts[i], err = both.loadPart(ctx, store, i); err != nil {
+		if combined.Parts[i], err = combined.loadPart(ctx, store, i); err != nil {
 			return false, err
 		}
 	}
-	p, q = both.Parts[0], both.Parts[1]
+	p, q = combined.Parts[0], combined.Parts[1]
 	if (Part{Slots: p.Slots}).digest() != (Part{Slots: q.Slots}).digest() {
 		return false, nil
 	}
 	for i := range p.Tables {
-		a, err := digestRows(both.Source(ctx, store, p.Tables[i]))
+		a, err := digestRows(combined.Source(ctx, store, p.Tables[i]))
 		if err != nil {
 			return false, err
 		}
-		if b, err := digestRows(both.Source(ctx, store, q.Tables[i])); err != nil || a != b {
+		if b, err := digestRows(combined.Source(ctx, store, q.Tables[i])); err != nil || a != b {
 			return false, err
 		}
 	}
@@ -65,8 +65,8 @@ func digestRows(source Source) (digest sparse.Digest, err error) {
 	return digest, nil
 }
 
-// same reports whether two manifests hold the same state.
-func (m *Manifest) same(ctx context.Context, store blob.Store, o *Manifest) (bool, error) {
+// sameState reports whether two manifests hold the same state.
+func (m *Manifest) sameState(ctx context.Context, store blob.Store, o *Manifest) (bool, error) {
 	if m.Key() != o.Key() || m.ModelDigest != o.ModelDigest || m.Numerics != o.Numerics || len(m.Parts) != len(o.Parts) {
 		return false, nil
 	}

@@ -47,11 +47,11 @@ func (p *partWriter) spillLists(ctx context.Context, part *Part, partitions int)
 	if p.MostNamed > 0 {
 		limit = p.MostNamed
 	}
-	number := part.NumChunks()
-	if number <= limit {
+	numChunks := part.NumChunks()
+	if numChunks <= limit {
 		return nil
 	}
-	contents := &Contents{Digest: part.digest(), Number: number}
+	contents := &Contents{Digest: part.digest(), Number: numChunks}
 	contents.Bytes, contents.Stored = part.Sizes()
 	l := chunkLists{Slots: part.Slots}
 	for _, table := range part.Tables {
@@ -90,11 +90,11 @@ func (m *Manifest) loadPart(ctx context.Context, store blob.Store, partition int
 		}
 		encoded = append(encoded, raw...)
 	}
-	whole, err := p.withLists(encoded)
+	loaded, err := p.withLists(encoded)
 	if err != nil {
 		return Part{}, fmt.Errorf("checkpoint: %s, contents of partition %d: %w: %w", m.Key(), partition, ErrDamaged, err)
 	}
-	return whole, nil
+	return loaded, nil
 }
 
 // chunksOf iterates over all chunks of a partition, starting with any that hold its chunk lists. Iteration stops after

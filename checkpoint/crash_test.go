@@ -15,21 +15,21 @@ var errCrash = errors.New("simulated crash")
 // crashingStore fails all writes after a set number, to simulate a crash.
 type crashingStore struct {
 	blob.Store
-	left atomic.Int64
+	writesLeft atomic.Int64
 }
 
-func (m *crashingStore) Put(ctx context.Context, key string, content []byte) error {
-	if m.left.Add(-1) < 0 {
+func (s *crashingStore) Put(ctx context.Context, key string, content []byte) error {
+	if s.writesLeft.Add(-1) < 0 {
 		return errCrash
 	}
-	return m.Store.Put(ctx, key, content)
+	return s.Store.Put(ctx, key, content)
 }
 
-func (m *crashingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	if m.left.Add(-1) < 0 {
+func (s *crashingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	if s.writesLeft.Add(-1) < 0 {
 		return false, errCrash
 	}
-	return m.Store.Create(ctx, key, content)
+	return s.Store.Create(ctx, key, content)
 }
 
 // Wherever a crash occurs, any listed checkpoint is complete, and a retry succeeds.
@@ -48,19 +48,19 @@ func TestCheckpointIsAtomicUnderCrashes(t *testing.T) {
 		return err
 	}
 	const writes = 2 + 2 + 1 // a chunk for each slot of both partitions, and the manifest
-	for crash := range int64(writes + 1) {
+	for crashAfter := range int64(writes + 1) {
 		store := &crashingStore{Store: openMemory(t)}
-		store.left.Store(crash)
+		store.writesLeft.Store(crashAfter)
 		err := attempt(store)
-		if crashed := crash < writes; crashed != errors.Is(err, errCrash) || !crashed && err != nil {
-			t.Fatalf("crash after %d writes: %v", crash, err)
+		if crashed := crashAfter < writes; crashed != errors.Is(err, errCrash) || !crashed && err != nil {
+			t.Fatalf("crash after %d writes: %v", crashAfter, err)
 		}
 		manifests, listErr := checkpoint.List(t.Context(), store, "checkpoints/")
 		if listErr != nil || (len(manifests) == 1) != (err == nil) {
-			t.Fatalf("crash after %d writes: %d checkpoints are listed, %v", crash, len(manifests), listErr)
+			t.Fatalf("crash after %d writes: %d checkpoints are listed, %v", crashAfter, len(manifests), listErr)
 		}
 		if err := attempt(store.Store); err != nil {
-			t.Fatalf("retry following a crash after %d writes: %v", crash, err)
+			t.Fatalf("retry following a crash after %d writes: %v", crashAfter, err)
 		}
 		manifests, err = checkpoint.List(t.Context(), store, "checkpoints/")
 		if err != nil || len(manifests) != 1 {

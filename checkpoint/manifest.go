@@ -189,15 +189,15 @@ func (m *Manifest) encode() ([]byte, error) {
 // decode parses and validates a manifest. The sizes in the result are consistent, so callers may allocate based on
 // them.
 func decode(content []byte) (*Manifest, error) {
-	var f envelope
-	if err := json.Unmarshal(content, &f); err != nil {
+	var env envelope
+	if err := json.Unmarshal(content, &env); err != nil {
 		return nil, err
 	}
-	if got := digest(f.Manifest); got != f.SHA256 {
-		return nil, fmt.Errorf("manifest digest mismatch: expected %s, got %s", f.SHA256, got)
+	if got := digest(env.Manifest); got != env.SHA256 {
+		return nil, fmt.Errorf("manifest digest mismatch: expected %s, got %s", env.SHA256, got)
 	}
 	m := new(Manifest)
-	if err := json.Unmarshal(f.Manifest, m); err != nil {
+	if err := json.Unmarshal(env.Manifest, m); err != nil {
 		return nil, err
 	}
 	return m, m.validate()
@@ -269,15 +269,15 @@ func (p Part) validate() error {
 		return p.Contents.validate(p)
 	}
 	for s, slot := range p.Slots {
-		left := p.Values
+		remaining := p.Values
 		for c, chunk := range slot {
-			if want := min(left, chunkValues) * valueBytes; chunk.Bytes != want || want == 0 || !isDigest(chunk.SHA256) {
+			if want := min(remaining, chunkValues) * valueBytes; chunk.Bytes != want || want == 0 || !isDigest(chunk.SHA256) {
 				return fmt.Errorf("slot %d: invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and %d bytes", s, c, chunk.SHA256, chunk.Bytes, want)
 			}
-			left -= chunk.Bytes / valueBytes
+			remaining -= chunk.Bytes / valueBytes
 		}
-		if left != 0 {
-			return fmt.Errorf("slot %d is missing %d of %d values", s, left, p.Values)
+		if remaining != 0 {
+			return fmt.Errorf("slot %d is missing %d of %d values", s, remaining, p.Values)
 		}
 	}
 	for i, table := range p.Tables {

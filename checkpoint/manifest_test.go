@@ -46,13 +46,13 @@ func FuzzManifest(f *testing.F) {
 	spilled := part
 	spilled.Slots, spilled.Tables = make([][]Chunk, 2), []TablePart{{Rows: 2, Width: 2}}
 	spilled.Contents = &Contents{Chunks: []Chunk{chunk}, Digest: strings.Repeat("cd", 32), Number: 3, Bytes: 96, Stored: 60}
-	short, err := json.Marshal(Manifest{
+	spilledJSON, err := json.Marshal(Manifest{
 		Format: formatContents, Training: "01J9ZX/train", Version: 7, ModelDigest: strings.Repeat("01", 32), Parts: []Part{spilled},
 	})
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(short, []byte(`{"slots":[[],[]],"tables":[[]]}`))
+	f.Add(spilledJSON, []byte(`{"slots":[[],[]],"tables":[[]]}`))
 	for _, bytes := range []int{len(content), len(content) - 4, len(content) + 32} {
 		f.Add(manifest, append(content, content...)[:bytes])
 	}
@@ -71,12 +71,12 @@ func FuzzManifest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		written, err := m.encode()
+		encoded, err := m.encode()
 		if err != nil {
 			t.Fatalf("cannot encode a decoded manifest: %v", err)
 		}
-		if again, err := decode(written); err != nil || !slices.EqualFunc(again.Parts, m.Parts, Part.Equal) {
-			t.Errorf("%+v came back as %+v, %v", m, again, err)
+		if decoded, err := decode(encoded); err != nil || !slices.EqualFunc(decoded.Parts, m.Parts, Part.Equal) {
+			t.Errorf("%+v came back as %+v, %v", m, decoded, err)
 		}
 		if raw, _ := m.Sizes(); raw <= 1<<24 {
 			checkReads(t, m, constantStore{content: encoder.EncodeAll(chunk, nil)})
@@ -156,28 +156,28 @@ func TestSpilledChunkLists(t *testing.T) {
 		}
 		return read, states
 	}
-	whole, _ := commit(1, "", 100, 100)
-	short, states := commit(2, whole.Key(), 1, 100)
-	if whole.Format != formatInline || short.Format != formatContents || short.Parts[0].Contents == nil || short.Parts[1].Contents != nil {
-		t.Errorf("got formats %d and %d; only spilled chunk lists should need the newer format", whole.Format, short.Format)
+	inline, _ := commit(1, "", 100, 100)
+	spilled, states := commit(2, inline.Key(), 1, 100)
+	if inline.Format != formatInline || spilled.Format != formatContents || spilled.Parts[0].Contents == nil || spilled.Parts[1].Contents != nil {
+		t.Errorf("got formats %d and %d; only spilled chunk lists should need the newer format", inline.Format, spilled.Format)
 	}
-	checkReads(t, short, store)
+	checkReads(t, spilled, store)
 	for i, want := range states {
-		if got, err := short.ReadPart(t.Context(), store, uint32(i)); err != nil || !slices.Equal(got.Slots[0], want.Slots[0]) || !slices.Equal(got.Tables[0].Values, want.Tables[0].Values) {
+		if got, err := spilled.ReadPart(t.Context(), store, uint32(i)); err != nil || !slices.Equal(got.Slots[0], want.Slots[0]) || !slices.Equal(got.Tables[0].Values, want.Tables[0].Values) {
 			t.Errorf("partition %d came back changed: %v", i, err)
 		}
 	}
-	raw, _ := short.Sizes()
-	if wantRaw, _ := whole.Sizes(); raw != wantRaw || short.Parts[0].NumChunks() != whole.Parts[0].NumChunks() {
-		t.Errorf("%d bytes in %d chunks, want %d in %d", raw, short.Parts[0].NumChunks(), wantRaw, whole.Parts[0].NumChunks())
+	raw, _ := spilled.Sizes()
+	if wantRaw, _ := inline.Sizes(); raw != wantRaw || spilled.Parts[0].NumChunks() != inline.Parts[0].NumChunks() {
+		t.Errorf("%d bytes in %d chunks, want %d in %d", raw, spilled.Parts[0].NumChunks(), wantRaw, inline.Parts[0].NumChunks())
 	}
-	listed := short.Parts[0]
-	if named, err := short.loadPart(t.Context(), store, 0); err != nil || !named.Equal(listed) || !listed.Equal(named) {
+	spilledPart := spilled.Parts[0]
+	if loaded, err := spilled.loadPart(t.Context(), store, 0); err != nil || !loaded.Equal(spilledPart) || !spilledPart.Equal(loaded) {
 		t.Errorf("inline and spilled lists of the same chunks are not Equal: %v", err)
 	}
 
 	// The next checkpoint reuses the chunks, and Sweep keeps both them and the lists.
-	last, states := commit(3, short.Key(), 1, 1)
+	last, states := commit(3, spilled.Key(), 1, 1)
 	for i := range 2 {
 		part, err := last.loadPart(t.Context(), store, i)
 		if err != nil {

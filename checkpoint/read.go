@@ -133,12 +133,12 @@ func (m *Manifest) Verify(ctx context.Context, store blob.Store) error {
 	return m.fetch(ctx, store, reads)
 }
 
-// chunkRead is a request to read a chunk. The content is written to into or passed to consume; if both are nil, it is
+// chunkRead is a request to read a chunk. The content is written to dst or passed to consume; if both are nil, it is
 // only verified.
 type chunkRead struct {
 	name    string
 	chunk   Chunk
-	into    []byte
+	dst     []byte
 	consume func(raw []byte)
 }
 
@@ -148,7 +148,7 @@ func (p Part) appendSlotReads(reads []chunkRead, slot int, target []float32) []c
 		next := chunkRead{name: fmt.Sprintf("partition %d, slot %d", p.Partition, slot), chunk: chunk}
 		if target != nil {
 			n := chunk.Bytes / valueBytes
-			next.into, target = wire.Bytes(target[:n:n]), target[n:]
+			next.dst, target = wire.Bytes(target[:n:n]), target[n:]
 		}
 		reads = append(reads, next)
 	}
@@ -157,15 +157,15 @@ func (p Part) appendSlotReads(reads []chunkRead, slot int, target []float32) []c
 
 // fetch reads chunks concurrently, so that I/O overlaps with decompression and hashing.
 func (m *Manifest) fetch(ctx context.Context, store blob.Store, reads []chunkRead) error {
-	group, reading := errgroup.WithContext(ctx)
+	group, groupCtx := errgroup.WithContext(ctx)
 	next := make(chan *chunkRead)
-	for range min(max(2*runtime.GOMAXPROCS(0), parallel), len(reads)) {
+	for range min(max(2*runtime.GOMAXPROCS(0), minConcurrency), len(reads)) {
 		group.Go(func() error {
 			var r chunkReader
 			defer r.close()
-			for p := range next {
-				if err := r.load(reading, store, m.Training, p); err != nil {
-					return fmt.Errorf("checkpoint: %s, %s: %w", m.Key(), p.name, err)
+			for req := range next {
+				if err := r.load(groupCtx, store, m.Training, req); err != nil {
+					return fmt.Errorf("checkpoint: %s, %s: %w", m.Key(), req.name, err)
 				}
 			}
 			return nil
@@ -176,7 +176,7 @@ func (m *Manifest) fetch(ctx context.Context, store blob.Store, reads []chunkRea
 		for i := range reads {
 			select {
 			case next <- &reads[i]:
-			case <-reading.Done():
+			case <-groupCtx.Done():
 				return nil // A reader or ctx reports the error.
 			}
 		}

@@ -11,21 +11,21 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in kept, which are
+// Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which are
 // keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
 // manifest is unreadable. Objects of versions after the latest kept one remain, because they may yet be committed.
 //
-// Writers need not coordinate with Sweep, and kept may be stale, provided that whenever the caller keeps a checkpoint,
+// Writers need not coordinate with Sweep, and retained may be stale, provided that whenever the caller keeps a checkpoint,
 // it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint references a chunk
 // in only two cases:
 //
 //   - The chunk was written for that version. Sweep considers it only after the version has been committed.
-//   - The writer's base references the chunk. A writer's base never moves back, so either the base is in kept, which
+//   - The writer's base references the chunk. A writer's base never moves back, so either the base is in retained, which
 //     protects the chunk, or it is newer than kept, and the same argument applies to it.
-func Sweep(ctx context.Context, store blob.Store, training string, kept []string) (deleted []blob.Object, err error) {
+func Sweep(ctx context.Context, store blob.Store, training string, retained []string) (deleted []blob.Object, err error) {
 	var newest uint64
 	referenced := make(map[string]bool)
-	for _, key := range kept {
+	for _, key := range retained {
 		m, err := Read(ctx, store, key)
 		if err != nil {
 			return nil, fmt.Errorf("sweep: %w", err)
@@ -40,7 +40,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, kept []string
 			}
 		}
 	}
-	if len(kept) == 0 {
+	if len(retained) == 0 {
 		return nil, nil
 	}
 	dir := root + training + "/"
@@ -52,7 +52,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, kept []string
 	for _, object := range objects {
 		switch {
 		case manifestKey.MatchString(object.Key):
-			if versionOf(object.Key) <= newest && !slices.Contains(kept, object.Key) {
+			if versionOf(object.Key) <= newest && !slices.Contains(retained, object.Key) {
 				manifests = append(manifests, object)
 			}
 		case strings.HasPrefix(object.Key, dir+chunkDir):
@@ -73,7 +73,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, kept []string
 
 func deleteAll(ctx context.Context, store blob.Store, objects []blob.Object) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallel)
+	group.SetLimit(minConcurrency)
 	for _, object := range objects {
 		group.Go(func() error { return store.Delete(ctx, object.Key) })
 	}

@@ -205,11 +205,11 @@ func TestSweepNeverDeletesLiveObjects(t *testing.T) {
 			t.Fatal(err)
 		}
 		sim.check(t)
-		left, err := checkpoint.List(t.Context(), store, "checkpoints/")
+		remaining, err := checkpoint.List(t.Context(), store, "checkpoints/")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range left {
+		for _, m := range remaining {
 			if m.Version <= sim.newest().Version && !slices.Contains(sim.manifests(), m.Key()) {
 				t.Errorf("version %d was not deleted", m.Version)
 			}

@@ -43,15 +43,15 @@ func (t TablePart) validate() error {
 	if t.Rows < 0 || t.Width < 0 || t.Width > maxWidth {
 		return fmt.Errorf("invalid table size: %d rows, %d values per row", t.Rows, t.Width)
 	}
-	size, left := rowBytes(t.Width), t.Rows
+	size, remaining := rowBytes(t.Width), t.Rows
 	for i, chunk := range t.Chunks {
 		if chunk.Bytes <= 0 || chunk.Bytes > chunkBytes || chunk.Bytes%size != 0 || !isDigest(chunk.SHA256) {
 			return fmt.Errorf("invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and a multiple of the row size, %d bytes", i, chunk.SHA256, chunk.Bytes, size)
 		}
-		left -= chunk.Bytes / size
+		remaining -= chunk.Bytes / size
 	}
-	if left != 0 {
-		return fmt.Errorf("the table is missing %d of %d rows", left, t.Rows)
+	if remaining != 0 {
+		return fmt.Errorf("the table is missing %d of %d rows", remaining, t.Rows)
 	}
 	return nil
 }
@@ -116,13 +116,13 @@ func decodeRows(raw []byte, rows *sparse.Rows, first int) {
 func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
-		var reading sync.WaitGroup
-		defer reading.Wait()
+		var wg sync.WaitGroup
+		defer wg.Wait()
 		defer cancel()
 		readers := make([]rowReader, min(runtime.GOMAXPROCS(0), len(t.Chunks)))
 		for i := range readers {
 			readers[i] = rowReader{ready: make(chan error), released: make(chan struct{})}
-			reading.Go(func() { readers[i].run(ctx, store, m.Training, t, i, len(readers)) })
+			wg.Go(func() { readers[i].run(ctx, store, m.Training, t, i, len(readers)) })
 		}
 		for i := range t.Chunks {
 			r := &readers[i%len(readers)]
@@ -198,8 +198,8 @@ func (p Part) appendTableReads(reads []chunkRead, table int, target *sparse.Rows
 	for _, chunk := range t.Chunks {
 		next := chunkRead{name: fmt.Sprintf("partition %d, table %d", p.Partition, table), chunk: chunk}
 		if target != nil {
-			at := first
-			next.consume = func(raw []byte) { decodeRows(raw, target, at) }
+			offset := first
+			next.consume = func(raw []byte) { decodeRows(raw, target, offset) }
 		}
 		first += t.RowsOf(chunk)
 		reads = append(reads, next)

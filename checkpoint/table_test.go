@@ -112,22 +112,22 @@ func TestLargeTablesAreStreamed(t *testing.T) {
 }
 
 func TestTableReadErrorAbortsWrite(t *testing.T) {
-	broken := errors.New("broken")
+	errRead := errors.New("broken")
 	state := liveState(splitAt(tableRows(1)), new([]int))
-	state.Live.Tables[0].Read = func(int) (*sparse.Rows, error) { return nil, broken }
-	if _, err := checkpoint.WritePart(t.Context(), openMemory(t), state, ""); !errors.Is(err, broken) {
+	state.Live.Tables[0].Read = func(int) (*sparse.Rows, error) { return nil, errRead }
+	if _, err := checkpoint.WritePart(t.Context(), openMemory(t), state, ""); !errors.Is(err, errRead) {
 		t.Errorf("error %v", err)
 	}
 }
 
 func TestUnchangedPiecesAreNotRead(t *testing.T) {
-	const number, changed = 200, 7
+	const numPieces, changed = 200, 7
 	store := openMemory(t)
 	var indexes []int
-	for i := 1; i < number; i++ {
+	for i := 1; i < numPieces; i++ {
 		indexes = append(indexes, 2*i)
 	}
-	pieces := splitAt(tableRows(2*number), indexes...)
+	pieces := splitAt(tableRows(2*numPieces), indexes...)
 	first := liveState(pieces, new([]int))
 	base := write(t, store, []checkpoint.State{first})
 	pieces[changed].Values[0]++
@@ -139,11 +139,11 @@ func TestUnchangedPiecesAreNotRead(t *testing.T) {
 		return reads
 	}
 	// A sample of unchanged pieces is read too, for scrubbing.
-	if reads := next(400, base.Key()); !slices.Contains(reads, changed) || len(reads) < 2 || len(reads) > number/8 {
+	if reads := next(400, base.Key()); !slices.Contains(reads, changed) || len(reads) < 2 || len(reads) > numPieces/8 {
 		t.Errorf("pieces %v were read, want the one that changed and a sample of the others", reads)
 	}
 	// Chunks of an uncommitted checkpoint may be deleted at any time, so they cannot be reused.
-	if reads := next(500, ""); len(reads) != number {
+	if reads := next(500, ""); len(reads) != numPieces {
 		t.Errorf("%d pieces were read without a base, want all", len(reads))
 	}
 }
@@ -153,7 +153,7 @@ func TestRechunkedRowsDoNotConflict(t *testing.T) {
 	store := openMemory(t)
 	m := *write(t, store, []checkpoint.State{liveState(splitAt(tableRows(30), 5, 20), new([]int))})
 	for name, c := range map[string]struct {
-		change func(rows sparse.Rows)
+		mutate func(rows sparse.Rows)
 		want   error
 	}{
 		"nothing else":       {func(sparse.Rows) {}, nil},
@@ -163,7 +163,7 @@ func TestRechunkedRowsDoNotConflict(t *testing.T) {
 		"a last-use version": {func(rows sparse.Rows) { rows.Used[3]++ }, checkpoint.ErrConflict},
 	} {
 		rows := tableRows(30)
-		c.change(rows)
+		c.mutate(rows)
 		pieces := splitAt(rows, 12)
 		slices.Reverse(pieces)
 		part, err := checkpoint.WritePart(t.Context(), store, liveState(pieces, new([]int)), "")
@@ -200,13 +200,13 @@ func TestNewRowChangesOneChunk(t *testing.T) {
 	}
 	rows.Keys = append(rows.Keys, 1<<63|12345)
 	rows.Counts, rows.Used, rows.Values = append(rows.Counts, 1), append(rows.Used, 1), append(rows.Values, 1, 2, 3)
-	fresh := 0
+	newChunks := 0
 	for digest := range digests(rows) {
 		if !before[digest] {
-			fresh++
+			newChunks++
 		}
 	}
-	if fresh != 1 {
-		t.Errorf("one new row changed %d chunks", fresh)
+	if newChunks != 1 {
+		t.Errorf("one new row changed %d chunks", newChunks)
 	}
 }

@@ -33,7 +33,7 @@ type Writer struct {
 	buffers chan *chunkBuffer // pool of buffers for chunks in flight
 
 	// Failed is called with each store error and the backoff before the retry. If it is nil, there are no retries.
-	Failed func(err error, pause time.Duration)
+	Failed func(err error, backoff time.Duration)
 
 	// Written, if not nil, is called with the checkpoint version each time a chunk becomes durable.
 	Written func(version uint64)
@@ -141,14 +141,14 @@ type partWriter struct {
 func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
 	for i, chunks := range slots {
 		for c := range chunks {
-			first := c * chunkValues
-			size := min(chunkValues, values-first)
+			offset := c * chunkValues
+			size := min(chunkValues, values-offset)
 			err := p.write(fmt.Sprintf("slot %d", i), &chunks[c], func(raw []byte) ([]byte, error) {
 				raw = slices.Grow(raw, size*valueBytes)[:size*valueBytes]
 				if s.Live != nil {
-					return raw, s.Live.Read(wire.Floats(raw), i, first)
+					return raw, s.Live.Read(wire.Floats(raw), i, offset)
 				}
-				copy(raw, wire.Bytes(s.Slots[i][first:first+size]))
+				copy(raw, wire.Bytes(s.Slots[i][offset:offset+size]))
 				return raw, nil
 			})
 			if err != nil {
@@ -173,12 +173,12 @@ func (p *partWriter) writeRows(table int, rows *sparse.Rows) (chunks []*Chunk, e
 
 // writePieces starts writing the changed pieces of a live table.
 func (p *partWriter) writePieces(table int, t *LiveTable) (chunks []*Chunk, err error) {
-	before := t.Chunks
+	previous := t.Chunks
 	t.Chunks = make([]Chunk, t.Pieces)
 	for i := range t.Chunks {
 		chunk := &t.Chunks[i]
-		if i < len(before) && !t.Changed(i) {
-			if known := p.baseChunk(before[i].SHA256); known != nil && !p.shouldScrub(*known) {
+		if i < len(previous) && !t.Changed(i) {
+			if known := p.baseChunk(previous[i].SHA256); known != nil && !p.shouldScrub(*known) {
 				*chunk, chunks = *known, append(chunks, chunk)
 				continue
 			}
@@ -203,23 +203,23 @@ func (p *partWriter) writePiece(table int, chunk *Chunk, rows *sparse.Rows) erro
 
 // write calls fill with a pooled buffer, then hashes, compresses and stores the result in the background.
 func (p *partWriter) write(kind string, chunk *Chunk, fill func(raw []byte) ([]byte, error)) (err error) {
-	var r *chunkBuffer
+	var buf *chunkBuffer
 	select {
-	case r = <-p.buffers:
+	case buf = <-p.buffers:
 	case <-p.ctx.Done():
 		return context.Cause(p.ctx)
 	}
 	release := p.cpu.Acquire()
-	r.raw, err = fill(r.raw[:0])
+	buf.raw, err = fill(buf.raw[:0])
 	release()
 	if err != nil {
-		p.buffers <- r
+		p.buffers <- buf
 		return err
 	}
 	p.group.Go(func() error {
-		defer func() { p.buffers <- r }()
-		known := p.prepare(kind, chunk, r)
-		err := p.retry(p.ctx, func() error { return p.storeChunk(chunk, r, known) })
+		defer func() { p.buffers <- buf }()
+		known := p.prepare(kind, chunk, buf)
+		err := p.retry(p.ctx, func() error { return p.storeChunk(chunk, buf, known) })
 		if err == nil && p.Written != nil {
 			p.Written(p.version)
 		}
@@ -366,8 +366,8 @@ func (w *Writer) readBase(ctx context.Context, key string) (*base, error) {
 
 // compressionStats tracks how well one kind of data, such as a slot, compresses.
 type compressionStats struct {
-	poor   bool // the last attempt saved too little
-	chunks int  // chunks seen
+	incompressible bool // the last attempt saved too little
+	chunks         int  // chunks seen
 }
 
 // recompressOneIn is the sampling rate at which compression is retried on poorly compressible data.
@@ -377,21 +377,21 @@ const recompressOneIn = 16
 // by an eighth is stored uncompressed.
 func (w *Writer) compress(kind string, dst, raw []byte) []byte {
 	w.mu.Lock()
-	g := w.compression[kind]
-	if g == nil {
-		g = new(compressionStats)
-		w.compression[kind] = g
+	stats := w.compression[kind]
+	if stats == nil {
+		stats = new(compressionStats)
+		w.compression[kind] = stats
 	}
-	g.chunks++
-	try := !g.poor || g.chunks%recompressOneIn == 0
+	stats.chunks++
+	shouldCompress := !stats.incompressible || stats.chunks%recompressOneIn == 0
 	w.mu.Unlock()
-	if try {
+	if shouldCompress {
 		dst = w.encoder.EncodeAll(raw, dst)
-		poor := len(dst) > len(raw)/8*7
+		incompressible := len(dst) > len(raw)/8*7
 		w.mu.Lock()
-		g.poor = poor
+		stats.incompressible = incompressible
 		w.mu.Unlock()
-		if !poor {
+		if !incompressible {
 			return dst
 		}
 	}

@@ -12,10 +12,10 @@ import (
 // mean 1.234 or 1234.
 func Amount(text string) string {
 	text = strings.TrimSpace(text)
-	if share, ok := strings.CutSuffix(text, "%"); ok {
-		share = strings.TrimSpace(share)
-		if digits := strings.Replace(strings.TrimPrefix(share, "-"), ".", "", 1); onlyDigits(digits) != "" { // At most one point and one minus sign.
-			return share
+	if percent, ok := strings.CutSuffix(text, "%"); ok {
+		percent = strings.TrimSpace(percent)
+		if digits := strings.Replace(strings.TrimPrefix(percent, "-"), ".", "", 1); onlyDigits(digits) != "" { // At most one point and one minus sign.
+			return percent
 		}
 		return ""
 	}
@@ -47,29 +47,29 @@ func Amount(text string) string {
 // withoutThousands returns a number with a decimal point and no thousands separators, or "" if text is not a number or
 // is ambiguous. commaAmbiguous reports that 1,234 has two readings in this currency.
 func withoutThousands(text string, commaAmbiguous bool) string {
-	at := strings.LastIndexAny(text, ".,")
-	if at < 0 {
+	pos := strings.LastIndexAny(text, ".,")
+	if pos < 0 {
 		return onlyDigits(text)
 	}
-	separator, whole, fraction := text[at:at+1], text[:at], text[at+1:]
+	separator, integer, fraction := text[pos:pos+1], text[:pos], text[pos+1:]
 	other := map[string]string{".": ",", ",": "."}[separator]
 	switch {
-	case strings.Contains(whole, separator): // 1,234,567
+	case strings.Contains(integer, separator): // 1,234,567
 		return onlyDigits(joinDigitGroups(text, separator))
-	case strings.Contains(whole, other): // 1,234.5
-		if whole = joinDigitGroups(whole, other); whole == "" {
+	case strings.Contains(integer, other): // 1,234.5
+		if integer = joinDigitGroups(integer, other); integer == "" {
 			return ""
 		}
-	case len(fraction) == 3 && len(whole) < 4 && !strings.HasPrefix(whole, "0") && whole != "": // 1,234
+	case len(fraction) == 3 && len(integer) < 4 && !strings.HasPrefix(integer, "0") && integer != "": // 1,234
 		if separator == "." || commaAmbiguous {
 			return ""
 		}
-		return onlyDigits(whole + fraction)
+		return onlyDigits(integer + fraction)
 	}
-	if onlyDigits(fraction) == "" || whole != "" && onlyDigits(whole) == "" {
+	if onlyDigits(fraction) == "" || integer != "" && onlyDigits(integer) == "" {
 		return ""
 	}
-	return whole + "." + fraction
+	return integer + "." + fraction
 }
 
 // joinDigitGroups removes thousands separators, or returns "" if a group has the wrong length. It accepts Indian

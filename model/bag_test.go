@@ -75,9 +75,9 @@ func TestListHasOneKeyPerElement(t *testing.T) {
 	if all[5] != all[7] || all[5] == all[6] || all[1] == all[2] || all[3] == all[4] {
 		t.Errorf("got keys %x, want one per distinct value", all)
 	}
-	turned, _ := read("ann", "drama|comedy", "")
-	if turned[1] != all[2] || turned[2] != all[1] || turned[3] != all[4] {
-		t.Errorf("keys %x and %x: a value's key depends on its position", all, turned)
+	reordered, _ := read("ann", "drama|comedy", "")
+	if reordered[1] != all[2] || reordered[2] != all[1] || reordered[3] != all[4] {
+		t.Errorf("keys %x and %x: a value's key depends on its position", all, reordered)
 	}
 	if _, counts := read("ann", "", ""); !slices.Equal(counts, []uint32{1, 0, 0, 0, 0}) || !keys.HasLists() || bindKeys(t, "user").HasLists() {
 		t.Errorf("got key counts %v for empty lists", counts)
@@ -93,11 +93,11 @@ func TestRestoreRoundTripsLists(t *testing.T) {
 	if err := keys.Set(0, "comedy|drama"); err != nil {
 		t.Fatal(err)
 	}
-	want, kept := keys.Append(nil), slices.Clone(keys.Values(0))
+	want, saved := keys.Append(nil), slices.Clone(keys.Values(0))
 	if err := keys.Set(0, ""); err != nil {
 		t.Fatal(err)
 	}
-	keys.Restore(0, kept)
+	keys.Restore(0, saved)
 	if got := keys.Append(nil); !slices.Equal(got, want) || len(got) != 5 {
 		t.Errorf("keys %x, want %x", got, want)
 	}
@@ -113,8 +113,8 @@ func FuzzParseCategory(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := ParseCategory(c.String()); err != nil || !reflect.DeepEqual(again, c) {
-			t.Errorf("%q is formatted as %q, which parses as %+v, %v", text, c, again, err)
+		if reparsed, err := ParseCategory(c.String()); err != nil || !reflect.DeepEqual(reparsed, c) {
+			t.Errorf("%q is formatted as %q, which parses as %+v, %v", text, c, reparsed, err)
 		}
 	})
 }

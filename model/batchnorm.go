@@ -29,8 +29,8 @@ func (l *batchNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 // in p.scratch[1].
 func (l *batchNorm) forward(p *pass) []float32 {
 	c := l.channels
-	normals, out, scratch := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in)), resize(&p.scratch[1], 3*c)
-	mean, variance, inverse := scratch[:c], scratch[c:][:c], scratch[2*c:][:c]
+	normalized, out, scratch := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in)), resize(&p.scratch[1], 3*c)
+	mean, variance, invStd := scratch[:c], scratch[c:][:c], scratch[2*c:][:c]
 	if p.training {
 		l.computeMoments(p.in, mean, variance)
 	} else {
@@ -38,15 +38,15 @@ func (l *batchNorm) forward(p *pass) []float32 {
 		copy(variance, p.model.slice(p.params, l.variance))
 	}
 	for i, v := range variance {
-		inverse[i] = float32(1 / math.Sqrt(float64(v)+normEpsilon))
+		invStd[i] = float32(1 / math.Sqrt(float64(v)+normEpsilon))
 	}
 	// Reslicing to length c, here and below, eliminates bounds checks.
 	bias, weight := p.model.slice(p.params, l.bias)[:c], p.model.slice(p.params, l.weight)[:c]
-	for first := 0; first < len(p.in); first += c {
-		x, normal, y := p.in[first:][:c], normals[first:][:c], out[first:][:c]
+	for offset := 0; offset < len(p.in); offset += c {
+		x, xHat, y := p.in[offset:][:c], normalized[offset:][:c], out[offset:][:c]
 		for i := range c {
-			normal[i] = (x[i] - mean[i]) * inverse[i]
-			y[i] = float32(normal[i]*weight[i]) + bias[i]
+			xHat[i] = (x[i] - mean[i]) * invStd[i]
+			y[i] = float32(xHat[i]*weight[i]) + bias[i]
 		}
 	}
 	return out
@@ -60,20 +60,20 @@ func (l *batchNorm) computeMoments(in, mean, variance []float32) {
 	kernel.SumRows(mean, in, len(in)/c, c)
 	kernel.Scale(float32(c)/float32(len(in)), mean)
 	mean, variance = mean[:c], variance[:c]
-	for first := 0; first < len(in); first += c {
-		x := in[first:][:c]
+	for offset := 0; offset < len(in); offset += c {
+		x := in[offset:][:c]
 		for i := range c {
-			distance := x[i] - mean[i]
-			variance[i] += float32(distance * distance)
+			diff := x[i] - mean[i]
+			variance[i] += float32(diff * diff)
 		}
 	}
 	kernel.Scale(float32(c)/float32(len(in)), variance)
 }
 
 // backward differentiates through the mean and standard deviation, like layerNorm.backward.
-func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
+func (l *batchNorm) backward(p *pass, grad, delta, inputGrad []float32) {
 	c := l.channels
-	mean, variance, inverse := p.scratch[1][:c], p.scratch[1][c:][:c], p.scratch[1][2*c:][:c]
+	mean, variance, invStd := p.scratch[1][:c], p.scratch[1][c:][:c], p.scratch[1][2*c:][:c]
 	l.addAverageGradient(p, grad, l.mean, mean)
 	if n := len(p.in) / c; l.unbiased && n > 1 {
 		kernel.Scale(float32(n)/float32(n-1), variance)
@@ -83,34 +83,34 @@ func (l *batchNorm) backward(p *pass, grad, delta, below []float32) {
 	sums, slopes := mean, variance
 	clear(sums)
 	clear(slopes)
-	for first := 0; first < len(delta); first += c {
-		g, normal := delta[first:][:c], p.scratch[0][first:][:c]
+	for offset := 0; offset < len(delta); offset += c {
+		g, xHat := delta[offset:][:c], p.scratch[0][offset:][:c]
 		for i := range c {
 			sums[i] += g[i]
-			slopes[i] += float32(g[i] * normal[i])
+			slopes[i] += float32(g[i] * xHat[i])
 		}
 	}
 	kernel.Add(p.model.slice(grad, l.bias), sums)
 	kernel.Add(p.model.slice(grad, l.weight), slopes)
-	if below == nil {
+	if inputGrad == nil {
 		return
 	}
-	share, weight := float32(c)/float32(len(delta)), p.model.slice(p.params, l.weight)[:c]
-	kernel.Scale(share, sums)
-	kernel.Scale(share, slopes)
-	for first := 0; first < len(delta); first += c {
-		g, normal, to := delta[first:][:c], p.scratch[0][first:][:c], below[first:][:c]
+	invCount, weight := float32(c)/float32(len(delta)), p.model.slice(p.params, l.weight)[:c]
+	kernel.Scale(invCount, sums)
+	kernel.Scale(invCount, slopes)
+	for offset := 0; offset < len(delta); offset += c {
+		g, xHat, to := delta[offset:][:c], p.scratch[0][offset:][:c], inputGrad[offset:][:c]
 		for i := range c {
-			to[i] = (g[i] - sums[i] - float32(slopes[i]*normal[i])) * weight[i] * inverse[i]
+			to[i] = (g[i] - sums[i] - float32(slopes[i]*xHat[i])) * weight[i] * invStd[i]
 		}
 	}
 }
 
 // addAverageGradient adds the pseudo-gradient of a tensor of running averages to grad.
-func (l *batchNorm) addAverageGradient(p *pass, grad []float32, averages int, measured []float32) {
+func (l *batchNorm) addAverageGradient(p *pass, grad []float32, averages int, batchStats []float32) {
 	to := p.model.slice(grad, averages)
 	for i, average := range p.model.slice(p.params, averages) {
-		to[i] += float32(float32(p.rows) * (average - measured[i]))
+		to[i] += float32(float32(p.rows) * (average - batchStats[i]))
 	}
 }
 
@@ -140,9 +140,9 @@ func (m *Model) addAverages() error {
 			Tensor{Name: name + "/mean", Shape: []int{l.channels}, Size: l.channels},
 			Tensor{Name: name + "/variance", Shape: []int{l.channels}, Size: l.channels})
 		m.initializers = append(m.initializers, initializer{tensor: l.variance}) // The variance is initialized to 1.
-		m.averages += 2 * l.channels
+		m.numAverages += 2 * l.channels
 	}
-	if m.size += m.averages; m.size > maxParameters {
+	if m.size += m.numAverages; m.size > maxParameters {
 		return fmt.Errorf("model: more than %d parameters in total, including running averages", maxParameters)
 	}
 	return nil
@@ -151,4 +151,4 @@ func (m *Model) addAverages() error {
 // NumAverages returns the number of running averages at the end of the flat vector, which is 0 for most models.
 // Optimizers do not update them: for these values, Gradient returns the distance to the batch statistics, summed over
 // the records.
-func (m *Model) NumAverages() int { return m.averages }
+func (m *Model) NumAverages() int { return m.numAverages }

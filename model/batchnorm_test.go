@@ -16,18 +16,18 @@ func TestBatchNormGradientAgainstFiniteDifferences(t *testing.T) {
 	} {
 		rng := rand.New(rand.NewPCG(1, 2))
 		m := mustNew(t, spec, 12, 3)
-		params, b := initialized(m, rng), randomBatch(rng, m, 8)
-		ws, grad, ignored := NewWorkspace(), make([]float32, len(params)), make([]float32, len(params))
+		params, b := randomParams(m, rng), randomBatch(rng, m, 8)
+		ws, grad, scratch := NewWorkspace(), make([]float32, len(params)), make([]float32, len(params))
 		m.Gradient(ws, params, b, grad)
 		for i := range params[:len(params)-m.NumAverages()] {
 			slope := func(h float32) float64 {
-				was := params[i]
-				params[i] = was + h
-				above := m.Gradient(ws, params, b, ignored)
-				params[i] = was - h
-				below := m.Gradient(ws, params, b, ignored)
-				params[i] = was
-				return (above - below) / float64(2*h)
+				original := params[i]
+				params[i] = original + h
+				lossPlus := m.Gradient(ws, params, b, scratch)
+				params[i] = original - h
+				lossMinus := m.Gradient(ws, params, b, scratch)
+				params[i] = original
+				return (lossPlus - lossMinus) / float64(2*h)
 			}
 			if want := (4*slope(1.0/64) - slope(1.0/32)) / 3; math.Abs(float64(grad[i])-want) > 2e-3*(1+math.Abs(want)) {
 				t.Errorf("%v: gradient[%d] = %v, want %v", spec, i, grad[i], want)
@@ -40,16 +40,16 @@ func TestBatchNormGradientAgainstFiniteDifferences(t *testing.T) {
 func TestRunningAveragesReplaceBatchStatistics(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "batch_norm"}, {Type: "dense", Units: 5}, {Type: "batch_norm"}}}, 4, 3)
-	params, b := initialized(m, rng), randomBatch(rng, m, 16)
+	params, b := randomParams(m, rng), randomBatch(rng, m, 16)
 	ws, grad := NewWorkspace(), make([]float32, len(params))
-	trained := len(params) - m.NumAverages()
+	numTrainable := len(params) - m.NumAverages()
 	for _, tensor := range m.Tensors() {
-		if strings.HasPrefix(tensor.Name, "running/") != (tensor.Offset >= trained) {
-			t.Errorf("%s starts at offset %d, but the averages start at %d", tensor.Name, tensor.Offset, trained)
+		if strings.HasPrefix(tensor.Name, "running/") != (tensor.Offset >= numTrainable) {
+			t.Errorf("%s starts at offset %d, but the averages start at %d", tensor.Name, tensor.Offset, numTrainable)
 		}
 	}
 	want := m.Gradient(ws, params, b, grad)
-	for i := trained; i < len(params); i++ {
+	for i := numTrainable; i < len(params); i++ {
 		params[i] -= grad[i] / float32(b.Rows)
 	}
 	if got, _, _ := m.Score(ws, params, b); math.Abs(got-want) > 1e-4*want {

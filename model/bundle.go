@@ -147,7 +147,7 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	if err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
 	}
-	if b.Rows, tensors, err = m.takeRows(tensors); err != nil {
+	if b.Rows, tensors, err = m.extractRows(tensors); err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
 	}
 	if b.Parameters, err = m.assemble(tensors); err != nil {

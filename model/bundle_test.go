@@ -147,8 +147,8 @@ func FuzzBundle(f *testing.F) {
 		if err != nil {
 			t.Fatalf("cannot marshal a parsed bundle: %v", err)
 		}
-		if again, _, err := UnmarshalBundle(description, weights); err != nil || !reflect.DeepEqual(again, b) {
-			t.Errorf("round trip of %+v: got %+v, %v", b, again, err)
+		if decoded, _, err := UnmarshalBundle(description, weights); err != nil || !reflect.DeepEqual(decoded, b) {
+			t.Errorf("round trip of %+v: got %+v, %v", b, decoded, err)
 		}
 	})
 }

@@ -57,8 +57,8 @@ type outcomes struct {
 // CompareBy makes the evaluation retain what Compare needs for a metric. Call it before Add. It fails if the metric
 // does not apply to the model.
 func (e *Evaluation) CompareBy(metric string) error {
-	if has := e.model.comparisonMetrics(); !slices.Contains(has, metric) {
-		return fmt.Errorf("metric %s does not apply to this type of model (available: %s)", metric, strings.Join(has, ", "))
+	if available := e.model.comparisonMetrics(); !slices.Contains(available, metric) {
+		return fmt.Errorf("metric %s does not apply to this type of model (available: %s)", metric, strings.Join(available, ", "))
 	}
 	e.outcomes = &outcomes{metric: metric}
 	return nil
@@ -70,32 +70,32 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 	o.labels = append(o.labels, b.Labels...)
 	gradient := make([]float32, width)
 	for r := range b.Rows {
-		of := outputs[r*width : (r+1)*width]
+		row := outputs[r*width : (r+1)*width]
 		switch o.metric {
 		case Accuracy:
-			choice, _ := choose(of)
+			predicted, _ := predictClass(row)
 			correct := 0.0
-			if choice == int(b.Labels[r]) {
+			if predicted == int(b.Labels[r]) {
 				correct = 1
 			}
 			o.values = append(o.values, correct)
 		case LogLoss:
-			o.values = append(o.values, logLosses(of, b.Labels[r:r+1], gradient))
+			o.values = append(o.values, logLosses(row, b.Labels[r:r+1], gradient))
 		case RMSE:
-			residual := float64(of[0]-b.Targets[r]) / float64(e.model.target.Scale)
+			residual := float64(row[0]-b.Targets[r]) / float64(e.model.target.Scale)
 			o.values = append(o.values, float64(residual*residual))
 		case AreaROC, GroupROC:
 			if len(e.scores) == 1 {
-				_, margin := choose(of)
+				_, margin := predictClass(row)
 				o.scores = append(o.scores, margin)
 			}
 			o.groups = append(o.groups, e.model.groupOf(&b, r))
 		}
 	}
 	if o.metric == AreaROC && len(e.scores) > 1 {
-		first := len(o.scores)
+		start := len(o.scores)
 		o.scores = append(o.scores, outputs...)
-		kernel.Softmax(o.scores[first:], outputs, b.Rows, width)
+		kernel.Softmax(o.scores[start:], outputs, b.Rows, width)
 	}
 }
 
@@ -123,33 +123,33 @@ const minCompared = 10
 // The measured coverage of a 95% interval is 91% to 100%. It is lowest when a few records cause most of the loss.
 func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison, error) {
 	metric := e.outcomes.metric
-	score, scored := e.Metrics()[metric]
-	against, both := other.Metrics()[metric] // Metrics also sorts the scores.
-	if !scored || !both {
+	score, hasScore := e.Metrics()[metric]
+	otherScore, hasOtherScore := other.Metrics()[metric] // Metrics also sorts the scores.
+	if !hasScore || !hasOtherScore {
 		return Comparison{}, fmt.Errorf("%s is undefined on these records; choose another metric, or use records that cover all classes", metric)
 	}
-	c := Comparison{Difference: score - against}
+	c := Comparison{Difference: score - otherScore}
 	if LowerIsBetter(metric) {
-		c.Difference = against - score
+		c.Difference = otherScore - score
 	}
 	if e.records < minCompared {
 		return c, fmt.Errorf("%d records are too few to compare models; at least %d are required", e.records, minCompared)
 	}
-	var center, deviation, freedom float64
+	var center, stdErr, degreesOfFreedom float64
 	if metric == Accuracy {
-		center, deviation = e.outcomes.compareAccuracy(other.outcomes)
-		freedom = math.Inf(1)
+		center, stdErr = e.outcomes.compareAccuracy(other.outcomes)
+		degreesOfFreedom = math.Inf(1)
 	} else {
-		samples, err := e.samples(other, score, against)
+		samples, err := e.samples(other, score, otherScore)
 		if err != nil {
 			return c, err
 		}
 		center = c.Difference
-		if deviation, freedom, err = standardError(samples); err != nil {
+		if stdErr, degreesOfFreedom, err = standardError(samples); err != nil {
 			return c, err
 		}
 	}
-	margin := float64(studentQuantile(confidence, freedom) * deviation)
+	margin := float64(studentQuantile(confidence, degreesOfFreedom) * stdErr)
 	c.Low, c.High = min(center-margin, c.Difference), max(center+margin, c.Difference)
 	return c, nil
 }
@@ -172,22 +172,22 @@ func (o *outcomes) compareAccuracy(other *outcomes) (center, deviation float64) 
 
 // samples returns samples whose summed means have the same variance as the difference of the metrics. There is one
 // sample, or one per class for AUC.
-func (e *Evaluation) samples(other *Evaluation, score, against float64) ([][]float64, error) {
+func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]float64, error) {
 	a, b := e.outcomes, other.outcomes
 	switch a.metric {
 	case GroupROC:
 		return e.groupSamples(other)
 	case AreaROC:
 		samples := make([][]float64, e.model.classes)
-		ours, others := e.placements(), other.placements()
+		ours, theirs := e.placements(), other.placements()
 		for i, label := range a.labels {
-			samples[label] = append(samples[label], ours[i]-others[i])
+			samples[label] = append(samples[label], ours[i]-theirs[i])
 		}
 		return samples, nil
 	}
 	scaleA, scaleB := 1.0, 1.0
 	if a.metric == RMSE {
-		scaleA, scaleB = max(2*score, math.SmallestNonzeroFloat32), max(2*against, math.SmallestNonzeroFloat32)
+		scaleA, scaleB = max(2*score, math.SmallestNonzeroFloat32), max(2*otherScore, math.SmallestNonzeroFloat32)
 	}
 	sample := make([]float64, len(a.values))
 	for i := range sample {
@@ -203,19 +203,19 @@ func (e *Evaluation) placements() []float64 {
 	o, classes := e.outcomes, len(e.scores)
 	parts := make([]float64, len(o.labels))
 	for c, sides := range e.scores {
-		others, own := sides[0], sides[1]
+		negatives, positives := sides[0], sides[1]
 		if classes == 1 {
 			c = 1 // The scores are those of the second class.
 		}
 		for i, label := range o.labels {
 			score := o.scores[i*classes+c%classes]
 			if int(label) == c {
-				parts[i] += fractionBelow(others, score) / float64(classes)
+				parts[i] += fractionBelow(negatives, score) / float64(classes)
 				continue
 			}
-			part := 1 - fractionBelow(own, score)
+			part := 1 - fractionBelow(positives, score)
 			if classes > 1 { // A negative of class c shares its weight with the records of all other classes.
-				part = part / float64(classes) * float64(len(e.scores[label][1])) / float64(len(others))
+				part = part / float64(classes) * float64(len(e.scores[label][1])) / float64(len(negatives))
 			}
 			parts[i] += part
 		}
@@ -250,17 +250,17 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	var differences, records []float64
 	total, mean := 0.0, 0.0
 	for first := 0; first < len(order); {
-		var ours, others [2][]float32
+		var ours, theirs [2][]float32
 		for group := a.groups[order[first]]; first < len(order) && a.groups[order[first]] == group; first++ {
 			i := order[first]
 			ours[a.labels[i]] = append(ours[a.labels[i]], a.scores[i])
-			others[b.labels[i]] = append(others[b.labels[i]], b.scores[i])
+			theirs[b.labels[i]] = append(theirs[b.labels[i]], b.scores[i])
 		}
 		if len(ours[0]) == 0 || len(ours[1]) == 0 {
 			continue
 		}
 		n := float64(len(ours[0]) + len(ours[1]))
-		difference := AUC(ours[0], ours[1]) - AUC(others[0], others[1])
+		difference := AUC(ours[0], ours[1]) - AUC(theirs[0], theirs[1])
 		differences, records = append(differences, difference), append(records, n)
 		mean += float64(difference * n)
 		total += n
@@ -277,7 +277,7 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 
 // standardError returns the standard error of the sum of the samples' means, and its Welch–Satterthwaite degrees of
 // freedom.
-func standardError(samples [][]float64) (deviation, freedom float64, err error) {
+func standardError(samples [][]float64) (deviation, degreesOfFreedom float64, err error) {
 	variance, uncertainty := 0.0, 0.0
 	for _, sample := range samples {
 		n := float64(len(sample))
@@ -305,7 +305,7 @@ func standardError(samples [][]float64) (deviation, freedom float64, err error) 
 // studentQuantile returns the two-sided critical value of Student's t for a confidence in (0, 1). It uses only basic
 // arithmetic, so the result is the same on every machine. Source: Abramowitz & Stegun 1964, 26.7.5, an expansion around
 // the normal distribution.
-func studentQuantile(confidence, freedom float64) float64 {
+func studentQuantile(confidence, degreesOfFreedom float64) float64 {
 	low, high := 0.0, 6.0
 	for range 60 {
 		if middle := (low + high) / 2; normalWithin(middle) < confidence {
@@ -314,7 +314,7 @@ func studentQuantile(confidence, freedom float64) float64 {
 			high = middle
 		}
 	}
-	z, f := low, max(freedom, 1)
+	z, f := low, max(degreesOfFreedom, 1)
 	square := float64(z * z)
 	polynomial := func(coefficients ...float64) float64 { // odd powers of z, highest first
 		sum := 0.0

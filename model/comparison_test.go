@@ -7,7 +7,7 @@ import (
 )
 
 // evaluatePair evaluates two models on the same records, given their logits or predicted numbers.
-func evaluatePair(t *testing.T, schema Schema, metric string, batch Batch, outputs, others []float32) (a, b *Evaluation) {
+func evaluatePair(t *testing.T, schema Schema, metric string, batch Batch, outputs, otherOutputs []float32) (a, b *Evaluation) {
 	t.Helper()
 	evaluate := func(outputs []float32) *Evaluation {
 		m := linear(t, schema)
@@ -24,7 +24,7 @@ func evaluatePair(t *testing.T, schema Schema, metric string, batch Batch, outpu
 		e.Add(params, b)
 		return e
 	}
-	return evaluate(outputs), evaluate(others)
+	return evaluate(outputs), evaluate(otherOutputs)
 }
 
 // The test samples datasets from populations in which the true difference of two models is known, and measures how
@@ -36,7 +36,7 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 		noise         [2]float64
 		factor        float64 // overconfidence of the first model
 	}
-	for name, u := range map[string]population{
+	for name, pop := range map[string]population{
 		"equal models":         {0, 1.5, [2]float64{0.5, 0.5}, 1},
 		"an easy problem":      {0, 4, [2]float64{1, 0.3}, 1},
 		"a rare class":         {-3, 1, [2]float64{0.5, 0.2}, 1},
@@ -44,10 +44,10 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 		"numbers with outlier": {2, 1, [2]float64{1, 2}, 1},
 	} {
 		random := rand.New(rand.NewPCG(1, 2))
-		draw := func(records int, isNumber bool) (b Batch, outputs [2][]float32) {
+		sample := func(records int, isNumber bool) (b Batch, outputs [2][]float32) {
 			b.Rows = records
 			for range records {
-				truth := u.shift + u.spread*random.NormFloat64()
+				truth := pop.shift + pop.spread*random.NormFloat64()
 				if isNumber {
 					b.Targets = append(b.Targets, float32(truth+math.Exp(random.NormFloat64())))
 				} else {
@@ -58,9 +58,9 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 					b.Labels = append(b.Labels, label)
 				}
 				for i := range outputs {
-					x := truth + u.noise[i]*random.NormFloat64()
+					x := truth + pop.noise[i]*random.NormFloat64()
 					if i == 0 {
-						x *= u.factor
+						x *= pop.factor
 					}
 					outputs[i] = append(outputs[i], float32(x))
 				}
@@ -72,7 +72,7 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 			if metric == RMSE {
 				schema = Schema{Features: []Feature{{Scale: 1}}, Label: "y", Target: &Feature{Scale: 1}}
 			}
-			batch, outputs := draw(populationSize, metric == RMSE)
+			batch, outputs := sample(populationSize, metric == RMSE)
 			a, b := evaluatePair(t, schema, metric, batch, outputs[0], outputs[1])
 			all, err := a.Compare(b, confidence)
 			if err != nil {
@@ -81,7 +81,7 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 			for _, records := range []int{60, 300} {
 				covered, compared := 0, 0
 				for range sets {
-					batch, outputs := draw(records, metric == RMSE)
+					batch, outputs := sample(records, metric == RMSE)
 					a, b := evaluatePair(t, schema, metric, batch, outputs[0], outputs[1])
 					c, err := a.Compare(b, confidence)
 					if err != nil {
@@ -91,12 +91,12 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 						covered++
 					}
 				}
-				share := float64(covered) / float64(compared)
-				t.Logf("%-20s %-8s %5d records: %.3f", name, metric, records, share)
+				coverage := float64(covered) / float64(compared)
+				t.Logf("%-20s %-8s %5d records: %.3f", name, metric, records, coverage)
 				// The threshold allows for sampling error and small datasets. Over 3,000 datasets, coverage is at least
 				// 91%.
-				if share < 0.87 || compared < sets/2 {
-					t.Errorf("%s: the interval for %s has coverage %.3f over %d datasets of %d records", name, metric, share, compared, records)
+				if coverage < 0.87 || compared < sets/2 {
+					t.Errorf("%s: the interval for %s has coverage %.3f over %d datasets of %d records", name, metric, coverage, compared, records)
 				}
 			}
 		}
@@ -104,8 +104,8 @@ func TestConfidenceIntervalCoverage(t *testing.T) {
 }
 
 func TestStudentQuantile(t *testing.T) {
-	// Expected values are from scipy 1.16: t.ppf(1/2 + confidence/2, freedom).
-	for _, c := range []struct{ confidence, freedom, want, tolerance float64 }{
+	// Expected values are from scipy 1.16: t.ppf(1/2 + confidence/2, degreesOfFreedom).
+	for _, c := range []struct{ confidence, degreesOfFreedom, want, tolerance float64 }{
 		{0.95, math.Inf(1), 1.959963984540054, 1e-9},
 		{0.999, math.Inf(1), 3.2905267314918945, 1e-9},
 		{0.5, 10, 0.6998120613124323, 1e-4},
@@ -113,8 +113,8 @@ func TestStudentQuantile(t *testing.T) {
 		{0.95, 3, 3.182446305284263, 0.05},
 		{0.99, 30, 2.7499956535670316, 1e-3},
 	} {
-		if got := studentQuantile(c.confidence, c.freedom); math.Abs(got-c.want) > c.tolerance {
-			t.Errorf("%v with %v degrees of freedom: %v, want %v", c.confidence, c.freedom, got, c.want)
+		if got := studentQuantile(c.confidence, c.degreesOfFreedom); math.Abs(got-c.want) > c.tolerance {
+			t.Errorf("%v with %v degrees of freedom: %v, want %v", c.confidence, c.degreesOfFreedom, got, c.want)
 		}
 	}
 }

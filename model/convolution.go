@@ -42,16 +42,20 @@ func (l Layer) shape(in image) (out image, err error) {
 	return out, nil
 }
 
-func (s image) size() int { return s.height * s.width * s.channels }
+func (img image) size() int { return img.height * img.width * img.channels }
 
-func (s image) String() string { return fmt.Sprintf("%d×%d×%d", s.height, s.width, s.channels) }
+func (img image) String() string {
+	return fmt.Sprintf("%d×%d×%d", img.height, img.width, img.channels)
+}
 
 // record returns the values of record r, and pixel returns all channels at one position of a record.
-func (s image) record(values []float32, r int) []float32 { return values[r*s.size() : (r+1)*s.size()] }
+func (img image) record(values []float32, r int) []float32 {
+	return values[r*img.size() : (r+1)*img.size()]
+}
 
-func (s image) pixel(record []float32, y, x int) []float32 {
-	first := (y*s.width + x) * s.channels
-	return record[first : first+s.channels]
+func (img image) pixel(record []float32, y, x int) []float32 {
+	offset := (y*img.width + x) * img.channels
+	return record[offset : offset+img.channels]
 }
 
 // convolution computes activation(patch·weight + bias) for every square patch that fits within the image (stride 1, no
@@ -83,20 +87,20 @@ func (l *convolution) forward(p *pass) []float32 {
 	return out
 }
 
-func (l *convolution) backward(p *pass, grad, delta, below []float32) {
+func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
 	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)
 	patches := resize(&p.scratch[0], numPatches*depth)
 	l.activation.backward(delta, p.out)
 	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows*numPatches, units)
-	clear(below)
+	clear(inputGrad)
 	for r := range p.rows {
-		of := l.out.record(delta, r)
+		recordDelta := l.out.record(delta, r)
 		l.gather(patches, l.in.record(p.in, r))
-		kernel.Gemm(true, false, depth, units, numPatches, patches, depth, of, units, weightGrad, units)
-		if below != nil {
-			kernel.Product(false, true, numPatches, depth, units, of, units, weight, units, patches, depth)
-			l.scatter(l.in.record(below, r), patches)
+		kernel.Gemm(true, false, depth, units, numPatches, patches, depth, recordDelta, units, weightGrad, units)
+		if inputGrad != nil {
+			kernel.Product(false, true, numPatches, depth, units, recordDelta, units, weight, units, patches, depth)
+			l.scatter(l.in.record(inputGrad, r), patches)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func (l *cross) project(p *pass, layer crossLayer, in []float32) (x []float32, w
 	return x, layer.rank
 }
 
-func (l *cross) backward(p *pass, grad, delta, below []float32) {
+func (l *cross) backward(p *pass, grad, delta, inputGrad []float32) {
 	size := len(delta)
 	// first accumulates the gradient that reaches the stack's input through the products. It reuses the last outputs,
 	// which are no longer needed.
@@ -95,8 +95,8 @@ func (l *cross) backward(p *pass, grad, delta, below []float32) {
 		}
 		l.backwardFactor(p, l.layers[i], grad, in, factor, delta)
 	}
-	for j := range below {
-		below[j] = delta[j] + first[j]
+	for j := range inputGrad {
+		inputGrad[j] = delta[j] + first[j]
 	}
 }
 

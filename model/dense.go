@@ -11,7 +11,7 @@ type dense struct {
 
 func (l *dense) width() (inputs, outputs int) { return l.inputs, l.units }
 
-func (l *dense) overwrites() int { return l.weight }
+func (l *dense) overwrittenTensor() int { return l.weight }
 
 func (l *dense) forward(p *pass) []float32 {
 	out := resize(&p.outputs, p.rows*l.units)
@@ -22,11 +22,11 @@ func (l *dense) forward(p *pass) []float32 {
 	return out
 }
 
-func (l *dense) backward(p *pass, grad, delta, below []float32) {
+func (l *dense) backward(p *pass, grad, delta, inputGrad []float32) {
 	l.activation.backward(delta, p.out)
 	l.gradient(p, grad, delta)
-	if below != nil {
-		kernel.Product(false, true, p.rows, l.inputs, l.units, delta, l.units, p.model.slice(p.params, l.weight), l.units, below, l.inputs)
+	if inputGrad != nil {
+		kernel.Product(false, true, p.rows, l.inputs, l.units, delta, l.units, p.model.slice(p.params, l.weight), l.units, inputGrad, l.inputs)
 	}
 }
 
@@ -34,7 +34,7 @@ func (l *dense) backward(p *pass, grad, delta, below []float32) {
 func (l *dense) gradient(p *pass, grad, delta []float32) {
 	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows, l.units)
 	multiply := kernel.Gemm
-	if p.fresh {
+	if p.overwrite {
 		multiply = kernel.Product
 	}
 	if l.inputs > 0 {

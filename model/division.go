@@ -15,7 +15,7 @@ import (
 // Together, the shards compute bit for bit the gradient of Model.Gradient. They divide columns, records and layers, but
 // every sum remains one chain in its usual order, which each shard continues from its predecessor (G1).
 type Division struct {
-	whole        *Model
+	unsharded    *Model
 	microBatches int
 	shards       []*Model // the part of the model that each shard computes
 	columns      [][]span // by shard and tensor
@@ -32,7 +32,7 @@ func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 	if err := p.Validate(spec); err != nil {
 		return nil, err
 	}
-	d := &Division{whole: m, microBatches: max(p.MicroBatches, 1), offsets: []int{0}}
+	d := &Division{unsharded: m, microBatches: max(p.MicroBatches, 1), offsets: []int{0}}
 	switch {
 	case !p.Active():
 		d.add(*m, d.all(0, len(m.tensors)))
@@ -48,9 +48,9 @@ func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 
 // all returns all columns of the tensors [first, end), and none of the others.
 func (d *Division) all(first, end int) []span {
-	columns := make([]span, len(d.whole.tensors))
+	columns := make([]span, len(d.unsharded.tensors))
 	for i := first; i < end; i++ {
-		columns[i].end = d.whole.tensors[i].columns()
+		columns[i].end = d.unsharded.tensors[i].columns()
 	}
 	return columns
 }
@@ -65,7 +65,7 @@ func (t *Tensor) columns() int {
 
 // add appends a shard that owns the given columns of the model's tensors.
 func (d *Division) add(shard Model, columns []span) {
-	shard.tensors = slices.Clone(d.whole.tensors)
+	shard.tensors = slices.Clone(d.unsharded.tensors)
 	shard.size = 0
 	for i := range shard.tensors {
 		t := &shard.tensors[i]
@@ -76,8 +76,8 @@ func (d *Division) add(shard Model, columns []span) {
 		t.Offset = shard.size
 		shard.size += t.Size
 	}
-	if d.whole.isProgram() { // A program is never sharded.
-		shard.size += d.whole.reserved()
+	if d.unsharded.isProgram() { // A program is never sharded.
+		shard.size += d.unsharded.reserved()
 	}
 	d.shards, d.columns = append(d.shards, &shard), append(d.columns, columns)
 	d.offsets = append(d.offsets, d.offsets[len(d.offsets)-1]+shard.size)
@@ -94,19 +94,19 @@ func (d *Division) Ends() []int { return d.offsets[1:] }
 
 // forEachRun splits the range [first, end) of the sharded vector into runs that are also contiguous in the unsharded
 // vector. It calls visit with each run's offset in both vectors and its length.
-func (d *Division) forEachRun(first, end int, visit func(index, whole, n int)) {
+func (d *Division) forEachRun(first, end int, visit func(index, unshardedIndex, n int)) {
 	for s, shard := range d.shards {
 		for i := range shard.tensors {
-			t, of := &shard.tensors[i], &d.whole.tensors[i]
+			t, fullTensor := &shard.tensors[i], &d.unsharded.tensors[i]
 			start := d.offsets[s] + t.Offset
-			width, stride := d.columns[s][i].width(), of.columns()
+			width, stride := d.columns[s][i].width(), fullTensor.columns()
 			if width == stride {
 				width, stride = t.Size, t.Size // a single run
 			}
 			for index := max(first, start); index < min(end, start+t.Size); {
 				row, column := (index-start)/width, (index-start)%width
 				n := min(width-column, end-index)
-				visit(index, of.Offset+row*stride+d.columns[s][i].first+column, n)
+				visit(index, fullTensor.Offset+row*stride+d.columns[s][i].first+column, n)
 				index += n
 			}
 		}
@@ -116,13 +116,13 @@ func (d *Division) forEachRun(first, end int, visit func(index, whole, n int)) {
 // Initialize writes the initial values of the sharded vector from offset first; see Model.Initialize.
 func (d *Division) Initialize(dst []float32, first int, seed uint64) {
 	d.forEachRun(first, first+len(dst), func(index, whole, n int) {
-		d.whole.Initialize(dst[index-first:][:n], whole, seed)
+		d.unsharded.Initialize(dst[index-first:][:n], whole, seed)
 	})
 }
 
 // Join reorders sharded parameters into the unsharded layout. The result may alias params.
 func (d *Division) Join(params []float32) []float32 {
-	d.whole.checkLength("params", len(params), d.whole.size)
+	d.unsharded.checkLength("params", len(params), d.unsharded.size)
 	if len(d.shards) == 1 {
 		return params
 	}
@@ -140,8 +140,8 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 	h := sha256.New()
 	var buffer [4096]byte
 	var block, part []float32
-	for i := range d.whole.tensors {
-		t := &d.whole.tensors[i]
+	for i := range d.unsharded.tensors {
+		t := &d.unsharded.tensors[i]
 		h.Write(t.appendHead(buffer[:0]))
 		columns := t.columns()
 		rows := t.Size / columns
@@ -149,19 +149,19 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 			n = min(rows-row, max(digestBlock/columns, 1))
 			block = resize(&block, n*columns)
 			for s, shard := range d.shards {
-				own := d.columns[s][i]
-				if own.width() == 0 {
+				cols := d.columns[s][i]
+				if cols.width() == 0 {
 					continue
 				}
 				values := block
-				if own.width() < columns {
-					values = resize(&part, n*own.width())
+				if cols.width() < columns {
+					values = resize(&part, n*cols.width())
 				}
-				if err := read(values, d.offsets[s]+shard.tensors[i].Offset+row*own.width()); err != nil {
+				if err := read(values, d.offsets[s]+shard.tensors[i].Offset+row*cols.width()); err != nil {
 					return "", err
 				}
-				if own.width() < columns {
-					own.insert(block, values, n, columns)
+				if cols.width() < columns {
+					cols.insert(block, values, n, columns)
 				}
 			}
 			hashValues(h, buffer[:], block)
@@ -210,9 +210,9 @@ func (d *Division) Gradient(ws *Workspace, shard int, x Exchange, params []float
 // InOnePiece returns a copy of the division that does not use micro-batches. Its loss is then also bit-for-bit
 // identical to that of Model.Gradient, which sums in record order.
 func (d *Division) InOnePiece() *Division {
-	whole := *d
-	whole.microBatches = 1
-	return &whole
+	unsplit := *d
+	unsplit.microBatches = 1
+	return &unsplit
 }
 
 // shardLink is a shard's end of an Exchange during one batch. Errors are sticky: after the first, it does nothing, and
@@ -222,13 +222,13 @@ type shardLink struct {
 	err      error
 }
 
-func (l *shardLink) post(phase int, values []float32) {
+func (l *shardLink) send(phase int, values []float32) {
 	if l.err == nil && len(values) > 0 {
 		l.err = l.exchange.Post(phase, values)
 	}
 }
 
-func (l *shardLink) take(shard, phase int, dst []float32) {
+func (l *shardLink) receive(shard, phase int, dst []float32) {
 	if l.err == nil && len(dst) > 0 {
 		l.err = l.exchange.Take(shard, phase, dst)
 	}

@@ -30,43 +30,43 @@ type endpoint struct {
 	shard int
 }
 
-func (s endpoint) Post(phase int, values []float32) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	name := [2]int{s.shard, phase}
-	if s.posted[name] != nil {
-		s.failure = fmt.Errorf("shard %d posts twice in phase %d", s.shard, phase)
+func (e endpoint) Post(phase int, values []float32) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	name := [2]int{e.shard, phase}
+	if e.posted[name] != nil {
+		e.failure = fmt.Errorf("shard %d posts twice in phase %d", e.shard, phase)
 	}
-	s.posted[name] = slices.Clone(values)
-	s.changed.Broadcast()
-	return s.failure
+	e.posted[name] = slices.Clone(values)
+	e.changed.Broadcast()
+	return e.failure
 }
 
-func (s endpoint) Take(shard, phase int, dst []float32) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (e endpoint) Take(shard, phase int, dst []float32) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	name := [2]int{shard, phase}
-	for s.posted[name] == nil && s.failure == nil {
-		s.changed.Wait()
+	for e.posted[name] == nil && e.failure == nil {
+		e.changed.Wait()
 	}
-	if s.failure == nil && len(s.posted[name]) != len(dst) {
-		s.failure = fmt.Errorf("shard %d posted %d values in phase %d, but the receiver expects %d", shard, len(s.posted[name]), phase, len(dst))
+	if e.failure == nil && len(e.posted[name]) != len(dst) {
+		e.failure = fmt.Errorf("shard %d posted %d values in phase %d, but the receiver expects %d", shard, len(e.posted[name]), phase, len(dst))
 	}
-	copy(dst, s.posted[name])
-	return s.failure
+	copy(dst, e.posted[name])
+	return e.failure
 }
 
 // groupGradient runs all shards of a group concurrently on a batch, each with separate buffers.
-func groupGradient(t *testing.T, d *Division, spaces []*Workspace, params []float32, b Batch) (losses []float64, grad []float32) {
+func groupGradient(t *testing.T, d *Division, workspaces []*Workspace, params []float32, b Batch) (losses []float64, grad []float32) {
 	t.Helper()
 	losses, grad = make([]float64, d.NumShards()), make([]float32, len(params))
-	x := newMailbox()
+	box := newMailbox()
 	var running sync.WaitGroup
 	for s := range d.NumShards() {
 		running.Go(func() {
 			first, end := d.Range(s)
 			var err error
-			if losses[s], err = d.Gradient(spaces[s], s, endpoint{x, s}, slices.Clone(params[first:end]), b, grad[first:end]); err != nil {
+			if losses[s], err = d.Gradient(workspaces[s], s, endpoint{box, s}, slices.Clone(params[first:end]), b, grad[first:end]); err != nil {
 				t.Errorf("shard %d: %v", s, err)
 			}
 		})
@@ -114,15 +114,15 @@ func TestShardedModelMatchesUnsharded(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				divided := make([]float32, m.NumParameters())
-				d.Initialize(divided[:7], 0, 5)
-				d.Initialize(divided[7:], 7, 5)
-				for i := range divided {
-					divided[i] += 0.1 * float32(rng.NormFloat64())
+				sharded := make([]float32, m.NumParameters())
+				d.Initialize(sharded[:7], 0, 5)
+				d.Initialize(sharded[7:], 7, 5)
+				for i := range sharded {
+					sharded[i] += 0.1 * float32(rng.NormFloat64())
 				}
-				params := slices.Clone(d.Join(divided))
+				params := slices.Clone(d.Join(sharded))
 				digest, err := d.Digest(func(dst []float32, first int) error {
-					copy(dst, divided[first:first+len(dst)])
+					copy(dst, sharded[first:first+len(dst)])
 					return nil
 				})
 				if err != nil || digest != m.Digest(params) {
@@ -136,12 +136,12 @@ func TestShardedModelMatchesUnsharded(t *testing.T) {
 				for _, rows := range []int{11, 32, 1, 0, 2} {
 					b := randomBatch(rng, m, rows)
 					loss := m.Gradient(NewWorkspace(), params, b, want)
-					losses, grad := groupGradient(t, d.InOnePiece(), spaces, divided, b)
+					losses, grad := groupGradient(t, d.InOnePiece(), spaces, sharded, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != loss || slices.Max(losses) != loss {
 						t.Errorf("%d records: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
 					// Micro-batch losses are summed separately, which rounds differently.
-					losses, grad = groupGradient(t, d, spaces, divided, b)
+					losses, grad = groupGradient(t, d, spaces, sharded, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != slices.Max(losses) || !(losses[0] >= loss*(1-1e-14) && losses[0] <= loss*(1+1e-14)) {
 						t.Errorf("%d records in micro-batches: gradient or loss differs: got losses %v, want %v", rows, losses, loss)
 					}
@@ -154,18 +154,18 @@ func TestShardedModelMatchesUnsharded(t *testing.T) {
 func TestShardedInitializationMatchesUnsharded(t *testing.T) {
 	spec := shardedSpecs[3]
 	m := mustNew(t, spec, 12, 3)
-	whole := make([]float32, m.NumParameters())
-	m.Initialize(whole, 0, 42)
+	unsharded := make([]float32, m.NumParameters())
+	m.Initialize(unsharded, 0, 42)
 	for _, p := range []Parallel{{Shards: 3, Split: SplitLayers}, {Shards: 3, Split: SplitPipeline}} {
 		d, err := m.Divide(p, spec)
 		if err != nil {
 			t.Fatal(err)
 		}
-		divided := make([]float32, len(whole))
+		divided := make([]float32, len(unsharded))
 		for first := 0; first < len(divided); first += 17 {
 			d.Initialize(divided[first:min(first+17, len(divided))], first, 42)
 		}
-		if !slices.Equal(d.Join(divided), whole) {
+		if !slices.Equal(d.Join(divided), unsharded) {
 			t.Errorf("%v: initial parameters differ from the unsharded model", p)
 		}
 	}
@@ -176,8 +176,8 @@ func TestShardReturnsExchangeError(t *testing.T) {
 	spec := shardedSpecs[3]
 	m := mustNew(t, spec, 12, 3)
 	b := randomBatch(rand.New(rand.NewPCG(1, 2)), m, 8)
-	broken := newMailbox()
-	broken.failure = errors.New("cut")
+	failing := newMailbox()
+	failing.failure = errors.New("cut")
 	for _, p := range []Parallel{{Shards: 2, Split: SplitLayers}, {Shards: 2, Split: SplitPipeline, MicroBatches: 3}} {
 		d, err := m.Divide(p, spec)
 		if err != nil {
@@ -186,7 +186,7 @@ func TestShardReturnsExchangeError(t *testing.T) {
 		for s := range d.NumShards() {
 			first, end := d.Range(s)
 			params, grad := make([]float32, end-first), make([]float32, end-first)
-			if _, err := d.Gradient(NewWorkspace(), s, endpoint{broken, s}, params, b, grad); !errors.Is(err, broken.failure) {
+			if _, err := d.Gradient(NewWorkspace(), s, endpoint{failing, s}, params, b, grad); !errors.Is(err, failing.failure) {
 				t.Errorf("%v, shard %d: error %v", p, s, err)
 			}
 		}

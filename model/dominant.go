@@ -27,11 +27,11 @@ func (e *Evaluation) findWorst(b Batch, outputs []float32) {
 	width := len(outputs) / b.Rows
 	gradient := make([]float32, width)
 	for r := range b.Rows {
-		of, loss := outputs[r*width:(r+1)*width], 0.0
+		row, loss := outputs[r*width:(r+1)*width], 0.0
 		if e.model.loss.metrics == regressionMetrics {
-			loss = squaredErrors(of, b.Targets[r:r+1], gradient)
-		} else if choice, _ := choose(of); choice != int(b.Labels[r]) { // The loss of a correct prediction is too small to matter.
-			loss = logLosses(of, b.Labels[r:r+1], gradient)
+			loss = squaredErrors(row, b.Targets[r:r+1], gradient)
+		} else if predicted, _ := predictClass(row); predicted != int(b.Labels[r]) { // The loss of a correct prediction is too small to matter.
+			loss = logLosses(row, b.Labels[r:r+1], gradient)
 		}
 		if loss > e.worstLoss {
 			e.worst, e.worstLoss = e.records+r, loss
@@ -44,10 +44,10 @@ func (e *Evaluation) Dominant() (d Dominance, found bool) {
 	if e.records < minDominated || !(2*e.worstLoss > e.loss) {
 		return d, false
 	}
-	others := max(e.loss-e.worstLoss, 0) / float64(e.records-1)
-	d = Dominance{Record: e.worst, Share: e.worstLoss / e.loss, Metric: LogLoss, Without: others}
+	meanOtherLoss := max(e.loss-e.worstLoss, 0) / float64(e.records-1)
+	d = Dominance{Record: e.worst, Share: e.worstLoss / e.loss, Metric: LogLoss, Without: meanOtherLoss}
 	if e.model.loss.metrics == regressionMetrics {
-		d.Metric, d.Without = RMSE, math.Sqrt(others)/float64(e.model.target.Scale)
+		d.Metric, d.Without = RMSE, math.Sqrt(meanOtherLoss)/float64(e.model.target.Scale)
 		return d, true
 	}
 	return d, e.worstLoss >= minDominantLogLoss

@@ -19,20 +19,20 @@ func (l *dropout) forward(p *pass) []float32 {
 		return p.in
 	}
 	factors, out := resize(&p.scratch[0], len(p.in)), resize(&p.outputs, len(p.in))
-	random.Uniform(factors, p.draws, p.first)
-	limit, kept := float32(2*l.rate)-1, 1/(1-l.rate) // Draws are in [-1, 1).
+	random.Uniform(factors, p.randomKey, p.randomOffset)
+	limit, keepScale := float32(2*l.rate)-1, 1/(1-l.rate) // Draws are in [-1, 1).
 	for i, draw := range factors {
 		factors[i] = 0
 		if draw >= limit {
-			factors[i] = kept
+			factors[i] = keepScale
 		}
 		out[i] = p.in[i] * factors[i]
 	}
 	return out
 }
 
-func (l *dropout) backward(p *pass, _, delta, below []float32) {
-	for i := range below {
-		below[i] = delta[i] * p.scratch[0][i]
+func (l *dropout) backward(p *pass, _, delta, inputGrad []float32) {
+	for i := range inputGrad {
+		inputGrad[i] = delta[i] * p.scratch[0][i]
 	}
 }

@@ -85,23 +85,23 @@ func (m *Model) addEmbeddings(embeddings []Embedding, schema Schema) error {
 
 // find returns the index of the embedding's category.
 func (e Embedding) find(schema Schema, categories []Category) (int, error) {
-	wanted, err := ParseCategory(e.Category)
+	target, err := ParseCategory(e.Category)
 	if err != nil {
 		return 0, err
 	}
-	schema.inheritDateOrders(wanted)
-	index := slices.IndexFunc(categories, func(c Category) bool { return c.String() == wanted.String() })
+	schema.inheritDateOrders(target)
+	index := slices.IndexFunc(categories, func(c Category) bool { return c.String() == target.String() })
 	if index < 0 {
-		var reading []int
+		var matches []int
 		for i, c := range categories {
 			if len(c.Terms) == 1 && c.Terms[0].Column == e.Category {
-				reading = append(reading, i)
+				matches = append(matches, i)
 			}
 		}
-		if len(reading) != 1 {
-			return 0, missingCategory(e, categories, len(reading))
+		if len(matches) != 1 {
+			return 0, missingCategory(e, categories, len(matches))
 		}
-		index = reading[0]
+		index = matches[0]
 	}
 	if e.Length == 0 && categories[index].IsList() {
 		return 0, fmt.Errorf("%s can have several values per record; set the maximum list length, such as length=50", categories[index])
@@ -109,7 +109,7 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 	return index, nil
 }
 
-func missingCategory(e Embedding, categories []Category, reading int) error {
+func missingCategory(e Embedding, categories []Category, numMatches int) error {
 	var values []string
 	for _, c := range categories {
 		values = append(values, c.String())
@@ -118,12 +118,12 @@ func missingCategory(e Embedding, categories []Category, reading int) error {
 	if len(values) > 0 {
 		known = " (current categories: " + strings.Join(values, ", ") + ")"
 	}
-	if reading > 1 {
+	if numMatches > 1 {
 		return fmt.Errorf("column %q is ambiguous: several entries of 'categories' use it; specify one entry exactly as written in the split step%s", e.Category, known)
 	}
 	text := e.Category
 	if e.Length > 0 && !strings.Contains(text, "(") {
-		text = fmt.Sprintf("%s(%s) for a list, or words(%[2]s) for sentences,", each, text)
+		text = fmt.Sprintf("%s(%s) for a list, or words(%[2]s) for sentences,", eachFunction, text)
 	}
 	return fmt.Errorf("the data has no category %q; add %s to 'categories' in the split step%s", e.Category, text, known)
 }
@@ -210,13 +210,13 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	m.checkLength("mask", len(mask), b.Rows*length)
 	for r := range b.Rows {
 		indices := m.rowIndices(e, &b, r)
-		empty := length - len(indices)
+		padding := length - len(indices)
 		to, present := values[r*length*d:(r+1)*length*d], mask[r*length:(r+1)*length]
-		clear(to[:empty*d])
-		clear(present[:empty])
+		clear(to[:padding*d])
+		clear(present[:padding])
 		for j, index := range indices {
-			copy(to[(empty+j)*d:(empty+j+1)*d], b.Table[int(index)*width:])
-			present[empty+j] = 1
+			copy(to[(padding+j)*d:(padding+j+1)*d], b.Table[int(index)*width:])
+			present[padding+j] = 1
 		}
 	}
 }

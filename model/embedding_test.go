@@ -77,17 +77,17 @@ func TestEmbedGradientMatchesFiniteDifferences(t *testing.T) {
 
 func TestShortenPreservesEmbeddings(t *testing.T) {
 	m, b := sessionBatch(t, Embedding{Name: "items", Category: "items", Dimension: 2, Length: 2}, Embedding{Name: "place", Category: "city", Dimension: 1})
-	short := m.Shorten(b, new(Batch))
-	if want := []uint32{1, 2, 3, 4, 1, 3}; !slices.Equal(short.Categories, want) {
-		t.Errorf("got indices %v, want %v (the last two items and the cities)", short.Categories, want)
+	shortened := m.Shorten(b, new(Batch))
+	if want := []uint32{1, 2, 3, 4, 1, 3}; !slices.Equal(shortened.Categories, want) {
+		t.Errorf("got indices %v, want %v (the last two items and the cities)", shortened.Categories, want)
 	}
 	for i, e := range m.Embeddings() {
-		whole, part := make([]float32, 3*e.Rows()*e.Dimension), make([]float32, 3*e.Rows()*e.Dimension)
+		want, got := make([]float32, 3*e.Rows()*e.Dimension), make([]float32, 3*e.Rows()*e.Dimension)
 		mask := make([]float32, 3*e.Length)
-		m.Embed(i, b, whole, mask)
-		m.Embed(i, short, part, mask)
-		if !slices.Equal(whole, part) {
-			t.Errorf("%s: got %v for the shortened batch, want %v", e.Name, part, whole)
+		m.Embed(i, b, want, mask)
+		m.Embed(i, shortened, got, mask)
+		if !slices.Equal(want, got) {
+			t.Errorf("%s: got %v for the shortened batch, want %v", e.Name, got, want)
 		}
 	}
 }
@@ -126,10 +126,10 @@ func TestReadingDropsUnusedCategories(t *testing.T) {
 }
 
 func TestLayoutsDifferByTheirEmbeddings(t *testing.T) {
-	before := &Layout{Embeddings: []Embedding{{"a", "items", 8, 5}, {"b", "city", 2, 0}}}
+	base := &Layout{Embeddings: []Embedding{{"a", "items", 8, 5}, {"b", "city", 2, 0}}}
 	now := &Layout{Embeddings: []Embedding{{"a", "items", 16, 5}, {"b", "town", 2, 0}}}
 	const want = "embedding a of items changed shape from [5 8] to [5 16], embedding b of city was removed, embedding b of town was added"
-	if got := before.Difference(now); got != want || before.Difference(before) != "" {
+	if got := base.Difference(now); got != want || base.Difference(base) != "" {
 		t.Errorf("got difference %q, want %q", got, want)
 	}
 }

@@ -95,8 +95,8 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	}
 	for r, label := range b.Labels {
 		width := len(outputs) / b.Rows
-		choice, margin := choose(outputs[r*width : (r+1)*width])
-		if choice == int(label) {
+		predicted, margin := predictClass(outputs[r*width : (r+1)*width])
+		if predicted == int(label) {
 			e.correct++
 		}
 		if e.model.classes == 2 {
@@ -139,18 +139,18 @@ func (e *Evaluation) addProbabilities(b Batch, outputs []float32) {
 	classes := len(e.scores)
 	kernel.Softmax(outputs, outputs, b.Rows, classes)
 	for i, p := range outputs {
-		is := 0
+		isPositive := 0
 		if int(b.Labels[i/classes]) == i%classes {
-			is = 1
+			isPositive = 1
 		}
-		of := &e.scores[i%classes][is]
-		*of = append(*of, p)
+		scores := &e.scores[i%classes][isPositive]
+		*scores = append(*scores, p)
 	}
 }
 
-// choose returns the most probable class, or the first of several. With two classes, it also returns the logit margin
+// predictClass returns the most probable class, or the first of several. With two classes, it also returns the logit margin
 // of the second; a single output already is that margin.
-func choose(outputs []float32) (class int, margin float32) {
+func predictClass(outputs []float32) (class int, margin float32) {
 	switch len(outputs) {
 	case 1:
 		margin = outputs[0]
@@ -227,18 +227,18 @@ func (e *Evaluation) auc() (mean float64, ok bool) {
 func AUC(negative, positive []float32) float64 {
 	slices.Sort(negative)
 	slices.Sort(positive)
-	var halves uint64 // twice the number of correctly ordered pairs
-	below, notAbove := 0, 0
+	var twiceOrdered uint64 // twice the number of correctly ordered pairs
+	numLess, numLessOrEqual := 0, 0
 	for _, score := range positive {
-		for below < len(negative) && negative[below] < score {
-			below++
+		for numLess < len(negative) && negative[numLess] < score {
+			numLess++
 		}
-		for notAbove < len(negative) && negative[notAbove] <= score {
-			notAbove++
+		for numLessOrEqual < len(negative) && negative[numLessOrEqual] <= score {
+			numLessOrEqual++
 		}
-		halves += uint64(below) + uint64(notAbove)
+		twiceOrdered += uint64(numLess) + uint64(numLessOrEqual)
 	}
-	return float64(halves) / 2 / float64(len(negative)) / float64(len(positive))
+	return float64(twiceOrdered) / 2 / float64(len(negative)) / float64(len(positive))
 }
 
 // groupAUC returns the mean AUC of the groups that have both classes, weighted by size (GAUC, Zhou et al. 2018). It
@@ -249,10 +249,10 @@ func groupAUC(records []groupedScore) (mean float64, ok bool) {
 	})
 	var scores [2][]float32
 	counted := 0
-	for first := 0; first < len(records); {
+	for start := 0; start < len(records); {
 		scores[0], scores[1] = scores[0][:0], scores[1][:0]
-		for group := records[first].group; first < len(records) && records[first].group == group; first++ {
-			scores[records[first].class] = append(scores[records[first].class], records[first].score)
+		for group := records[start].group; start < len(records) && records[start].group == group; start++ {
+			scores[records[start].class] = append(scores[records[start].class], records[start].score)
 		}
 		if n := len(scores[0]) + len(scores[1]); len(scores[0]) > 0 && len(scores[1]) > 0 {
 			mean += float64(AUC(scores[0], scores[1]) * float64(n))
@@ -279,14 +279,14 @@ func calibrate(negative, positive []float32) (ratio, calibrationError float64) {
 	records := len(negative) + len(positive)
 	size, total := (records+calibrationBins-1)/calibrationBins, 0.0
 	for next := [2]int{}; next[0]+next[1] < records; {
-		sum, begin, last := 0.0, next, float32(0)
+		sum, start, last := 0.0, next, float32(0)
 		for next[0]+next[1] < records {
 			class := 0
 			if next[0] == len(negative) || next[1] < len(positive) && positive[next[1]] < negative[next[0]] {
 				class = 1
 			}
 			logit := logits[class][next[class]]
-			if next[0]+next[1]-begin[0]-begin[1] >= size && logit != last {
+			if next[0]+next[1]-start[0]-start[1] >= size && logit != last {
 				break
 			}
 			sum += float64(probabilities[class][next[class]])
@@ -294,7 +294,7 @@ func calibrate(negative, positive []float32) (ratio, calibrationError float64) {
 			next[class]++
 		}
 		total += sum
-		calibrationError += math.Abs(sum-float64(next[1]-begin[1])) / float64(records)
+		calibrationError += math.Abs(sum-float64(next[1]-start[1])) / float64(records)
 	}
 	return total / float64(len(positive)), calibrationError
 }

@@ -85,8 +85,8 @@ func TestCalibration(t *testing.T) {
 	repeat := func(logit float32, n int) []float32 { return slices.Repeat([]float32{logit}, n) }
 	log3 := float32(math.Log(3)) // the logit of 3/4
 	for name, c := range map[string]struct {
-		negative, positive []float32
-		ratio, failure     float64
+		negative, positive      []float32
+		ratio, calibrationError float64
 	}{
 		"constant and calibrated": {repeat(-log3, 300), repeat(-log3, 100), 1, 0},
 		"calibrated only on average": {
@@ -94,8 +94,8 @@ func TestCalibration(t *testing.T) {
 		},
 		"twice as high": {repeat(0, 300), repeat(0, 100), 2, 0.25},
 	} {
-		if ratio, calibrationError := calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(calibrationError-c.failure) > 1e-6 {
-			t.Errorf("%s: ratio %v and error %v, want %v and %v", name, ratio, calibrationError, c.ratio, c.failure)
+		if ratio, calibrationError := calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(calibrationError-c.calibrationError) > 1e-6 {
+			t.Errorf("%s: ratio %v and error %v, want %v and %v", name, ratio, calibrationError, c.ratio, c.calibrationError)
 		}
 	}
 }

@@ -5,9 +5,9 @@ import "fmt"
 // Workspace holds the buffers of a computation: every layer's outputs and gradients for one batch. It grows to the
 // largest batch and is then reused, so a training step does not allocate. It is not safe for concurrent use.
 type Workspace struct {
-	passes []pass // one per layer
-	deltas [2][]float32
-	fresh  bool // the gradient is not yet accumulated; see overwriter
+	passes    []pass // one per layer
+	deltas    [2][]float32
+	overwrite bool // the gradient is not yet accumulated; see overwriter
 
 	lossScratch []float32 // for Loss.eval
 
@@ -48,12 +48,12 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
 	loss = m.evalLoss(m.loss, ws, b, delta, delta)
 	m.clearSums(grad)
-	ws.fresh = true
+	ws.overwrite = true
 	if m.categories > 0 {
 		m.tableGradient(ws, gathered, delta)
 	}
-	if below := m.backwardLayers(ws, grad, delta); below != nil {
-		m.factorGradient(ws, gathered, below)
+	if inputGrad := m.backwardLayers(ws, grad, delta); inputGrad != nil {
+		m.factorGradient(ws, gathered, inputGrad)
 	}
 	if b.Bags != nil {
 		m.scatter(ws, b)

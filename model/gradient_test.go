@@ -31,7 +31,7 @@ func randomBatch(rng *rand.Rand, m *Model, rows int) Batch {
 	return b
 }
 
-func initialized(m *Model, rng *rand.Rand) []float32 {
+func randomParams(m *Model, rng *rand.Rand) []float32 {
 	params := make([]float32, m.NumParameters())
 	m.Initialize(params, 0, rng.Uint64())
 	for i := range params {
@@ -92,7 +92,7 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 				features = shapeOf(spec.Image).size()
 			}
 			m := mustNew(t, spec, features, classes)
-			params, b := initialized(m, rng), randomBatch(rng, m, 11)
+			params, b := randomParams(m, rng), randomBatch(rng, m, 11)
 			grad := make([]float32, len(params))
 			grad[0] = 1e9 // must be overwritten
 			got := m.Gradient(NewWorkspace(), params, b, grad)
@@ -107,13 +107,13 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 			// A step of 1e-6 in float64 has an error near 1e-9, so the tolerance covers only float32 rounding.
 			const h = 1e-6
 			for i := range params {
-				was := exact[i]
-				exact[i] = was + h
-				above := referenceLoss(m, exact, b)
-				exact[i] = was - h
-				below := referenceLoss(m, exact, b)
-				exact[i] = was
-				if want := (above - below) / (2 * h); math.Abs(float64(grad[i])-want) > 1e-4 {
+				original := exact[i]
+				exact[i] = original + h
+				lossPlus := referenceLoss(m, exact, b)
+				exact[i] = original - h
+				lossMinus := referenceLoss(m, exact, b)
+				exact[i] = original
+				if want := (lossPlus - lossMinus) / (2 * h); math.Abs(float64(grad[i])-want) > 1e-4 {
 					t.Errorf("gradient[%d] = %v, want %v", i, grad[i], want)
 				}
 			}
@@ -125,7 +125,7 @@ func TestGradientEqualsFiniteDifferences(t *testing.T) {
 func TestPredictAgreesWithLoss(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 8}}}, 5, 4)
-	params, b := initialized(m, rng), randomBatch(rng, m, 20)
+	params, b := randomParams(m, rng), randomBatch(rng, m, 20)
 	ws := NewWorkspace()
 	probabilities := make([]float32, b.Rows*m.NumClasses())
 	m.Predict(ws, params, b, probabilities)
@@ -146,8 +146,8 @@ func TestPredictAgreesWithLoss(t *testing.T) {
 	if accuracy := e.Metrics()["accuracy"]; math.Abs(got-want) > 1e-5*want || accuracy != float64(wantCorrect)/20 {
 		t.Errorf("score: loss %v and accuracy %v, want %v and %d correct", got, accuracy, want, wantCorrect)
 	}
-	if trained := m.Gradient(ws, params, b, make([]float32, len(params))); trained != got {
-		t.Errorf("loss %v in training, %v in evaluation", trained, got)
+	if trainLoss := m.Gradient(ws, params, b, make([]float32, len(params))); trainLoss != got {
+		t.Errorf("loss %v in training, %v in evaluation", trainLoss, got)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestSteadyStateAllocatesNothing(t *testing.T) {
 	}()
 	rng := rand.New(rand.NewPCG(5, 6))
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 32}, {Type: "dense", Units: 16}}}, 24, 10)
-	params, b, ws := initialized(m, rng), randomBatch(rng, m, 32), NewWorkspace()
+	params, b, ws := randomParams(m, rng), randomBatch(rng, m, 32), NewWorkspace()
 	grad, out := make([]float32, len(params)), make([]float32, 32*10)
 	small := b
 	small.Rows, small.Features, small.Labels = 3, b.Features[:3*24], b.Labels[:3]
@@ -192,7 +192,7 @@ func BenchmarkGradient(b *testing.B) {
 		b.Run(fmt.Sprintf("units=%d/rows=32", units), func(b *testing.B) {
 			rng := rand.New(rand.NewPCG(7, 8))
 			m := mustNew(b, Spec{Layers: []Layer{{Type: "dense", Units: units}}}, 64, 10)
-			params, batch, ws := initialized(m, rng), randomBatch(rng, m, 32), NewWorkspace()
+			params, batch, ws := randomParams(m, rng), randomBatch(rng, m, 32), NewWorkspace()
 			grad := make([]float32, len(params))
 			b.ReportAllocs()
 			for b.Loop() {

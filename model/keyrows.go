@@ -13,14 +13,14 @@ func (k *Keys) AppendRows(dst []uint64, rows int, values [][]uint64) []uint64 {
 			column, from := k.find(term)
 			terms, step := values[column], len(k.columns[column].values)
 			if n == 0 {
-				for at := i; at < len(keys); at += width {
-					keys[at] = mix64(c.salt ^ terms[from])
+				for pos := i; pos < len(keys); pos += width {
+					keys[pos] = mix64(c.salt ^ terms[from])
 					from += step
 				}
 				continue
 			}
-			for at := i; at < len(keys); at += width {
-				keys[at] = mix64(keys[at] ^ terms[from])
+			for pos := i; pos < len(keys); pos += width {
+				keys[pos] = mix64(keys[pos] ^ terms[from])
 				from += step
 			}
 		}

@@ -31,10 +31,10 @@ type keyColumn struct {
 	isName bool // fast path: the only term hashes the field as is
 	// isQuantity reports that all values are numbers or times.
 	isQuantity bool
-	// spellings counts values with several spellings, as normalized by the term speller. It is nil unless
+	// spellings counts values with several spellings, as normalized by spellingTerm. It is nil unless
 	// CountSpellings was called.
-	spellings *Spellings
-	speller   *Term
+	spellings    *Spellings
+	spellingTerm *Term
 }
 
 // boundCategory points to the current values of a category's terms.
@@ -54,7 +54,7 @@ func ParseCategories(definitions []string) ([]Category, error) {
 		if categories[i], err = ParseCategory(text); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(categories[:i], func(c Category) bool { return c.String() == categories[i].String() }) {
+		if slices.ContainsFunc(categories[:i], func(parser Category) bool { return parser.String() == categories[i].String() }) {
 			return nil, fmt.Errorf("category %q is listed twice", text)
 		}
 	}
@@ -106,20 +106,20 @@ func (k *Keys) UseMarkers(markers Markers, quantities []string) {
 }
 
 // find returns the index of a term in the column, or -1.
-func (b *keyColumn) find(term *Term) int {
-	return slices.IndexFunc(b.terms, func(t Term) bool { return t.same(term) })
+func (c *keyColumn) find(term *Term) int {
+	return slices.IndexFunc(c.terms, func(t Term) bool { return t.equivalent(term) })
 }
 
 // add adds a term that reads the column.
-func (b *keyColumn) add(term Term) {
-	b.terms = append(b.terms, term)
-	b.isName = len(b.terms) == 1 && !term.IsList() && (term.Function == "" || term.Function == exactFunction)
+func (c *keyColumn) add(term Term) {
+	c.terms = append(c.terms, term)
+	c.isName = len(c.terms) == 1 && !term.IsList() && (term.Function == "" || term.Function == exactFunction)
 	if !term.IsList() {
-		b.values = append(b.values, missingValue)
+		c.values = append(c.values, missingValue)
 		return
 	}
-	b.values = append(b.values, 0)
-	b.lists = append(b.lists, make([][]uint64, len(b.terms)-len(b.lists))...)
+	c.values = append(c.values, 0)
+	c.lists = append(c.lists, make([][]uint64, len(c.terms)-len(c.lists))...)
 }
 
 // bind locates the values of a category's terms. All terms must have been added to their columns.
@@ -156,9 +156,9 @@ func (k *Keys) Uses(index int) bool {
 // CountSpellings makes column i count in s the values that occur in several spellings, if a category merges them.
 func (k *Keys) CountSpellings(i int, s *Spellings) {
 	b := &k.columns[i]
-	speller := slices.IndexFunc(b.terms, func(t Term) bool { return t.equalValues && (t.Function == "" || t.Function == hashFunction) })
-	if speller >= 0 {
-		b.spellings, b.speller = s, &b.terms[speller]
+	termIndex := slices.IndexFunc(b.terms, func(t Term) bool { return t.equalValues && (t.Function == "" || t.Function == hashFunction) })
+	if termIndex >= 0 {
+		b.spellings, b.spellingTerm = s, &b.terms[termIndex]
 	}
 }
 
@@ -205,11 +205,11 @@ func (k *Keys) Set(i int, field string) error {
 
 // countSpellings adds the values of a field to the column's Spellings.
 func (k *Keys) countSpellings(b *keyColumn, field string) {
-	t := b.speller
+	t := b.spellingTerm
 	count := func(text string) {
 		if !k.markers.Missing(text, b.isQuantity) {
-			value, plain := t.hash(text)
-			b.spellings.add(value, text, plain)
+			value, canonical := t.hash(text)
+			b.spellings.add(value, text, canonical)
 		}
 	}
 	if !t.IsList() {

@@ -10,26 +10,26 @@ type layer interface {
 	// forward returns the Rows × outputs results, in a buffer of p or in p.in itself. It may save state for backward in
 	// p.
 	forward(p *pass) []float32
-	// backward adds the parameter gradient to grad and, unless below is nil, sets below to the gradient with respect to
+	// backward adds the parameter gradient to grad and, unless inputGrad is nil, sets inputGrad to the gradient with respect to
 	// p.in. delta is the gradient with respect to the outputs, and may be overwritten.
-	backward(p *pass, grad, delta, below []float32)
+	backward(p *pass, grad, delta, inputGrad []float32)
 }
 
-// overwriter is a layer that overwrites the gradient of one tensor in a fresh pass instead of adding to it, so that the
+// overwriter is a layer that overwrites the gradient of one tensor (if pass.overwrite is set) instead of adding to it, so that the
 // tensor need not be zeroed first.
-type overwriter interface{ overwrites() (tensor int) }
+type overwriter interface{ overwrittenTensor() (tensor int) }
 
 // clearSums zeroes the gradient, except for the tensors of overwriters.
 func (m *Model) clearSums(grad []float32) {
-	first := 0
+	start := 0
 	for _, l := range m.layers { // Layers are in the order of the flat vector.
 		if l, ok := l.(overwriter); ok {
-			t := &m.tensors[l.overwrites()]
-			clear(grad[first:t.Offset])
-			first = t.Offset + t.Size
+			t := &m.tensors[l.overwrittenTensor()]
+			clear(grad[start:t.Offset])
+			start = t.Offset + t.Size
 		}
 	}
-	clear(grad[first:])
+	clear(grad[start:])
 }
 
 // pass holds the state and buffers of one layer for one batch, from forward to backward.
@@ -41,20 +41,20 @@ type pass struct {
 	out    []float32
 
 	// training is false during evaluation and inference, which use no randomness.
-	training bool
-	draws    random.Key
-	first    uint64 // index of this layer's first random draw
+	training     bool
+	randomKey    random.Key
+	randomOffset uint64 // index of this layer's first random draw
 
 	link *shardLink // to the other shards of a model group
 
-	fresh bool // see overwriter
+	overwrite bool // see overwriter
 
 	outputs []float32    // buffer for out
 	scratch [2][]float32 // layer-specific state for backward
 }
 
-// drawsOfLayer is the range of random draws reserved per layer. It exceeds the size of any batch.
-const drawsOfLayer = 1 << 44
+// randomValuesPerLayer is the range of random draws reserved per layer. It exceeds the size of any batch.
+const randomValuesPerLayer = 1 << 44
 
 // forwardLayers runs a batch through all layers and returns the last outputs. It records each layer's state in
 // ws.passes.
@@ -66,7 +66,7 @@ func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, train
 		p := &ws.passes[i]
 		p.model, p.params, p.rows, p.in = m, params, b.Rows, x
 		inputs, _ := l.width()
-		p.training, p.draws, p.first = training, b.Draws, uint64(m.firstLayer+i)*drawsOfLayer+uint64(b.first)*uint64(inputs)
+		p.training, p.randomKey, p.randomOffset = training, b.Draws, uint64(m.firstLayer+i)*randomValuesPerLayer+uint64(b.offset)*uint64(inputs)
 		p.link = &ws.link
 		p.out = l.forward(p)
 		x = p.out
@@ -80,14 +80,14 @@ func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, train
 func (m *Model) backwardLayers(ws *Workspace, grad, delta []float32) []float32 {
 	for i := len(m.layers) - 1; i >= 0; i-- {
 		p := &ws.passes[i]
-		p.fresh = ws.fresh
-		var below []float32
+		p.overwrite = ws.overwrite
+		var inputGrad []float32
 		if i > 0 || m.inputs > m.features {
 			inputs, _ := m.layers[i].width()
-			below = resize(&ws.deltas[i%2], p.rows*inputs)
+			inputGrad = resize(&ws.deltas[i%2], p.rows*inputs)
 		}
-		m.layers[i].backward(p, grad, delta, below)
-		delta = below
+		m.layers[i].backward(p, grad, delta, inputGrad)
+		delta = inputGrad
 	}
 	return delta
 }

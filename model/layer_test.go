@@ -30,11 +30,11 @@ func referenceForward(m *Model, l layer, params []float64, b Batch, i, r int, x 
 func referenceCross(m *Model, l *cross, params, first []float64) []float64 {
 	x := first
 	for _, layer := range l.layers {
-		linear, narrow := &dense{units: len(x)}, x
+		linear, projected := &dense{units: len(x)}, x
 		if layer.rank > 0 {
-			narrow = referenceDense(&dense{units: layer.rank}, x, make([]float64, layer.rank), params[m.tensors[layer.bias+2].Offset:])
+			projected = referenceDense(&dense{units: layer.rank}, x, make([]float64, layer.rank), params[m.tensors[layer.bias+2].Offset:])
 		}
-		y := referenceDense(linear, narrow, params[m.tensors[layer.bias].Offset:], params[m.tensors[layer.bias+1].Offset:])
+		y := referenceDense(linear, projected, params[m.tensors[layer.bias].Offset:], params[m.tensors[layer.bias+1].Offset:])
 		for i := range y {
 			y[i] = first[i]*y[i] + x[i]
 		}
@@ -71,7 +71,7 @@ func referenceDense(l *dense, x, bias, weight []float64) []float64 {
 // referenceDropout applies dropout layer i to record r in training mode.
 func referenceDropout(d *dropout, b Batch, i, r int, x []float64) []float64 {
 	draws, y := make([]float32, len(x)), make([]float64, len(x))
-	random.Uniform(draws, b.Draws, uint64(i)*drawsOfLayer+uint64(r*len(x)))
+	random.Uniform(draws, b.Draws, uint64(i)*randomValuesPerLayer+uint64(r*len(x)))
 	for j, draw := range draws {
 		if float64(draw+1)/2 >= float64(d.rate) {
 			y[j] = x[j] / (1 - float64(d.rate))
@@ -122,13 +122,13 @@ func referenceMaxPool(l *maxPool, x []float64) []float64 {
 	for top := range l.out.height {
 		for left := range l.out.width {
 			for c := range l.in.channels {
-				greatest := math.Inf(-1)
+				largest := math.Inf(-1)
 				for i := range l.side {
 					for j := range l.side {
-						greatest = max(greatest, x[((top*l.side+i)*l.in.width+left*l.side+j)*l.in.channels+c])
+						largest = max(largest, x[((top*l.side+i)*l.in.width+left*l.side+j)*l.in.channels+c])
 					}
 				}
-				y = append(y, greatest)
+				y = append(y, largest)
 			}
 		}
 	}

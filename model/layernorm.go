@@ -21,18 +21,18 @@ func (l *layerNorm) width() (inputs, outputs int) { return l.inputs, l.inputs }
 // forward keeps the normalized values in p.scratch[0], and the inverse standard deviations in p.scratch[1].
 func (l *layerNorm) forward(p *pass) []float32 {
 	n := l.inputs
-	normals, inverses, out := resize(&p.scratch[0], len(p.in)), resize(&p.scratch[1], p.rows), resize(&p.outputs, len(p.in))
+	normalized, invStds, out := resize(&p.scratch[0], len(p.in)), resize(&p.scratch[1], p.rows), resize(&p.outputs, len(p.in))
 	bias, weight := p.model.slice(p.params, l.bias), p.model.slice(p.params, l.weight)
 	for r := range p.rows {
-		normal := normals[r*n : (r+1)*n]
+		xHat := normalized[r*n : (r+1)*n]
 		mean := kernel.Sum(p.in[r*n:(r+1)*n]) / float32(n)
 		for i, x := range p.in[r*n : (r+1)*n] {
-			normal[i] = x - mean
+			xHat[i] = x - mean
 		}
-		variance := kernel.Dot(normal, normal) / float32(n)
-		inverses[r] = float32(1 / math.Sqrt(float64(variance)+normEpsilon))
-		kernel.Scale(inverses[r], normal)
-		for i, x := range normal {
+		variance := kernel.Dot(xHat, xHat) / float32(n)
+		invStds[r] = float32(1 / math.Sqrt(float64(variance)+normEpsilon))
+		kernel.Scale(invStds[r], xHat)
+		for i, x := range xHat {
 			out[r*n+i] = float32(x*weight[i]) + bias[i]
 		}
 	}
@@ -40,23 +40,23 @@ func (l *layerNorm) forward(p *pass) []float32 {
 }
 
 // backward differentiates through the mean and standard deviation. If g is the gradient with respect to the normalized
-// values, below is (g - mean(g) - normal·mean(g·normal)) / deviation.
-func (l *layerNorm) backward(p *pass, grad, delta, below []float32) {
+// values, inputGrad is (g - mean(g) - xHat·mean(g·xHat)) / deviation.
+func (l *layerNorm) backward(p *pass, grad, delta, inputGrad []float32) {
 	n := l.inputs
 	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)
 	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows, n)
 	for r := range p.rows {
-		normal, g := p.scratch[0][r*n:(r+1)*n], delta[r*n:(r+1)*n]
-		for i, x := range normal {
+		xHat, g := p.scratch[0][r*n:(r+1)*n], delta[r*n:(r+1)*n]
+		for i, x := range xHat {
 			weightGrad[i] += float32(g[i] * x)
 			g[i] *= weight[i]
 		}
-		if below == nil {
+		if inputGrad == nil {
 			continue
 		}
-		mean, slope := kernel.Sum(g)/float32(n), kernel.Dot(g, normal)/float32(n)
-		for i, x := range normal {
-			below[r*n+i] = (g[i] - mean - float32(slope*x)) * p.scratch[1][r]
+		mean, slope := kernel.Sum(g)/float32(n), kernel.Dot(g, xHat)/float32(n)
+		for i, x := range xHat {
+			inputGrad[r*n+i] = (g[i] - mean - float32(slope*x)) * p.scratch[1][r]
 		}
 	}
 }

@@ -34,17 +34,17 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 	if m.classes != 2 {
 		return fmt.Errorf("model: 'group' requires a label with 2 classes, but column %q has %d", schema.Label, m.classes)
 	}
-	wanted, err := ParseCategory(spec.Group)
+	target, err := ParseCategory(spec.Group)
 	if err != nil {
 		return fmt.Errorf("model: group: %w", err)
 	}
-	schema.inheritDateOrders(wanted)
-	if wanted.IsList() {
+	schema.inheritDateOrders(target)
+	if target.IsList() {
 		return errors.New("model: 'group' must have one value per record, not a list")
 	}
 	m.group = slices.IndexFunc(schema.Categories, func(text string) bool {
 		c, err := ParseCategory(text)
-		return err == nil && c.String() == wanted.String()
+		return err == nil && c.String() == target.String()
 	})
 	if m.group < 0 {
 		return fmt.Errorf("model: group %q is not one of the data's categories %q; add it to 'categories'", spec.Group, schema.Categories)
@@ -86,10 +86,10 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 		slices.Sort(w.order)
 	}
 	loss, pairs := 0.0, 0
-	for first := 0; first < b.Rows; {
+	for start := 0; start < b.Rows; {
 		w.classes[0], w.classes[1] = w.classes[0][:0], w.classes[1][:0]
-		for group := w.order[first] >> 32; first < b.Rows && w.order[first]>>32 == group; first++ {
-			r := int(uint32(w.order[first]))
+		for group := w.order[start] >> 32; start < b.Rows && w.order[start]>>32 == group; start++ {
+			r := int(uint32(w.order[start]))
 			w.classes[b.Labels[r]] = append(w.classes[b.Labels[r]], r)
 		}
 		sum, n := w.compare(outputs, &ws.lossScratch)
@@ -104,15 +104,15 @@ func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) flo
 	return loss * scale
 }
 
-// compare adds the gradient of the current group to w.slopes, and returns its summed loss and number of pairs.
-func (w *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, pairs int) {
-	negative, positive := w.classes[0], w.classes[1]
+// compare adds the gradient of the current group to r.slopes, and returns its summed loss and number of pairs.
+func (r *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, pairs int) {
+	negative, positive := r.classes[0], r.classes[1]
 	if len(negative) == 0 || len(positive) == 0 {
 		return 0, 0
 	}
 	partners := max(1, min(len(negative), pairsPerRecord*(len(negative)+len(positive))/len(positive)))
-	for len(w.ones) < partners {
-		w.ones = append(w.ones, 1)
+	for len(r.ones) < partners {
+		r.ones = append(r.ones, 1)
 	}
 	next := 0
 	for _, p := range positive {
@@ -120,10 +120,10 @@ func (w *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, p
 		for i := range margins {
 			margins[i] = outputs[p] - outputs[negative[(next+i)%len(negative)]]
 		}
-		loss += kernel.SigmoidCrossEntropy(margins, w.ones[:partners], margins)
-		w.gradients[p] += kernel.Sum(margins)
+		loss += kernel.SigmoidCrossEntropy(margins, r.ones[:partners], margins)
+		r.gradients[p] += kernel.Sum(margins)
 		for i, g := range margins {
-			w.gradients[negative[(next+i)%len(negative)]] -= g
+			r.gradients[negative[(next+i)%len(negative)]] -= g
 		}
 		next = (next + partners) % len(negative)
 	}

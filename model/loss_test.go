@@ -56,9 +56,9 @@ func TestLossGradientMatchesFiniteDifferences(t *testing.T) {
 		}
 		const step, tolerance = 1.0 / 256, 5e-3 // Central differences of a float32 loss have about three digits.
 		for i := range outputs {
-			up, down := slices.Clone(outputs), slices.Clone(outputs)
-			up[i], down[i] = up[i]+step, down[i]-step
-			want := (m.evalLoss(l, ws, b, up, scratch) - m.evalLoss(l, ws, b, down, scratch)) / (2 * step)
+			plus, minus := slices.Clone(outputs), slices.Clone(outputs)
+			plus[i], minus[i] = plus[i]+step, minus[i]-step
+			want := (m.evalLoss(l, ws, b, plus, scratch) - m.evalLoss(l, ws, b, minus, scratch)) / (2 * step)
 			if !(math.Abs(float64(grad[i])-want) <= tolerance*max(1, math.Abs(want))) {
 				t.Errorf("gradient of output %d: got %g, want %g", i, grad[i], want)
 			}

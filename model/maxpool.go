@@ -17,11 +17,11 @@ func (l *maxPool) forward(p *pass) []float32 {
 		from, to := l.in.record(p.in, r), l.out.record(out, r)
 		for y := range l.out.height {
 			for x := range l.out.width {
-				greatest := l.out.pixel(to, y, x)
-				copy(greatest, l.in.pixel(from, y*l.side, x*l.side))
+				maxima := l.out.pixel(to, y, x)
+				copy(maxima, l.in.pixel(from, y*l.side, x*l.side))
 				for i := 1; i < l.side*l.side; i++ {
 					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
-						greatest[c] = max(greatest[c], v) // max propagates NaN, so that it is detected.
+						maxima[c] = max(maxima[c], v) // max propagates NaN, so that it is detected.
 					}
 				}
 			}
@@ -31,22 +31,22 @@ func (l *maxPool) forward(p *pass) []float32 {
 }
 
 // backward routes each output's gradient to the first input that equals the maximum.
-func (l *maxPool) backward(p *pass, _, delta, below []float32) {
-	clear(below)
-	if below == nil {
+func (l *maxPool) backward(p *pass, _, delta, inputGrad []float32) {
+	clear(inputGrad)
+	if inputGrad == nil {
 		return
 	}
 	for r := range p.rows {
-		from, to, out, of := l.in.record(p.in, r), l.in.record(below, r), l.out.record(p.out, r), l.out.record(delta, r)
+		from, to, out, recordDelta := l.in.record(p.in, r), l.in.record(inputGrad, r), l.out.record(p.out, r), l.out.record(delta, r)
 		for y := range l.out.height {
 			for x := range l.out.width {
-				greatest, gradient := l.out.pixel(out, y, x), l.out.pixel(of, y, x)
+				maxima, gradient := l.out.pixel(out, y, x), l.out.pixel(recordDelta, y, x)
 				for i := range l.side * l.side {
 					target := l.in.pixel(to, y*l.side+i/l.side, x*l.side+i%l.side)
 					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
 						// The branch would be unpredictable, so masks are faster.
 						mask := uint32(0)
-						if v == greatest[c] {
+						if v == maxima[c] {
 							mask = math.MaxUint32
 						}
 						g := math.Float32bits(gradient[c])

@@ -12,8 +12,8 @@ import (
 // Markers are the strings that denote a missing value, in addition to the empty string. Files, requests and commands
 // use the same list. The zero value has no markers.
 type Markers struct {
-	defaults bool // use the default markers
-	more     bool // see edition.MoreMarkers
+	useDefaults bool // use the default markers
+	extended    bool // see edition.MoreMarkers
 	// custom replaces the default markers and is in PlainValue form. numbers holds its numeric entries.
 	custom  []string
 	numbers []float32
@@ -22,13 +22,13 @@ type Markers struct {
 // Markers returns the markers of the data that a schema describes.
 func (s Schema) Markers() Markers { return NewMarkers(s.Edition, s.MissingValues) }
 
-// NewMarkers returns the given markers, or the edition's defaults if given is nil.
-func NewMarkers(e edition.Edition, given []string) Markers {
-	if given == nil {
-		return Markers{defaults: e.Has(edition.MissingMarkers), more: e.Has(edition.MoreMarkers)}
+// NewMarkers returns the custom markers, or the edition's defaults if custom is nil.
+func NewMarkers(e edition.Edition, custom []string) Markers {
+	if custom == nil {
+		return Markers{useDefaults: e.Has(edition.MissingMarkers), extended: e.Has(edition.MoreMarkers)}
 	}
-	m := Markers{custom: make([]string, len(given))}
-	for i, marker := range given {
+	m := Markers{custom: make([]string, len(custom))}
+	for i, marker := range custom {
 		m.custom[i] = PlainValue(marker)
 		if x, err := strconv.ParseFloat(m.custom[i], 32); err == nil {
 			m.numbers = append(m.numbers, float32(x))
@@ -53,15 +53,15 @@ var (
 )
 
 // defaultLists returns the markers for any column, and the additional ones for columns of numbers or times.
-func (m *Markers) defaultLists() (anywhere, inNumbers []string) {
-	if m.more {
+func (m *Markers) defaultLists() (general, numericOnly []string) {
+	if m.extended {
 		return moreMarkers, morePlaceholders
 	}
 	return defaultMarkers, placeholders
 }
 
-// beginsMarker is the set of first bytes of all default markers. It is a fast filter, since every field is checked.
-var beginsMarker = func() (first [256]bool) {
+// isMarkerFirstByte is the set of first bytes of all default markers. It is a fast filter, since every field is checked.
+var isMarkerFirstByte = func() (first [256]bool) {
 	for _, marker := range slices.Concat(moreMarkers, morePlaceholders) {
 		first[marker[0]] = true
 	}
@@ -70,7 +70,7 @@ var beginsMarker = func() (first [256]bool) {
 
 // Ordinary reports whether the first byte of text rules out both Missing and Placeholder.
 func (m *Markers) Ordinary(text string) bool {
-	return m.defaults && text != "" && !beginsMarker[text[0]]
+	return m.useDefaults && text != "" && !isMarkerFirstByte[text[0]]
 }
 
 // Missing reports whether a trimmed string denotes a missing value. inNumbers reports that all other values of the
@@ -81,7 +81,7 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 		return true
 	case m.Ordinary(text):
 		return false
-	case m.defaults:
+	case m.useDefaults:
 		anywhere, amongNumbers := m.defaultLists()
 		return slices.Contains(anywhere, text) || inNumbers && slices.Contains(amongNumbers, text)
 	}
@@ -89,17 +89,17 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 }
 
 // HavePlaceholders reports whether some strings are missing values only in columns of numbers or times.
-func (m *Markers) HavePlaceholders() bool { return m.defaults }
+func (m *Markers) HavePlaceholders() bool { return m.useDefaults }
 
 // Placeholder reports whether text is a missing value only in columns of numbers or times.
 func (m *Markers) Placeholder(text string) bool {
 	_, inNumbers := m.defaultLists()
-	return m.defaults && !m.Ordinary(text) && slices.Contains(inNumbers, text)
+	return m.useDefaults && !m.Ordinary(text) && slices.Contains(inNumbers, text)
 }
 
 // InNumbers returns the strings that denote a missing value in a numeric column.
 func (m *Markers) InNumbers() []string {
-	if m.defaults {
+	if m.useDefaults {
 		return slices.Concat(m.defaultLists())
 	}
 	return m.custom

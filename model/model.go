@@ -44,7 +44,7 @@ type Model struct {
 	tensors      []Tensor
 	initializers []initializer // for the tensors that do not start at 0
 	size         int
-	averages     int // see NumAverages
+	numAverages  int // see NumAverages
 
 	embeddings []boundEmbedding // nil unless the model is a program
 	rowWidth   int              // largest dimension of the embeddings
@@ -239,24 +239,24 @@ func (m *Model) Initialize(dst []float32, first int, seed uint64) {
 		panic(fmt.Sprintf("model: cannot initialize the range [%d, %d) of %d parameters", first, first+len(dst), m.size))
 	}
 	clear(dst)
-	for _, w := range m.initializers {
-		t := m.tensors[w.tensor]
+	for _, init := range m.initializers {
+		t := m.tensors[init.tensor]
 		from, to := max(first, t.Offset), min(first+len(dst), t.Offset+t.Size)
 		if from >= to {
 			continue
 		}
 		part := dst[from-first : to-first]
-		if w.values != nil {
-			copy(part, w.values[from-t.Offset:])
+		if init.values != nil {
+			copy(part, init.values[from-t.Offset:])
 			continue
 		}
-		if w.limit == 0 {
+		if init.limit == 0 {
 			for i := range part {
 				part[i] = 1
 			}
 			continue
 		}
-		random.Uniform(part, random.Key{Seed: seed, Purpose: random.Initialize, Stream: uint64(w.tensor)}, uint64(from-t.Offset))
-		kernel.Scale(w.limit, part)
+		random.Uniform(part, random.Key{Seed: seed, Purpose: random.Initialize, Stream: uint64(init.tensor)}, uint64(from-t.Offset))
+		kernel.Scale(init.limit, part)
 	}
 }

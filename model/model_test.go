@@ -105,25 +105,25 @@ func TestInvalidSpecs(t *testing.T) {
 // Servers initialize their partitions independently, and together must produce the same vector as one call.
 func TestSlicesInitializeIndependently(t *testing.T) {
 	m := mustNew(t, Spec{Layers: []Layer{{Type: "dense", Units: 7}, {Type: "layer_norm"}, {Type: "dense", Units: 5, Activation: "tanh"}}}, 6, 3)
-	whole := make([]float32, m.NumParameters())
-	m.Initialize(whole, 0, 42)
-	for first := range whole {
-		for end := first + 1; end <= len(whole); end += 3 {
+	want := make([]float32, m.NumParameters())
+	m.Initialize(want, 0, 42)
+	for first := range want {
+		for end := first + 1; end <= len(want); end += 3 {
 			part := make([]float32, end-first)
 			m.Initialize(part, first, 42)
-			if !slices.Equal(part, whole[first:end]) {
+			if !slices.Equal(part, want[first:end]) {
 				t.Fatalf("[%d, %d) differs", first, end)
 			}
 		}
 	}
 	for _, tensor := range m.Tensors() {
-		values := whole[tensor.Offset:][:tensor.Size]
-		if zero := !slices.ContainsFunc(values, func(v float32) bool { return v != 0 }); zero != strings.HasSuffix(tensor.Name, "bias") {
+		values := want[tensor.Offset:][:tensor.Size]
+		if allZero := !slices.ContainsFunc(values, func(v float32) bool { return v != 0 }); allZero != strings.HasSuffix(tensor.Name, "bias") {
 			t.Errorf("%s: %v", tensor.Name, values)
 		}
 	}
 	limit := float32(math.Sqrt(6.0 / 6))
-	if w := m.Tensors()[1]; slices.Max(whole[w.Offset:][:w.Size]) > limit || slices.Max(whole[w.Offset:][:w.Size]) < limit/2 {
+	if w := m.Tensors()[1]; slices.Max(want[w.Offset:][:w.Size]) > limit || slices.Max(want[w.Offset:][:w.Size]) < limit/2 {
 		t.Errorf("%s does not span ±%v", w.Name, limit)
 	}
 }

@@ -78,8 +78,8 @@ func (t *Term) name(field string) (ValueName, error) {
 		return ValueName{}, err
 	}
 	if t.Function == "" || t.Function == exactFunction || t.Function == vocabularyFunction && value != otherValue {
-		_, plain := t.hash(field)
-		return ValueName{field, plain}, nil
+		_, canonical := t.hash(field)
+		return ValueName{field, canonical}, nil
 	}
 	text := t.nameOf(value)
 	return ValueName{text, text}, nil

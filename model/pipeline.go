@@ -7,11 +7,11 @@ import (
 )
 
 // stage is the position of a shard in a pipeline.
-type stage struct{ number, last int }
+type stage struct{ index, last int }
 
 // splitPipeline assigns consecutive layers to stages, minimizing the parameters of the largest stage.
 func (d *Division) splitPipeline(shards int) {
-	m := d.whole
+	m := d.unsharded
 	sizes, tensors := make([]int, len(m.layers)), make([]int, len(m.layers)+1)
 	for i, l := range m.layers {
 		tensors[i+1] = tensors[i]
@@ -31,7 +31,7 @@ func (d *Division) splitPipeline(shards int) {
 	first := 0
 	for s, end := range balance(sizes, shards) {
 		shard := *m
-		shard.layers, shard.firstLayer, shard.stage = m.layers[first:end], first, &stage{number: s, last: shards - 1}
+		shard.layers, shard.firstLayer, shard.stage = m.layers[first:end], first, &stage{index: s, last: shards - 1}
 		if s > 0 {
 			shard.inputs, _ = m.layers[first].width()
 			shard.features = 0 // This makes backwardLayers compute the input gradient.
@@ -48,8 +48,8 @@ func balance(sizes []int, parts int) (ends []int) {
 		var ends []int
 		sum := 0
 		for i, size := range sizes {
-			left, open := len(sizes)-i, parts-1-len(ends)
-			if sum+size > limit || left == open {
+			remaining, partsLeft := len(sizes)-i, parts-1-len(ends)
+			if sum+size > limit || remaining == partsLeft {
 				ends, sum = append(ends, i), 0
 			}
 			sum += size
@@ -83,26 +83,26 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 	}
 	s := m.stage
 	parts = min(parts, b.Rows)
-	ahead := s.last - s.number // forward passes before the first backward pass
-	for len(ws.parts) <= ahead {
+	warmup := s.last - s.index // forward passes before the first backward pass
+	for len(ws.parts) <= warmup {
 		ws.parts = append(ws.parts, &Workspace{})
 	}
-	for i := range parts + ahead {
+	for i := range parts + warmup {
 		if i < parts {
-			m.forwardPart(ws, ws.parts[i%(ahead+1)], params, b.part(m, i, parts), i)
+			m.forwardPart(ws, ws.parts[i%(warmup+1)], params, b.part(m, i, parts), i)
 		}
-		if i < ahead {
+		if i < warmup {
 			continue
 		}
-		k := i - ahead
-		loss += m.backwardPart(ws, ws.parts[k%(ahead+1)], grad, b.part(m, k, parts), k, parts)
-		if s.number == s.last && k == parts-1 {
-			ws.link.post(2*parts, encodeLoss(loss))
+		k := i - warmup
+		loss += m.backwardPart(ws, ws.parts[k%(warmup+1)], grad, b.part(m, k, parts), k, parts)
+		if s.index == s.last && k == parts-1 {
+			ws.link.send(2*parts, encodeLoss(loss))
 		}
 	}
-	if s.number < s.last {
+	if s.index < s.last {
 		var encoded [lossValues]float32
-		ws.link.take(s.last, 2*parts, encoded[:])
+		ws.link.receive(s.last, 2*parts, encoded[:])
 		loss = decodeLoss(encoded[:])
 	}
 	return loss
@@ -111,7 +111,7 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 // part returns micro-batch k, with the features that m's first layer reads.
 func (b Batch) part(m *Model, k, parts int) Batch {
 	first, end := b.Rows*k/parts, b.Rows*(k+1)/parts
-	b.Rows, b.first = end-first, first
+	b.Rows, b.offset = end-first, first
 	b.Features = b.Features[first*m.features : end*m.features]
 	if len(b.Labels) > 0 {
 		b.Labels = b.Labels[first:end]
@@ -125,29 +125,29 @@ func (b Batch) part(m *Model, k, parts int) Batch {
 // forwardPart runs the stage's forward pass for micro-batch k.
 func (m *Model) forwardPart(ws, part *Workspace, params []float32, b Batch, k int) {
 	x := b.Features
-	if m.stage.number > 0 {
+	if m.stage.index > 0 {
 		x = resize(&part.inputs, b.Rows*m.inputs)
-		ws.link.take(m.stage.number-1, k, x)
+		ws.link.receive(m.stage.index-1, k, x)
 	}
 	part.outputs = m.forwardLayers(part, params, x, b, true)
-	if m.stage.number < m.stage.last {
-		ws.link.post(k, part.outputs)
+	if m.stage.index < m.stage.last {
+		ws.link.send(k, part.outputs)
 	}
 }
 
 // backwardPart runs the stage's backward pass for micro-batch k. The last stage returns the loss.
 func (m *Model) backwardPart(ws, part *Workspace, grad []float32, b Batch, k, parts int) (loss float64) {
 	delta := part.outputs
-	if m.stage.number == m.stage.last {
+	if m.stage.index == m.stage.last {
 		loss = m.evalLoss(m.loss, ws, b, delta, delta)
 	} else {
 		// The last layer reads this buffer and writes the other.
 		delta = resize(&part.deltas[len(m.layers)%2], len(part.outputs))
-		ws.link.take(m.stage.number+1, parts+k, delta)
+		ws.link.receive(m.stage.index+1, parts+k, delta)
 	}
-	below := m.backwardLayers(part, grad, delta)
-	if m.stage.number > 0 {
-		ws.link.post(parts+k, below)
+	inputGrad := m.backwardLayers(part, grad, delta)
+	if m.stage.index > 0 {
+		ws.link.send(parts+k, inputGrad)
 	}
 	return loss
 }

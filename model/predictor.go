@@ -84,15 +84,15 @@ func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 
 // newScratch binds the categories to the columns in the order of p.Columns.
 func (p *Predictor) newScratch() any {
-	c := &scratch{workspace: NewWorkspace()}
-	c.workspace.Use(p.Bundle.Network)
+	s := &scratch{workspace: NewWorkspace()}
+	s.workspace.Use(p.Bundle.Network)
 	if len(p.Columns) > 0 {
 		// Binding cannot fail, because p.Columns comes from the same categories.
-		c.keys, _ = BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
-		c.keys.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
-		c.fields = make([]string, len(p.Columns))
+		s.keys, _ = BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
+		s.keys.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
+		s.fields = make([]string, len(p.Columns))
 	}
-	return c
+	return s
 }
 
 // CheckNumbers replaces missing-value markers with NaN, in place. It returns a *RecordError for an infinite value, or a

@@ -160,10 +160,10 @@ func (l *Layout) Difference(other *Layout) string {
 	if l.Averages != other.Averages && len(l.Tensors) == len(other.Tensors) {
 		return fmt.Sprintf("the number of running averages changed from %d to %d", l.Averages, other.Averages)
 	}
-	before, now := shapesOf(l), shapesOf(other)
+	oldShapes, newShapes := shapesOf(l), shapesOf(other)
 	var all []string
 	for _, t := range l.parts() {
-		shape, exists := now[t.Name]
+		shape, exists := newShapes[t.Name]
 		switch {
 		case !exists:
 			all = append(all, t.Name+" was removed")
@@ -172,13 +172,13 @@ func (l *Layout) Difference(other *Layout) string {
 		}
 	}
 	for _, t := range other.parts() {
-		if _, exists := before[t.Name]; !exists {
+		if _, exists := oldShapes[t.Name]; !exists {
 			all = append(all, t.Name+" was added")
 		}
 	}
-	const listed = 4
-	if len(all) > listed {
-		all = append(all[:listed], fmt.Sprintf("and %d more", len(all)-listed))
+	const maxListed = 4
+	if len(all) > maxListed {
+		all = append(all[:maxListed], fmt.Sprintf("and %d more", len(all)-maxListed))
 	}
 	return strings.Join(all, ", ")
 }
@@ -217,7 +217,7 @@ func (m *Model) addProgram(p *Program, schema Schema) error {
 		m.size += t.Size()
 	}
 	m.size += l.Reserved
-	m.averages = l.Averages + l.Reserved
+	m.numAverages = l.Averages + l.Reserved
 	return nil
 }
 
@@ -231,7 +231,7 @@ func (m *Model) reserved() int {
 // program computes the model.
 func (m *Model) TrainedEnds() (ends []int) {
 	for _, t := range m.tensors {
-		if m.isProgram() && t.Offset < m.size-m.averages {
+		if m.isProgram() && t.Offset < m.size-m.numAverages {
 			ends = append(ends, t.Offset+t.Size)
 		}
 	}
@@ -243,7 +243,7 @@ func (m *Model) isProgram() bool { return len(m.layers) == 0 }
 
 // layout returns the Layout of a program's tensors.
 func (m *Model) layout() *Layout {
-	l := &Layout{Averages: m.averages - m.reserved()}
+	l := &Layout{Averages: m.numAverages - m.reserved()}
 	for _, t := range m.tensors {
 		l.Tensors = append(l.Tensors, TensorShape{t.Name, t.Shape})
 	}

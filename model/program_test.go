@@ -33,7 +33,7 @@ func TestProgramLayoutDefinesTensors(t *testing.T) {
 }
 
 func TestInvalidLayoutIsRejected(t *testing.T) {
-	for name, change := range map[string]func(*Spec){
+	for name, mutate := range map[string]func(*Spec){
 		"sorted by name":           func(s *Spec) { s.Program.Layout.Tensors[0].Name = "b" },
 		"is empty":                 func(s *Spec) { s.Program.Layout.Tensors[0].Shape = []int{0} },
 		"contains both parameters": func(s *Spec) { s.Program.Layout.Averages = 2 },
@@ -42,7 +42,7 @@ func TestInvalidLayoutIsRejected(t *testing.T) {
 		"mutually exclusive":       func(s *Spec) { s.Program.Command = []string{"./net"} },
 	} {
 		spec := programSpec()
-		change(&spec)
+		mutate(&spec)
 		if _, err := New(spec, schemaOf(2, 3)); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -87,8 +87,8 @@ func (r *Rows) tensors() ([]safetensors.Tensor, error) {
 	}, err
 }
 
-// takeRows extracts the table from the tensors of a bundle, and returns the remaining tensors.
-func (m *Model) takeRows(tensors []safetensors.Tensor) (rows *Rows, others []safetensors.Tensor, err error) {
+// extractRows extracts the table from the tensors of a bundle, and returns the remaining tensors.
+func (m *Model) extractRows(tensors []safetensors.Tensor) (rows *Rows, rest []safetensors.Tensor, err error) {
 	if m.Tables() == nil {
 		return nil, tensors, nil
 	}
@@ -107,14 +107,14 @@ func (m *Model) takeRows(tensors []safetensors.Tensor) (rows *Rows, others []saf
 			values = make([]float32, len(t.Data)/4)
 			_, err = binary.Decode(t.Data, binary.LittleEndian, values)
 		default:
-			others = append(others, t)
+			rest = append(rest, t)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("tensor %q: %w", t.Name, err)
 		}
 	}
 	rows, err = m.NewRows(keys, values)
-	return rows, others, err
+	return rows, rest, err
 }
 
 // All returns the ascending keys and their concatenated rows. The caller must not modify them.

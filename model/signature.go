@@ -123,16 +123,16 @@ func ReadSignature(description []byte) (*Signature, error) {
 // output that is missing, added, changed or reordered. It returns "" if the same requests get responses of the same
 // form.
 func (s *Signature) Difference(other *Signature) string {
-	if d := differentPorts("input", s.Inputs, other.Inputs); d != "" {
+	if d := describePortChange("input", s.Inputs, other.Inputs); d != "" {
 		return d
 	}
-	if d := differentNames("class", s.Classes, other.Classes); d != "" {
+	if d := describeNameChange("class", s.Classes, other.Classes); d != "" {
 		return d
 	}
-	return differentPorts("output", s.Outputs, other.Outputs)
+	return describePortChange("output", s.Outputs, other.Outputs)
 }
 
-func differentPorts(subject string, before, after []Port) string {
+func describePortChange(subject string, before, after []Port) string {
 	names := func(ports []Port) []string {
 		list := make([]string, len(ports))
 		for i, p := range ports {
@@ -140,7 +140,7 @@ func differentPorts(subject string, before, after []Port) string {
 		}
 		return list
 	}
-	if d := differentNames(subject, names(before), names(after)); d != "" {
+	if d := describeNameChange(subject, names(before), names(after)); d != "" {
 		return d
 	}
 	for i, p := range before {
@@ -162,15 +162,15 @@ func (p *Port) typeString() string {
 	return p.Datatype + " " + strings.ReplaceAll(fmt.Sprint(p.Shape), " ", ", ")
 }
 
-// differentNames describes the first difference between two lists, or returns "".
-func differentNames(subject string, before, after []string) string {
+// describeNameChange describes the first difference between two lists, or returns "".
+func describeNameChange(subject string, before, after []string) string {
 	if slices.Equal(before, after) {
 		return ""
 	}
-	if name, lacks := firstMissing(before, after); lacks {
+	if name, ok := firstMissing(before, after); ok {
 		return fmt.Sprintf("%s %q was removed", subject, name)
 	}
-	if name, lacks := firstMissing(after, before); lacks {
+	if name, ok := firstMissing(after, before); ok {
 		return fmt.Sprintf("%s %q was added", subject, name)
 	}
 	i := 0 // index of the first difference; names are unique

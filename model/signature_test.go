@@ -48,7 +48,7 @@ func TestSignatureDifferenceReportsIncompatibilities(t *testing.T) {
 			Features: []model.Feature{{Name: "area", Scale: 1, Missing: new(float32)}, {Name: "rooms", Scale: 1}}, Categories: []string{"city"}, Classes: []string{"no", "yes"},
 		}
 	}
-	for want, change := range map[string]func(s *model.Schema){
+	for want, mutate := range map[string]func(s *model.Schema){
 		"":                                              func(s *model.Schema) { s.Features[0].Offset = 7 },
 		`input 1 changed from "area" to "rooms"`:        func(s *model.Schema) { slices.Reverse(s.Features) },
 		`input "rooms" was removed`:                     func(s *model.Schema) { s.Features[1].Name = "floors" },
@@ -59,7 +59,7 @@ func TestSignatureDifferenceReportsIncompatibilities(t *testing.T) {
 		`class "no" was removed`:                        func(s *model.Schema) { s.Classes, s.Target = nil, &model.Feature{Scale: 1} },
 	} {
 		before, changed := base(), base()
-		change(&changed)
+		mutate(&changed)
 		a, err := before.Signature()
 		if err != nil {
 			t.Fatal(err)

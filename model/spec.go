@@ -229,8 +229,8 @@ type Batch struct {
 	// Table holds concatenated embedding rows, including all that Categories refers to.
 	Table []float32
 	// Draws is the key of the random stream for dropout. It differs for every training step and replica.
-	Draws random.Key
-	first int // offset of a micro-batch in the replica's batch
+	Draws  random.Key
+	offset int // offset of a micro-batch in the replica's batch
 }
 
 // Trained is the output of a train step: a model whose parameters are in a committed checkpoint.
@@ -269,6 +269,6 @@ type Exported struct {
 }
 
 // ThresholdClasses returns the names of the two classes of a binarized label, in class order.
-func ThresholdClasses(threshold float32) (below, reaches string) {
+func ThresholdClasses(threshold float32) (negative, positive string) {
 	return fmt.Sprintf("< %g", threshold), fmt.Sprintf(">= %g", threshold)
 }

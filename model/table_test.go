@@ -90,11 +90,11 @@ func checkTableGradient(t *testing.T, m *Model, params []float32, b Batch) {
 		for i, v := range values {
 			slope := func(h float32) float64 {
 				values[i] = v + h
-				above, _, _ := m.Score(NewWorkspace(), params, b)
+				lossPlus, _, _ := m.Score(NewWorkspace(), params, b)
 				values[i] = v - h
-				below, _, _ := m.Score(NewWorkspace(), params, b)
+				lossMinus, _, _ := m.Score(NewWorkspace(), params, b)
 				values[i] = v
-				return (above - below) / float64(2*h)
+				return (lossPlus - lossMinus) / float64(2*h)
 			}
 			// The loss is of order 10 with 24 bits of precision, which requires large steps. Richardson extrapolation
 			// cancels the third-order error.
@@ -127,8 +127,8 @@ func TestPredictionsWithCategoriesAddUpToOne(t *testing.T) {
 
 func TestInvalidEmbeddingSettings(t *testing.T) {
 	layer := []Layer{{Type: "dense", Units: 2}}
-	three := tableSchema(0)
-	three.Classes = []string{"a", "b", "c"}
+	threeClasses := tableSchema(0)
+	threeClasses.Classes = []string{"a", "b", "c"}
 	pairs := true
 	for want, test := range map[string]struct {
 		spec   Spec
@@ -137,11 +137,11 @@ func TestInvalidEmbeddingSettings(t *testing.T) {
 		"the data has none": {Spec{Factors: 2}, Schema{Features: []Feature{{Name: "x"}}, Classes: []string{"a", "b"}}},
 		"set 'factors' (for example to 8), or remove 'pairs'": {Spec{Pairs: &pairs}, tableSchema(1)},
 		"no effect unless 'pairs' or 'layers' is set":         {Spec{Factors: 2, Pairs: new(bool)}, tableSchema(1)},
-		"'pairs' requires 2 classes or a numeric label":       {Spec{Factors: 2, Pairs: &pairs, Layers: layer}, three},
+		"'pairs' requires 2 classes or a numeric label":       {Spec{Factors: 2, Pairs: &pairs, Layers: layer}, threeClasses},
 		"set 'factors'":             {Spec{Layers: layer}, tableSchema(1)},
 		"'factors' must be between": {Spec{Factors: -1}, tableSchema(1)},
 		"data has no features":      {Spec{}, Schema{Classes: []string{"a", "b"}}},
-		"or remove 'factors'":       {Spec{Factors: 1}, three},
+		"or remove 'factors'":       {Spec{Factors: 1}, threeClasses},
 		"between 0 and 1024, got 1": {Spec{Factors: 10_000}, tableSchema(1)},
 	} {
 		if _, err := New(test.spec, test.schema); err == nil || !strings.Contains(err.Error(), want) {
@@ -160,8 +160,8 @@ func TestInitialRowDependsOnSeedAndKey(t *testing.T) {
 		m.InitializeRow(dst, key, seed)
 		return fmt.Sprint(dst)
 	}
-	first, again := row(1, 1), row(1, 1)
-	if first != again || first == row(2, 1) || first == row(1, 2) {
+	first, second := row(1, 1), row(1, 1)
+	if first != second || first == row(2, 1) || first == row(1, 2) {
 		t.Error("the initial row is not determined by, or does not vary with, seed and key")
 	}
 	if !strings.HasPrefix(row(9, 9), "[0 ") {

@@ -14,12 +14,12 @@ import (
 // thus has the same order and bits as in an unsharded layer, which adding partial sums would not (G1). To reduce idle
 // time, a waiting shard computes its parameter gradient first, and records are passed on in blocks.
 type denseColumns struct {
-	dense                // this shard's units
-	units    int         // of the whole layer
-	owners   []unitRange // shards that have units, in ascending order
-	position int         // index of this shard in owners, or -1
-	outputs  int         // exchange phase of the outputs
-	below    int         // first exchange phase of the input gradient, which has one per block of records
+	dense                      // this shard's units
+	units          int         // of the whole layer
+	owners         []unitRange // shards that have units, in ascending order
+	position       int         // index of this shard in owners, or -1
+	outputs        int         // exchange phase of the outputs
+	inputGradPhase int         // first exchange phase of the input gradient, which has one per block of records
 }
 
 // unitRange is the range of a layer's units that one shard owns.
@@ -34,17 +34,17 @@ const minSplitShare = 64
 // splitLayers gives every shard an equal part of each dense layer's units. Small layers stay on the first shard, since
 // computing them takes no longer than a message.
 func (d *Division) splitLayers(shards int) {
-	m := d.whole
+	m := d.unsharded
 	owners := make([][]unitRange, len(m.layers))
 	for i, l := range m.layers {
-		whole, ok := l.(*dense)
+		full, ok := l.(*dense)
 		switch {
 		case !ok: // The layer has no parameters.
-		case minSplitShare*m.tensors[whole.weight].Size < m.size:
-			owners[i] = []unitRange{{0, span{0, whole.units}}}
+		case minSplitShare*m.tensors[full.weight].Size < m.size:
+			owners[i] = []unitRange{{0, span{0, full.units}}}
 		default:
 			for s := range shards {
-				if units := (span{whole.units * s / shards, whole.units * (s + 1) / shards}); units.width() > 0 {
+				if units := (span{full.units * s / shards, full.units * (s + 1) / shards}); units.width() > 0 {
 					owners[i] = append(owners[i], unitRange{s, units})
 				}
 			}
@@ -55,20 +55,20 @@ func (d *Division) splitLayers(shards int) {
 		shard := *m
 		shard.layers = slices.Clone(m.layers)
 		for i, l := range m.layers {
-			whole, ok := l.(*dense)
+			full, ok := l.(*dense)
 			if !ok {
 				continue
 			}
-			own := &denseColumns{
-				dense: *whole, units: whole.units, owners: owners[i], outputs: i, below: len(m.layers) + i*shards,
+			local := &denseColumns{
+				dense: *full, units: full.units, owners: owners[i], outputs: i, inputGradPhase: len(m.layers) + i*shards,
 				position: slices.IndexFunc(owners[i], func(p unitRange) bool { return p.shard == s }),
 			}
-			own.dense.units = 0
-			if own.position >= 0 {
-				units := owners[i][own.position].units
-				own.dense.units, columns[whole.bias], columns[whole.weight] = units.width(), units, units
+			local.dense.units = 0
+			if local.position >= 0 {
+				units := owners[i][local.position].units
+				local.dense.units, columns[full.bias], columns[full.weight] = units.width(), units, units
 			}
-			shard.layers[i] = own
+			shard.layers[i] = local
 		}
 		d.add(shard, columns)
 	}
@@ -80,31 +80,31 @@ func (l *denseColumns) width() (inputs, outputs int) { return l.inputs, l.units 
 func (l *denseColumns) forward(p *pass) []float32 {
 	out := resize(&p.scratch[0], p.rows*l.units)
 	if l.position >= 0 {
-		own := l.dense.forward(p)
-		p.link.post(l.outputs, own)
-		l.owners[l.position].units.insert(out, own, p.rows, l.units)
+		local := l.dense.forward(p)
+		p.link.send(l.outputs, local)
+		l.owners[l.position].units.insert(out, local, p.rows, l.units)
 	}
 	for i, owner := range l.owners {
 		if i != l.position {
 			values := resize(&p.scratch[1], p.rows*owner.units.width())
-			p.link.take(owner.shard, l.outputs, values)
+			p.link.receive(owner.shard, l.outputs, values)
 			owner.units.insert(out, values, p.rows, l.units)
 		}
 	}
 	return out
 }
 
-func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
-	var own []float32
+func (l *denseColumns) backward(p *pass, grad, delta, inputGrad []float32) {
+	var local []float32
 	if l.position >= 0 {
-		own = resize(&p.scratch[1], p.rows*l.dense.units)
-		l.owners[l.position].units.extract(own, delta, p.rows, l.units)
-		l.activation.backward(own, p.outputs)
+		local = resize(&p.scratch[1], p.rows*l.dense.units)
+		l.owners[l.position].units.extract(local, delta, p.rows, l.units)
+		l.activation.backward(local, p.outputs)
 	}
-	if l.position > 0 || l.position == 0 && below == nil {
-		l.gradient(p, grad, own)
+	if l.position > 0 || l.position == 0 && inputGrad == nil {
+		l.gradient(p, grad, local)
 	}
-	if below == nil {
+	if inputGrad == nil {
 		return
 	}
 	last := len(l.owners) - 1
@@ -113,27 +113,27 @@ func (l *denseColumns) backward(p *pass, grad, delta, below []float32) {
 	if l.position >= 0 {
 		for k := range blocks {
 			first, end := block(k)
-			l.addBelow(p, own[first*l.dense.units:end*l.dense.units], below[first*l.inputs:end*l.inputs], k)
+			l.addInputGrad(p, local[first*l.dense.units:end*l.dense.units], inputGrad[first*l.inputs:end*l.inputs], k)
 		}
 	}
 	if l.position == 0 {
-		l.gradient(p, grad, own)
+		l.gradient(p, grad, local)
 	}
 	if l.position < last {
 		for k := range blocks {
 			first, end := block(k)
-			p.link.take(l.owners[last].shard, l.below+k, below[first*l.inputs:end*l.inputs])
+			p.link.receive(l.owners[last].shard, l.inputGradPhase+k, inputGrad[first*l.inputs:end*l.inputs])
 		}
 	}
 }
 
-// addBelow adds this shard's units to the input gradient of block k of the records.
-func (l *denseColumns) addBelow(p *pass, delta, below []float32, k int) {
+// addInputGrad adds this shard's units to the input gradient of block k of the records.
+func (l *denseColumns) addInputGrad(p *pass, delta, inputGrad []float32, k int) {
 	multiply := kernel.Product // The first shard starts the sum.
 	if l.position > 0 {
-		p.link.take(l.owners[l.position-1].shard, l.below+k, below)
+		p.link.receive(l.owners[l.position-1].shard, l.inputGradPhase+k, inputGrad)
 		multiply = kernel.Gemm
 	}
-	multiply(false, true, len(below)/l.inputs, l.inputs, l.dense.units, delta, l.dense.units, p.model.slice(p.params, l.weight), l.dense.units, below, l.inputs)
-	p.link.post(l.below+k, below)
+	multiply(false, true, len(inputGrad)/l.inputs, l.inputs, l.dense.units, delta, l.dense.units, p.model.slice(p.params, l.weight), l.dense.units, inputGrad, l.inputs)
+	p.link.send(l.inputGradPhase+k, inputGrad)
 }

@@ -54,9 +54,9 @@ type Term struct {
 	equalValues bool
 }
 
-// each is the function that splits a field into a list, and eachSeparator is its default separator.
+// eachFunction is the function that splits a field into a list, and eachSeparator is its default separator.
 const (
-	each          = "each"
+	eachFunction  = "each"
 	eachSeparator = "|"
 )
 
@@ -105,8 +105,8 @@ func (t *Term) useEdition(e edition.Edition) {
 	}
 }
 
-// same reports whether two terms map fields to the same values.
-func (t *Term) same(other *Term) bool {
+// equivalent reports whether two terms map fields to the same values.
+func (t *Term) equivalent(other *Term) bool {
 	return t.Column == other.Column && t.Separator == other.Separator && t.Words == other.Words && t.Function == other.Function && t.Width == other.Width &&
 		t.Slots == other.Slots && t.Order == other.Order && slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
 }
@@ -115,9 +115,9 @@ func (t *Term) same(other *Term) bool {
 // that column names may contain quotes.
 func splitText(text string, separator byte) []string {
 	var parts []string
-	depth, from, before := 0, 0, byte(0)
+	depth, from, prev := 0, 0, byte(0)
 	for i := 0; i < len(text); i++ {
-		if before == ',' {
+		if prev == ',' {
 			if quoted, err := strconv.QuotedPrefix(text[i:]); err == nil {
 				i += len(quoted) - 1
 			}
@@ -132,15 +132,15 @@ func splitText(text string, separator byte) []string {
 			from = i + 1
 		}
 		if text[i] != ' ' {
-			before = text[i]
+			prev = text[i]
 		}
 	}
 	return append(parts, text[from:])
 }
 
 func parseTerm(text string) (Term, error) {
-	function, rest, call := strings.Cut(text, "(")
-	if !call {
+	function, rest, isCall := strings.Cut(text, "(")
+	if !isCall {
 		if text == "" || strings.ContainsAny(text, ",)") {
 			return Term{}, fmt.Errorf("%q is not a column; expected a column name, a function such as hour(date), or several of these joined by *", text)
 		}
@@ -156,7 +156,7 @@ func parseTerm(text string) (Term, error) {
 		return Term{}, fmt.Errorf("%q is not a function call; expected a form such as hour(date)", text)
 	}
 	switch t.Function {
-	case each:
+	case eachFunction:
 		t.Function = ""
 		err := t.readSeparator(text, arguments)
 		return t, err
@@ -190,25 +190,25 @@ func (t *Term) readSeparator(text string, arguments []string) (err error) {
 
 // readArguments parses the arguments that follow the column in a function.
 func (t *Term) readArguments(text string, arguments []string) (err error) {
-	first := strings.Join(arguments, ", ") // Several arguments then fail to parse as a number.
+	joined := strings.Join(arguments, ", ") // Several arguments then fail to parse as a number.
 	switch t.Function {
 	case binFunction:
-		if t.Width, err = strconv.ParseFloat(first, 64); err != nil || !(t.Width > 0) || math.IsInf(t.Width, 0) {
+		if t.Width, err = strconv.ParseFloat(joined, 64); err != nil || !(t.Width > 0) || math.IsInf(t.Width, 0) {
 			return fmt.Errorf("%q needs a bin width, as in bin(distance, 100)", text)
 		}
 	case bucketFunction:
 		for _, argument := range arguments {
-			border, err := parseFinite(argument)
-			if n := len(t.Borders); err != nil || n > 0 && border <= t.Borders[n-1] {
+			boundary, err := parseFinite(argument)
+			if n := len(t.Borders); err != nil || n > 0 && boundary <= t.Borders[n-1] {
 				return fmt.Errorf("%q has an invalid boundary %q: expected numbers in strictly ascending order", text, argument)
 			}
-			t.Borders = append(t.Borders, border)
+			t.Borders = append(t.Borders, boundary)
 		}
 		if len(t.Borders) == 0 {
 			return fmt.Errorf("%q needs bucket boundaries, as in bucket(age, 18, 25, 35)", text)
 		}
 	case hashFunction:
-		if t.Slots, err = strconv.ParseUint(first, 10, 64); err != nil || t.Slots < 2 || t.Slots > maxSlots {
+		if t.Slots, err = strconv.ParseUint(joined, 10, 64); err != nil || t.Slots < 2 || t.Slots > maxSlots {
 			return fmt.Errorf("%q needs the number of hash buckets, as in hash(user, 262144)", text)
 		}
 	case vocabularyFunction:
@@ -251,9 +251,9 @@ func (t Term) String() string {
 	if t.Words {
 		operand = fmt.Sprintf("%s(%s)", words, t.Column)
 	} else if t.IsList() && t.Separator != eachSeparator {
-		operand = fmt.Sprintf("%s(%s, %s)", each, t.Column, strconv.Quote(t.Separator))
+		operand = fmt.Sprintf("%s(%s, %s)", eachFunction, t.Column, strconv.Quote(t.Separator))
 	} else if t.IsList() {
-		operand = fmt.Sprintf("%s(%s)", each, t.Column)
+		operand = fmt.Sprintf("%s(%s)", eachFunction, t.Column)
 	}
 	if t.Function == "" {
 		return operand
@@ -293,7 +293,7 @@ func parseFinite(text string) (float64, error) {
 }
 
 // hash returns the hash and the canonical form of a trimmed field.
-func (t *Term) hash(field string) (value uint64, plain string) {
+func (t *Term) hash(field string) (value uint64, canonical string) {
 	if t.equalValues {
 		field = plainValue(field)
 	}
@@ -322,11 +322,11 @@ func (t *Term) Text(field string) (uint64, error) {
 		}
 		return t.interval(x), nil
 	}
-	at, err := t.readTime(field)
+	instant, err := t.readTime(field)
 	if err != nil {
 		return 0, err
 	}
-	return t.Time(at), nil
+	return t.Time(instant), nil
 }
 
 // interval returns the index of the interval that contains x.

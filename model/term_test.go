@@ -38,17 +38,17 @@ func TestTermKeysMatchDisplayNames(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if before, seen := known[want]; seen && before != key[0] {
-				t.Errorf("%s: %q has key %x, but another field named %s has %x", text, field, key, want, before)
+			if previous, seen := known[want]; seen && previous != key[0] {
+				t.Errorf("%s: %q has key %x, but another field named %s has %x", text, field, key, want, previous)
 			}
 			known[want] = key[0]
 		}
-		different := map[uint64]bool{}
+		distinct := map[uint64]bool{}
 		for _, key := range known {
-			different[key] = true
+			distinct[key] = true
 		}
-		if len(different) != len(known) {
-			t.Errorf("%s: %d values have %d keys", text, len(known), len(different))
+		if len(distinct) != len(known) {
+			t.Errorf("%s: %d values have %d keys", text, len(known), len(distinct))
 		}
 	}
 }

@@ -24,14 +24,14 @@ func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := timeParser{allFormats: s.Edition.Has(edition.Times)}
-	if c.zone, err = datetime.Zone(s.Zone); err != nil {
+	parser := timeParser{allFormats: s.Edition.Has(edition.Times)}
+	if parser.zone, err = datetime.Zone(s.Zone); err != nil {
 		return nil, err
 	}
 	for _, category := range categories {
 		s.inheritDateOrders(category)
 		for i := range category.Terms {
-			category.Terms[i].parser = c
+			category.Terms[i].parser = parser
 			category.Terms[i].useEdition(s.Edition)
 		}
 	}
@@ -76,19 +76,19 @@ func (t *Term) readOrder(text string, arguments []string) error {
 // readTime parses a field as wall-clock time in the term's zone.
 func (t *Term) readTime(field string) (time.Time, error) {
 	if !t.parser.allFormats {
-		if at, ok := parseTime(field); ok {
-			return at, nil
+		if instant, ok := parseTime(field); ok {
+			return instant, nil
 		}
 		return time.Time{}, fmt.Errorf("%.40q is not a time, such as 2006-01-02 15:04", field)
 	}
-	at, err := datetime.Parse(field, t.Order)
+	instant, err := datetime.Parse(field, t.Order)
 	if err != nil {
 		return time.Time{}, err
 	}
 	if t.parser.zone == nil {
-		return at.In(time.UTC), nil
+		return instant.In(time.UTC), nil
 	}
-	return at.In(t.parser.zone), nil
+	return instant.In(t.parser.zone), nil
 }
 
 // timeLayouts are the formats that parseTime accepts, most common first. They belong to the first edition and must not
@@ -110,19 +110,19 @@ func parseTime(field string) (at time.Time, ok bool) {
 
 // parseMinutes is a fast path for "2006-01-02 15:04" with optional seconds, about ten times as fast as package time.
 func parseMinutes(field string) (at time.Time, ok bool) {
-	const form = "0000-00-00 00:00:00"
-	if len(field) != len(form) && len(field) != len(form)-3 {
+	const pattern = "0000-00-00 00:00:00"
+	if len(field) != len(pattern) && len(field) != len(pattern)-3 {
 		return time.Time{}, false
 	}
 	for i := range len(field) {
-		if digit := field[i] >= '0' && field[i] <= '9'; digit != (form[i] == '0') || !digit && field[i] != form[i] {
+		if isDigit := field[i] >= '0' && field[i] <= '9'; isDigit != (pattern[i] == '0') || !isDigit && field[i] != pattern[i] {
 			return time.Time{}, false
 		}
 	}
-	two := func(i int) int { return int(field[i]-'0')*10 + int(field[i+1]-'0') }
-	year, month, day, hour, minute, second := two(0)*100+two(2), two(5), two(8), two(11), two(14), 0
-	if len(field) == len(form) {
-		second = two(17)
+	twoDigits := func(i int) int { return int(field[i]-'0')*10 + int(field[i+1]-'0') }
+	year, month, day, hour, minute, second := twoDigits(0)*100+twoDigits(2), twoDigits(5), twoDigits(8), twoDigits(11), twoDigits(14), 0
+	if len(field) == len(pattern) {
+		second = twoDigits(17)
 	}
 	at = time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC)
 	// time.Date normalizes February 30 to March 2, so reject such fields.

@@ -56,27 +56,27 @@ func isCommon(text string) bool {
 	}
 	if n < 8 {
 		first := text[0] | 0x20
-		return first != 't' && first != 'f' && specialBytes(uint64(fourBytes(text))|uint64(fourBytes(text[n-4:]))<<32) == 0
+		return first != 't' && first != 'f' && specialBytes(uint64(load32(text))|uint64(load32(text[n-4:]))<<32) == 0
 	}
-	found := specialBytes(eightBytes(text[n-8:]))
+	found := specialBytes(load64(text[n-8:]))
 	for ; len(text) > 8; text = text[8:] {
-		found |= specialBytes(eightBytes(text))
+		found |= specialBytes(load64(text))
 	}
 	return found == 0
 }
 
 // specialBytes returns 0 if all eight bytes are ASCII and none is a point.
-func specialBytes(eight uint64) uint64 {
+func specialBytes(word uint64) uint64 {
 	const low, high = 0x0101010101010101, 0x8080808080808080
-	return (eight | ((eight ^ low*'.') - low)) & high
+	return (word | ((word ^ low*'.') - low)) & high
 }
 
-// fourBytes and eightBytes each compile to a single load.
-func fourBytes(s string) uint32 {
+// load32 and eightBytes each compile to a single load.
+func load32(s string) uint32 {
 	return uint32(s[0]) | uint32(s[1])<<8 | uint32(s[2])<<16 | uint32(s[3])<<24
 }
 
-func eightBytes(s string) uint64 {
+func load64(s string) uint64 {
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 | uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 }
 
@@ -92,22 +92,22 @@ func isASCII(text string) bool {
 // plainNumber strips redundant zeros from a number, and returns any other string unchanged.
 func plainNumber(text string) string {
 	digits, isNegative := strings.CutPrefix(text, "-")
-	whole, fraction, _ := strings.Cut(digits, ".")
-	if len(whole)+len(fraction) == 0 || !areDigits(whole) || !areDigits(fraction) || len(whole) > 1 && whole[0] == '0' {
+	integer, fraction, _ := strings.Cut(digits, ".")
+	if len(integer)+len(fraction) == 0 || !areDigits(integer) || !areDigits(fraction) || len(integer) > 1 && integer[0] == '0' {
 		return text
 	}
 	fraction = strings.TrimRight(fraction, "0")
-	switch isZero := whole == "" || whole == "0"; {
+	switch isZero := integer == "" || integer == "0"; {
 	case isZero && fraction == "":
 		return "0"
-	case whole == "" && isNegative:
+	case integer == "" && isNegative:
 		return "-0." + fraction
-	case whole == "":
+	case integer == "":
 		return "0." + fraction
 	case fraction == "":
-		return text[:len(text)-len(digits)+len(whole)]
+		return text[:len(text)-len(digits)+len(integer)]
 	}
-	return text[:len(text)-len(digits)+len(whole)+len(".")+len(fraction)]
+	return text[:len(text)-len(digits)+len(integer)+len(".")+len(fraction)]
 }
 
 func areDigits(text string) bool {

@@ -53,8 +53,8 @@ func TestPlainValueMatchesBigRationals(t *testing.T) {
 			text[i] = "00012.-e\xfcT "[random.IntN(11)]
 		}
 		value := PlainValue(string(text))
-		if again := PlainValue(value); again != value || !utf8.ValidString(value) {
-			t.Fatalf("seed %d: PlainValue(%q) = %q, which maps to %q", seed, text, value, again)
+		if twice := PlainValue(value); twice != value || !utf8.ValidString(value) {
+			t.Fatalf("seed %d: PlainValue(%q) = %q, which maps to %q", seed, text, value, twice)
 		}
 		trimmed := strings.TrimSpace(string(text))
 		if !isPlain.MatchString(trimmed) {

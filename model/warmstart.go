@@ -58,7 +58,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	next = s
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 
-	if s.upgrades(earlier) {
+	if s.canUpgrade(earlier) {
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
@@ -79,17 +79,17 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	if len(removed) > 0 {
 		note("columns missing from the new data: %s; they are dropped from the model, as if they were always at their mean", featureNames(removed))
 	}
-	kept, fresh, lost, err := joinCategories(earlier, s)
+	keptCategories, addedCategories, removedCategories, err := joinCategories(earlier, s)
 	if err != nil {
 		return s, nil, err
 	}
-	next.Categories = append(kept, fresh...)
+	next.Categories = append(keptCategories, addedCategories...)
 	next.Vocabulary = joinVocabularies(earlier, s)
-	if len(fresh) > 0 && !isProgram { // The schema of a program omits the categories that it does not read.
-		note("new categories: %s; their values start with zero weight", strings.Join(fresh, ", "))
+	if len(addedCategories) > 0 && !isProgram { // The schema of a program omits the categories that it does not read.
+		note("new categories: %s; their values start with zero weight", strings.Join(addedCategories, ", "))
 	}
-	if len(lost) > 0 {
-		note("categories missing from the new data: %s; they are dropped from the model", strings.Join(lost, ", "))
+	if len(removedCategories) > 0 {
+		note("categories missing from the new data: %s; they are dropped from the model", strings.Join(removedCategories, ", "))
 	}
 	if s.IsNumber() {
 		next.Target = earlier.Target
@@ -161,9 +161,9 @@ func indexOfFeature(features []Feature, f Feature) int {
 	return slices.IndexFunc(features, func(e Feature) bool { return e.Name == f.Name && e.Indicator == f.Indicator })
 }
 
-// upgrades reports whether a model of an earlier edition can continue under that of s. Edition 3 gives categories and
+// canUpgrade reports whether a model of an earlier edition can continue under that of s. Edition 3 gives categories and
 // classes the keys and names that they have in edition 2. Edition 2 changed those of edition 1.
-func (s Schema) upgrades(earlier Schema) bool {
+func (s Schema) canUpgrade(earlier Schema) bool {
 	return s.Edition == edition.Third && earlier.Edition == edition.Third-1
 }
 
@@ -208,7 +208,7 @@ func (s Schema) checkCompatible(earlier Schema) error {
 	case earlier.Edition > max(s.Edition, edition.First):
 		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d; upgrade all nodes, and submit a new run",
 			earlier.Edition, max(s.Edition, edition.First))
-	case max(s.Edition, edition.First) != max(earlier.Edition, edition.First) && !s.upgrades(earlier):
+	case max(s.Edition, edition.First) != max(earlier.Edition, edition.First) && !s.canUpgrade(earlier):
 		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d, which parses values differently; train a new model from scratch",
 			max(earlier.Edition, edition.First), max(s.Edition, edition.First))
 	case s.Label != earlier.Label:
@@ -225,7 +225,7 @@ func (s Schema) checkCompatible(earlier Schema) error {
 
 // joinFeatures returns the shared features with the earlier model's order and normalization, then the added and the
 // removed ones. An indicator stays directly after its column.
-func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
+func joinFeatures(earlier, current []Feature) (known, added, removed []Feature) {
 	columns := func(features []Feature) (names []string, byName map[string][]Feature) {
 		byName = make(map[string][]Feature)
 		for _, f := range features {
@@ -237,7 +237,7 @@ func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
 		return names, byName
 	}
 	before, old := columns(earlier)
-	after, own := columns(now)
+	after, own := columns(current)
 	for _, name := range before {
 		current, exists := own[name]
 		if !exists {
@@ -248,10 +248,10 @@ func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
 		if column[0].Missing == nil {
 			column[0].Missing = current[0].Missing // The new data may have missing values.
 		}
-		if old, now := column[0].Clip, current[0].Clip; old != nil && now != nil { // The range may have grown.
-			column[0].Clip = &[2]float32{min(old[0], now[0]), max(old[1], now[1])}
+		if old, current := column[0].Clip, current[0].Clip; old != nil && current != nil { // The range may have grown.
+			column[0].Clip = &[2]float32{min(old[0], current[0]), max(old[1], current[1])}
 		} else {
-			column[0].Clip = now
+			column[0].Clip = current
 		}
 		if len(current) > len(column) {
 			column = append(column, current[1])
@@ -267,26 +267,26 @@ func joinFeatures(earlier, now []Feature) (known, added, removed []Feature) {
 }
 
 func featureNames(features []Feature) string {
-	const listed = 10
+	const maxListed = 10
 	var names []string
 	for _, f := range features {
 		if !f.Indicator {
 			names = append(names, f.Name)
 		}
 	}
-	if more := len(names) - listed; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:listed], ", "), more)
+	if omitted := len(names) - maxListed; omitted > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), omitted)
 	}
 	return strings.Join(names, ", ")
 }
 
 // joinCategories is joinFeatures for categories, which it compares by canonical form.
-func joinCategories(earlier, now Schema) (known, added, removed []string, err error) {
+func joinCategories(earlier, current Schema) (known, added, removed []string, err error) {
 	before, err := earlier.ParseCategories(earlier.Categories)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	after, err := now.ParseCategories(now.Categories)
+	after, err := current.ParseCategories(current.Categories)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -304,7 +304,7 @@ func joinCategories(earlier, now Schema) (known, added, removed []string, err er
 	}
 	for i, c := range after {
 		if !in(before)(c) {
-			added = append(added, now.Categories[i])
+			added = append(added, current.Categories[i])
 		}
 	}
 	return known, added, removed, nil
@@ -312,7 +312,7 @@ func joinCategories(earlier, now Schema) (known, added, removed []string, err er
 
 // Heir maps the parameters of an earlier model onto a new one, for a warm start.
 type Heir struct {
-	model, earlier *Model
+	model, source *Model
 	// inputs and outputs map each index of the new model to that of the earlier model, or to -1. They are nil for the
 	// identity mapping.
 	inputs, outputs []int
@@ -321,7 +321,7 @@ type Heir struct {
 // Inherit returns the mapping from an earlier model with schema from to m. schema is m's schema, as returned by
 // Schema.Continue.
 func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, error) {
-	h := &Heir{model: m, earlier: earlier}
+	h := &Heir{model: m, source: earlier}
 	if m.isProgram() || earlier.isProgram() {
 		return h, h.checkProgram()
 	}
@@ -375,10 +375,10 @@ func isIdentity(indices []int, n int) bool {
 // checkProgram is check for models of which at least one is a program. Its parameters are opaque, so the layouts must
 // be equal.
 func (h *Heir) checkProgram() error {
-	if !h.model.isProgram() || !h.earlier.isProgram() {
+	if !h.model.isProgram() || !h.source.isProgram() {
 		return errors.New("one model is built in and the other is defined by custom code, so their parameters are incompatible; train a new model")
 	}
-	if difference := h.earlier.layout().Difference(h.model.layout()); difference != "" {
+	if difference := h.source.layout().Difference(h.model.layout()); difference != "" {
 		return fmt.Errorf("the model code builds a different model than the earlier one: %s; use the same arguments and columns, or train a new model", difference)
 	}
 	return nil
@@ -386,7 +386,7 @@ func (h *Heir) checkProgram() error {
 
 // check returns an error if the tensors of the two models are incompatible.
 func (h *Heir) check() error {
-	if len(h.model.tensors) != len(h.earlier.tensors) {
+	if len(h.model.tensors) != len(h.source.tensors) {
 		return errors.New("the earlier model has different layers; set model.layers to match, or train a new model")
 	}
 	first, isDense := h.model.layers[0].(*dense)
@@ -394,7 +394,7 @@ func (h *Heir) check() error {
 		return errors.New("the columns have changed and the earlier model's first layer is not dense, so its weights cannot be reused; train a new model")
 	}
 	for i, t := range h.model.tensors {
-		old := h.earlier.tensors[i]
+		old := h.source.tensors[i]
 		want := slices.Clone(old.Shape)
 		if h.inputs != nil && i == first.weight {
 			want[0] = len(h.inputs)
@@ -423,7 +423,7 @@ func (h *Heir) Parameters(dst, earlier []float32) {
 	}
 	bias := h.model.tensors[h.model.layers[len(h.model.layers)-1].(*dense).bias]
 	values := dst[bias.Offset:][:bias.Size]
-	rarest := slices.Min(values[:h.earlier.outputs])
+	rarest := slices.Min(values[:h.source.outputs])
 	for i, index := range h.outputs {
 		if index < 0 {
 			values[i] = rarest
@@ -434,14 +434,14 @@ func (h *Heir) Parameters(dst, earlier []float32) {
 // Slot maps one slot of per-parameter optimizer state to dst. New parameters get 0.
 func (h *Heir) Slot(dst, earlier []float32) {
 	h.model.checkLength("dst", len(dst), h.model.size)
-	h.earlier.checkLength("earlier", len(earlier), h.earlier.size)
+	h.source.checkLength("earlier", len(earlier), h.source.size)
 	if h.model.isProgram() {
 		copy(dst, earlier)
 		return
 	}
 	first, _ := h.model.layers[0].(*dense)
 	for i, t := range h.model.tensors {
-		old := h.earlier.tensors[i]
+		old := h.source.tensors[i]
 		to, from := dst[t.Offset:][:t.Size], earlier[old.Offset:][:old.Size]
 		var rows, columns []int
 		if h.inputs != nil && i == first.weight {
@@ -487,6 +487,6 @@ func (h *Heir) Row(dst, earlier []float32) {
 		copy(dst, earlier)
 		return
 	}
-	copy(dst, earlier[:h.earlier.outputs])
-	copy(dst[h.model.outputs:], earlier[h.earlier.outputs:])
+	copy(dst, earlier[:h.source.outputs])
+	copy(dst[h.model.outputs:], earlier[h.source.outputs:])
 }

@@ -27,13 +27,13 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 		classes := rapid.IntRange(2, 4).Draw(t, "classes")
 		names := []string{"u", "v", "w", "x"}[:classes]
 		earlier := Schema{Label: "y", Classes: names, Features: features(columns[:rapid.IntRange(1, 4).Draw(t, "columns")], "earlier")}
-		more := rapid.Permutation(append([]string{"new", "newer"}[:rapid.IntRange(0, 2).Draw(t, "new")], func() (known []string) {
+		newColumns := rapid.Permutation(append([]string{"new", "newer"}[:rapid.IntRange(0, 2).Draw(t, "new")], func() (known []string) {
 			for _, f := range earlier.Features {
 				known = append(known, f.Name)
 			}
 			return known
 		}()...)).Draw(t, "order")
-		now := Schema{Label: "y", Classes: rapid.Permutation(names).Draw(t, "classes"), Features: features(more, "now")}
+		now := Schema{Label: "y", Classes: rapid.Permutation(names).Draw(t, "classes"), Features: features(newColumns, "now")}
 		if classes > 2 && rapid.Bool().Draw(t, "new class") {
 			now.Classes = append(now.Classes, "another")
 		}
@@ -43,27 +43,27 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if warned := strings.Contains(strings.Join(notes, " "), "new columns"); warned != (len(more) > len(earlier.Features)) {
+		if warned := strings.Contains(strings.Join(notes, " "), "new columns"); warned != (len(newColumns) > len(earlier.Features)) {
 			t.Fatalf("notes %q", notes)
 		}
 		old, err := New(spec, earlier)
 		if err != nil {
 			t.Fatal(err)
 		}
-		heir, err := New(spec, next)
+		newModel, err := New(spec, next)
 		if err != nil {
 			t.Fatal(err)
 		}
-		inheritance, err := heir.Inherit(next, old, earlier)
+		mapping, err := newModel.Inherit(next, old, earlier)
 		if err != nil {
 			t.Fatal(err)
 		}
-		params, inherited := make([]float32, old.NumParameters()), make([]float32, heir.NumParameters())
+		params, inherited := make([]float32, old.NumParameters()), make([]float32, newModel.NumParameters())
 		for i := range params {
 			params[i] = rapid.Float32Range(-1, 1).Draw(t, "parameter")
 		}
-		heir.Initialize(inherited, 0, 7)
-		inheritance.Parameters(inherited, params)
+		newModel.Initialize(inherited, 0, 7)
+		mapping.Parameters(inherited, params)
 
 		values := make(map[string]float32)
 		predict := func(m *Model, s Schema, params []float32) []float32 {
@@ -78,7 +78,7 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 			_, outputs, _ := m.Score(NewWorkspace(), params, Batch{Rows: 1, Features: raw, Labels: []int32{0}})
 			return slices.Clone(outputs)
 		}
-		before, after := predict(old, earlier, params), predict(heir, next, inherited)
+		before, after := predict(old, earlier, params), predict(newModel, next, inherited)
 		for i, value := range before {
 			if math.Abs(float64(value-after[i])) > 1e-5 {
 				t.Fatalf("output %d: got %v, want %v", i, after[i], value)
@@ -90,7 +90,7 @@ func TestWarmStartPreservesPredictions(t *testing.T) {
 func TestIncompatibleWarmStartIsRejected(t *testing.T) {
 	threshold := float32(3)
 	base := Schema{Label: "y", Classes: []string{"0", "1"}, Features: []Feature{{Name: "a", Scale: 1}}, Categories: []string{"city", "hour( t )"}}
-	for want, change := range map[string]func(s *Schema){
+	for want, mutate := range map[string]func(s *Schema){
 		`predicts "y", but the data's label is "z"`:                        func(s *Schema) { s.Label = "z" },
 		"has threshold none, but the data has 3":                           func(s *Schema) { s.Threshold = &threshold },
 		"is a regression model and the other is a classifier":              func(s *Schema) { s.Classes, s.Target = nil, &Feature{Name: "y", Scale: 1} },
@@ -99,7 +99,7 @@ func TestIncompatibleWarmStartIsRejected(t *testing.T) {
 		"for 0 and 1, but the data also has 2":                             func(s *Schema) { s.Classes = []string{"0", "1", "2"} },
 	} {
 		now := base
-		change(&now)
+		mutate(&now)
 		if _, _, err := now.Continue(base); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}

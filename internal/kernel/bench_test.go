@@ -26,9 +26,9 @@ func BenchmarkGemm(b *testing.B) {
 		{m: 1, n: 1024, k: 1024},
 	} {
 		g := newGemmCase(rand.New(rand.NewPCG(1, 2)), size.m, size.n, size.k, size.transA, size.transB, normalFloat)
-		for _, class := range vectorClasses() {
-			b.Run(fmt.Sprintf("%dx%dx%d/transA=%t/transB=%t/%s", size.m, size.n, size.k, size.transA, size.transB, class), func(b *testing.B) {
-				useClass(b, class)
+		for _, isa := range vectorISAs() {
+			b.Run(fmt.Sprintf("%dx%dx%d/transA=%t/transB=%t/%s", size.m, size.n, size.k, size.transA, size.transB, isa), func(b *testing.B) {
+				useISA(b, isa)
 				b.SetBytes(int64(4 * (len(g.a) + len(g.b) + len(g.c))))
 				for b.Loop() {
 					Gemm(g.transA, g.transB, g.m, g.n, g.k, g.a, g.lda, g.b, g.ldb, g.c, g.ldc)

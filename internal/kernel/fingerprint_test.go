@@ -14,12 +14,12 @@ func TestFingerprint(t *testing.T) {
 		}
 		var want Fingerprint
 		fingerprintPortable((*[32]uint32)(&want), words, fingerprintFactor)
-		for _, class := range append(vectorClasses(), "portable") {
-			useClass(t, class)
+		for _, isa := range append(vectorISAs(), "portable") {
+			useISA(t, isa)
 			var got Fingerprint
 			got.Add(words)
 			if got != want {
-				t.Fatalf("%s: fingerprint of %d words = %x, want %x", class, n, got, want)
+				t.Fatalf("%s: fingerprint of %d words = %x, want %x", isa, n, got, want)
 			}
 			for i := range words {
 				words[i] ^= 1 << 31
@@ -27,7 +27,7 @@ func TestFingerprint(t *testing.T) {
 				changed.Add(words)
 				words[i] ^= 1 << 31
 				if changed == got {
-					t.Fatalf("%s: change in word %d of %d was not detected", class, i, n)
+					t.Fatalf("%s: change in word %d of %d was not detected", isa, i, n)
 				}
 			}
 		}

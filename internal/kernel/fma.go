@@ -22,14 +22,14 @@ func fmaRow(alpha float32, x []float32, stride int, y []float32) {
 	factor := float64(alpha)
 	i := 0
 	for ; i+4 <= len(y); i += 4 {
-		block, at := (*[4]float32)(y[i:]), i*stride
-		sum0 := factor*float64(x[at]) + float64(block[0])
-		sum1 := factor*float64(x[at+stride]) + float64(block[1])
-		sum2 := factor*float64(x[at+2*stride]) + float64(block[2])
-		sum3 := factor*float64(x[at+3*stride]) + float64(block[3])
+		block, offset := (*[4]float32)(y[i:]), i*stride
+		sum0 := factor*float64(x[offset]) + float64(block[0])
+		sum1 := factor*float64(x[offset+stride]) + float64(block[1])
+		sum2 := factor*float64(x[offset+2*stride]) + float64(block[2])
+		sum3 := factor*float64(x[offset+3*stride]) + float64(block[3])
 		if mayBeHalfway(sum0) || mayBeHalfway(sum1) || mayBeHalfway(sum2) || mayBeHalfway(sum3) {
 			for j, c := range block {
-				block[j] = fma32(alpha, x[at+j*stride], c)
+				block[j] = fma32(alpha, x[offset+j*stride], c)
 			}
 			continue
 		}

@@ -33,7 +33,7 @@ func TestFMARoundsOnce(t *testing.T) {
 	check(0x1.8p-75, 0x1.000002p-75, 0x1p-126)
 
 	rng := rand.New(rand.NewPCG(1, 2))
-	twice := 0
+	doubleRounded := 0
 	for range 100_000 {
 		// Few significant bits and similar exponents make halfway cases frequent.
 		a, b := sparseFloat(rng, -80, 3), sparseFloat(rng, -70, 3)
@@ -43,10 +43,10 @@ func TestFMARoundsOnce(t *testing.T) {
 		}
 		check(a, b, c)
 		if float32(float64(a)*float64(b)+float64(c)) != fma32(a, b, c) {
-			twice++
+			doubleRounded++
 		}
 	}
-	if twice == 0 {
+	if doubleRounded == 0 {
 		t.Error("no input exposed double rounding, so the test is vacuous")
 	}
 }

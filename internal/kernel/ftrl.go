@@ -12,25 +12,25 @@ import "math"
 // McMahan et al. 2013, "Ad Click Prediction: a View from the Trenches", Algorithm 1.
 func FTRL(w, z, n, g []float32, rate, beta, l1, l2 float32) {
 	checkLengths("FTRL", len(w), len(z), len(n), len(g))
-	inverse := 1 / rate
-	ftrl(w, z, n, g, inverse, beta, float32(beta*inverse)+l2, copySign(l1, 1), l2)
+	invRate := 1 / rate
+	ftrl(w, z, n, g, invRate, beta, float32(beta*invRate)+l2, copySign(l1, 1), l2)
 }
 
-// ftrlPortable implements FTRL. inverse is 1/rate, first is the factor that derives z from a parameter's initial value,
+// ftrlPortable implements FTRL. invRate is 1/rate, initScale is the factor that derives z from a parameter's initial value,
 // and l1 is non-negative.
-func ftrlPortable(w, z, n, g []float32, inverse, beta, first, l1, l2 float32) {
+func ftrlPortable(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
 	for i, gradient := range g {
 		if n[i] == 0 && z[i] == 0 && w[i] != 0 {
-			z[i] = -(float32(w[i]*first) + copySign(l1, w[i]))
+			z[i] = -(float32(w[i]*initScale) + copySign(l1, w[i]))
 		}
-		squares := float32(gradient*gradient) + n[i]
-		root := squareRoot(squares)
-		sigma := (root - squareRoot(n[i])) * inverse
+		sumSquares := float32(gradient*gradient) + n[i]
+		root := squareRoot(sumSquares)
+		sigma := (root - squareRoot(n[i])) * invRate
 		z[i] = z[i] + gradient - float32(sigma*w[i])
-		n[i] = squares
+		n[i] = sumSquares
 		w[i] = 0
 		if z[i] > l1 || z[i] < -l1 {
-			w[i] = (copySign(l1, z[i]) - z[i]) / (float32((beta+root)*inverse) + l2)
+			w[i] = (copySign(l1, z[i]) - z[i]) / (float32((beta+root)*invRate) + l2)
 		}
 	}
 }

@@ -58,11 +58,11 @@ func checkOperand(name string, length, rows, cols, stride int) {
 	}
 }
 
-func gemmPortable(fresh, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
+func gemmPortable(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
 	aRow, aCol := strides(transA, lda)
 	bRow, bCol := strides(transB, ldb)
 	for i := range m {
-		if fresh {
+		if overwrite {
 			clear(c[i*ldc : i*ldc+n])
 		}
 		for p := range k {

@@ -55,14 +55,14 @@ func (s strided) from(i, j int) strided {
 	return strided{data: s.data[i*s.row+j*s.col:], row: s.row, col: s.col}
 }
 
-func gemm(fresh, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
+func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
 	if !useAVX2() {
-		gemmPortable(fresh, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
+		gemmPortable(overwrite, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
 		return
 	}
 	aRow, aCol := strides(transA, lda)
 	bRow, bCol := strides(transB, ldb)
-	multiply(fresh, m, n, k, strided{a, aRow, aCol}, strided{b, bRow, bCol}, c, ldc)
+	multiply(overwrite, m, n, k, strided{a, aRow, aCol}, strided{b, bRow, bCol}, c, ldc)
 }
 
 // ones is an all-ones matrix of any size. Multiplying by it adds rows with the same rounding as plain addition, and
@@ -85,12 +85,12 @@ func sumRows(dst, m []float32, rows, cols int) {
 	multiply(false, 1, cols, rows, ones, strided{m, cols, 1}, dst, cols)
 }
 
-// multiply adds A·B to C panel by panel; if fresh is set, it overwrites C. C carries the partial sums from one block of
+// multiply adds A·B to C panel by panel; if overwrite is set, it replaces C. C carries the partial sums from one block of
 // k to the next, so blocking does not change the order of summation.
-func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
-	instructions := class(active.Load())
+func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
+	isa := instructionSet(activeISA.Load())
 	width := panelColumns
-	if instructions == avx2 {
+	if isa == avx2 {
 		width /= 2
 	}
 	var buffer *panelBuffer
@@ -104,15 +104,15 @@ func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 		defer blockBuffers.Put(block)
 	}
 	zero := 0
-	if fresh {
+	if overwrite {
 		zero = 1
 	}
 	for p := 0; p < k; p += blockK {
 		depth := min(blockK, k-p)
 		for i := 0; i < m; i += blockM {
-			rows, left := min(blockM, m-i), a.from(i, p)
+			rows, blockA := min(blockM, m-i), a.from(i, p)
 			if block != nil {
-				left = block.pack(left, rows, depth)
+				blockA = block.pack(blockA, rows, depth)
 			}
 			for j := 0; j < n; j += width {
 				columns := min(width, n-j)
@@ -120,7 +120,7 @@ func multiply(fresh bool, m, n, k int, a, b strided, c []float32, ldc int) {
 				if buffer != nil {
 					panel = buffer.pack(panel, depth, columns)
 				}
-				gemmPanel(instructions, rows, depth, left, panel, &c[i*ldc+j], ldc, columns, zero)
+				gemmPanel(isa, rows, depth, blockA, panel, &c[i*ldc+j], ldc, columns, zero)
 			}
 		}
 		zero = 0
@@ -142,16 +142,16 @@ func (p *panelBuffer) pack(panel strided, depth, columns int) strided {
 }
 
 // gemmPanel adds A·B to C for a panel of at most 32 columns (avx512) or 16 (avx2).
-func gemmPanel(instructions class, m, k int, a, b strided, c *float32, cRow, columns, fresh int) {
+func gemmPanel(isa instructionSet, m, k int, a, b strided, c *float32, cRow, columns, overwrite int) {
 	switch { // Direct calls let escape analysis see that no pointer escapes.
-	case instructions == avx512 && columns > 16:
-		gemmPanel32AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 32))
-	case instructions == avx512:
-		gemmPanel16AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 16))
+	case isa == avx512 && columns > 16:
+		gemmPanel32AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, overwrite, b.fullRows(k, 32))
+	case isa == avx512:
+		gemmPanel16AVX512(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, overwrite, b.fullRows(k, 16))
 	case columns > 8:
-		gemmPanel16AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 16))
+		gemmPanel16AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, overwrite, b.fullRows(k, 16))
 	default:
-		gemmPanel8AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, fresh, b.fullRows(k, 8))
+		gemmPanel8AVX2(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, c, cRow, columns, overwrite, b.fullRows(k, 8))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 // gemmCase is a matrix product with its operands and their memory layout.
 type gemmCase struct {
-	fresh          bool // call Product instead of Gemm
+	overwrite      bool // call Product instead of Gemm
 	transA, transB bool
 	m, n, k        int
 	lda, ldb, ldc  int
@@ -23,8 +23,8 @@ func newGemmCase(rng *rand.Rand, m, n, k int, transA, transB bool, values func(*
 	if transB {
 		rowsB, colsB = n, k
 	}
-	gap := rng.IntN(3)
-	g.lda, g.ldb, g.ldc = colsA+gap, colsB+gap, n+gap
+	padding := rng.IntN(3)
+	g.lda, g.ldb, g.ldc = colsA+padding, colsB+padding, n+padding
 	g.a, g.b, g.c = fill(rng, rowsA*g.lda, values), fill(rng, rowsB*g.ldb, values), fill(rng, m*g.ldc, values)
 	return g
 }
@@ -33,7 +33,7 @@ func newGemmCase(rng *rand.Rand, m, n, k int, transA, transB bool, values func(*
 func (g gemmCase) run() []float32 {
 	c := append([]float32(nil), g.c...)
 	multiply := Gemm
-	if g.fresh {
+	if g.overwrite {
 		multiply = Product
 	}
 	multiply(g.transA, g.transB, g.m, g.n, g.k, g.a, g.lda, g.b, g.ldb, c, g.ldc)
@@ -45,7 +45,7 @@ func (g gemmCase) reference() []float32 {
 	c := append([]float32(nil), g.c...)
 	for i := range g.m {
 		for j := range g.n {
-			if g.fresh {
+			if g.overwrite {
 				c[i*g.ldc+j] = 0
 			}
 			for p := range g.k {
@@ -64,18 +64,18 @@ func (g gemmCase) reference() []float32 {
 }
 
 func TestGemm(t *testing.T) {
-	for _, class := range append(vectorClasses(), "portable") {
-		t.Run(class, func(t *testing.T) {
-			useClass(t, class)
+	for _, isa := range append(vectorISAs(), "portable") {
+		t.Run(isa, func(t *testing.T) {
+			useISA(t, isa)
 			check := func(seed uint64, m, n, k int, values func(*rand.Rand) float32) {
 				t.Helper()
-				for form := range 8 {
-					g := newGemmCase(rand.New(rand.NewPCG(seed, 2)), m, n, k, form&1 != 0, form&2 != 0, values)
-					g.fresh = form&4 != 0
+				for variant := range 8 {
+					g := newGemmCase(rand.New(rand.NewPCG(seed, 2)), m, n, k, variant&1 != 0, variant&2 != 0, values)
+					g.overwrite = variant&4 != 0
 					got, want := g.run(), g.reference()
 					if i := firstDifference(got, want); i >= 0 {
 						t.Fatalf("m=%d n=%d k=%d fresh=%t transA=%t transB=%t: C[%d,%d] = %x, want %x",
-							m, n, k, g.fresh, g.transA, g.transB, i/g.ldc, i%g.ldc, got[i], want[i])
+							m, n, k, g.overwrite, g.transA, g.transB, i/g.ldc, i%g.ldc, got[i], want[i])
 					}
 				}
 			}

@@ -33,14 +33,14 @@ func TestFloat16(t *testing.T) {
 	add(float32(math.Inf(1)), halfInfinity)
 	add(math.SmallestNonzeroFloat32, 0)
 
-	for _, class := range append(vectorClasses(), "portable") {
-		useClass(t, class)
-		got, back := make([]uint16, len(src)), make([]float32, len(src))
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
+		got, decoded := make([]uint16, len(src)), make([]float32, len(src))
 		ToFloat16(got, src)
-		FromFloat16(back, got)
+		FromFloat16(decoded, got)
 		for i, h := range got {
 			if h != want[i] {
-				t.Fatalf("%s: ToFloat16(%x) = %#04x, want %#04x", class, src[i], h, want[i])
+				t.Fatalf("%s: ToFloat16(%x) = %#04x, want %#04x", isa, src[i], h, want[i])
 			}
 			value := halfValue(h &^ (1 << 15))
 			if h&^(1<<15) == halfInfinity {
@@ -49,8 +49,8 @@ func TestFloat16(t *testing.T) {
 			if h>>15 != 0 {
 				value = -value
 			}
-			if !sameValue(back[i], float32(value)) {
-				t.Fatalf("%s: FromFloat16(%#04x) = %v, want %v", class, h, back[i], value)
+			if !sameValue(decoded[i], float32(value)) {
+				t.Fatalf("%s: FromFloat16(%#04x) = %v, want %v", isa, h, decoded[i], value)
 			}
 		}
 	}
@@ -70,19 +70,19 @@ func TestBFloat16(t *testing.T) {
 		{math.SmallestNonzeroFloat32, 0},
 		{math.Float32frombits(0x7f800001), float32(math.NaN())}, // its only payload bit is truncated
 	}
-	for _, class := range append(vectorClasses(), "portable") {
-		useClass(t, class)
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
 		for _, tt := range tests {
-			half, back := make([]uint16, 9), make([]float32, 9) // one full vector and a tail
+			half, decoded := make([]uint16, 9), make([]float32, 9) // one full vector and a tail
 			src := make([]float32, 9)
 			for i := range src {
 				src[i] = tt.x
 			}
 			ToBFloat16(half, src)
-			FromBFloat16(back, half)
-			for i, got := range back {
+			FromBFloat16(decoded, half)
+			for i, got := range decoded {
 				if !sameValue(got, tt.want) {
-					t.Errorf("%s: round trip of %x at index %d = %x, want %x", class, tt.x, i, got, tt.want)
+					t.Errorf("%s: round trip of %x at index %d = %x, want %x", isa, tt.x, i, got, tt.want)
 				}
 			}
 		}
@@ -90,8 +90,8 @@ func TestBFloat16(t *testing.T) {
 }
 
 func TestFloat16NaN(t *testing.T) {
-	for _, class := range append(vectorClasses(), "portable") {
-		useClass(t, class)
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
 		src, half := make([]float32, 9), make([]uint16, 9)
 		for i := range src {
 			src[i] = math.Float32frombits(0x7f800001)
@@ -100,7 +100,7 @@ func TestFloat16NaN(t *testing.T) {
 		FromFloat16(src, half)
 		for i, x := range src {
 			if x == x {
-				t.Errorf("%s: round trip of NaN at index %d = %v", class, i, x)
+				t.Errorf("%s: round trip of NaN at index %d = %v", isa, i, x)
 			}
 		}
 	}

@@ -12,17 +12,17 @@ func magnitudePortable(x []float32) float32 {
 }
 
 // ToInt8 quantizes src to multiples of scale, offset by 128, with stochastic rounding. No magnitude may exceed
-// 127·scale. draws holds one random number in [-1, 1) per element. A value between two multiples is rounded up with a
+// 127·scale. noise holds one random number in [-1, 1) per element. A value between two multiples is rounded up with a
 // probability equal to its relative distance from the lower one.
-func ToInt8(dst []uint8, src, draws []float32, scale float32) {
-	checkLengths("ToInt8", len(dst), len(src), len(draws))
-	toInt8(dst, src, draws, scale)
+func ToInt8(dst []uint8, src, noise []float32, scale float32) {
+	checkLengths("ToInt8", len(dst), len(src), len(noise))
+	toInt8(dst, src, noise, scale)
 }
 
-func toInt8Portable(dst []uint8, src, draws []float32, scale float32) {
+func toInt8Portable(dst []uint8, src, noise []float32, scale float32) {
 	for i, x := range src {
 		// The sum is positive, so the conversion rounds down. The addition may round up to 256, hence the clamp.
-		dst[i] = uint8(min(float32(x/scale)+(float32(draws[i]*0.5)+128.5), 255))
+		dst[i] = uint8(min(float32(x/scale)+(float32(noise[i]*0.5)+128.5), 255))
 	}
 }
 

@@ -117,7 +117,7 @@ func fingerprintAVX2(lanes *[32]uint32, words []uint32, factor uint32)
 // prefetch prefetches every cache line of each region.
 //
 //go:noescape
-func prefetch(pieces []*byte, size int)
+func prefetch(regions []*byte, size int)
 
 // philoxAVX2 is the vectorized philoxPortable for a multiple of 32 elements.
 //

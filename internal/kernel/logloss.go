@@ -11,10 +11,10 @@ const binaryBlock = 256
 func SigmoidCrossEntropy(logits []float32, labels []int32, grad []float32) (loss float64) {
 	checkLengths("SigmoidCrossEntropy", len(logits), len(labels), len(grad))
 	var buffer [binaryBlock]float32
-	for first := 0; first < len(logits); first += binaryBlock {
-		end := min(first+binaryBlock, len(logits))
-		x, y, g := logits[first:end], labels[first:end], grad[first:end]
-		e := buffer[:end-first]
+	for start := 0; start < len(logits); start += binaryBlock {
+		end := min(start+binaryBlock, len(logits))
+		x, y, g := logits[start:end], labels[start:end], grad[start:end]
+		e := buffer[:end-start]
 		// -ln p = ln(1 + e^-|x|), plus |x| if the sign of x disagrees with the label. This form cannot overflow.
 		for i, v := range x {
 			if uint32(y[i]) > 1 {

@@ -10,9 +10,9 @@ import (
 func reduceExp(x float32) (n int32, expm1 float32) {
 	shifted := fma32(x, approx.Log2E, approx.RoundToInt)
 	n = int32(math.Float32bits(shifted) - approx.RoundToIntBits)
-	whole := shifted - approx.RoundToInt
-	r := fma32(whole, -approx.Ln2High, x)
-	r = fma32(whole, -approx.Ln2Low, r)
+	rounded := shifted - approx.RoundToInt
+	r := fma32(rounded, -approx.Ln2High, x)
+	r = fma32(rounded, -approx.Ln2Low, r)
 	q := fma32(approx.Exp7, r, approx.Exp6)
 	q = fma32(q, r, approx.Exp5)
 	q = fma32(q, r, approx.Exp4)

@@ -58,10 +58,10 @@ func SoftmaxCrossEntropy(logits []float32, rows, cols int, labels []int32, grad 
 			panic(fmt.Sprintf("kernel: SoftmaxCrossEntropy: label %d of row %d is not in [0, %d)", label, r, cols))
 		}
 	}
-	for first := 0; first < rows; first += softmaxRows {
-		end := min(first+softmaxRows, rows)
-		block := grad[first*cols : end*cols]
-		loss = addCrossEntropy(loss, logits[first*cols:end*cols], cols, labels[first:end], block)
+	for start := 0; start < rows; start += softmaxRows {
+		end := min(start+softmaxRows, rows)
+		block := grad[start*cols : end*cols]
+		loss = addCrossEntropy(loss, logits[start*cols:end*cols], cols, labels[start:end], block)
 	}
 	return loss
 }

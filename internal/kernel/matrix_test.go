@@ -29,7 +29,7 @@ func TestSoftmaxCrossEntropy(t *testing.T) {
 	for r := range labels {
 		labels[r] = int32(r * 7 % cols)
 	}
-	definition := func(logits []float64) (loss float64) {
+	referenceLoss := func(logits []float64) (loss float64) {
 		for r, label := range labels {
 			row := logits[r*cols : (r+1)*cols]
 			largest, total := slices.Max(row), 0.0
@@ -46,18 +46,18 @@ func TestSoftmaxCrossEntropy(t *testing.T) {
 	}
 	grad := make([]float32, len(logits))
 	loss := SoftmaxCrossEntropy(logits, rows, cols, labels, grad)
-	if want := definition(exact); math.Abs(loss-want) > 1e-6*want {
+	if want := referenceLoss(exact); math.Abs(loss-want) > 1e-6*want {
 		t.Errorf("loss %v, want %v", loss, want)
 	}
 	for i := range exact {
 		const h = 1e-4
 		x := exact[i]
 		exact[i] = x + h
-		above := definition(exact)
+		lossPlus := referenceLoss(exact)
 		exact[i] = x - h
-		below := definition(exact)
+		lossMinus := referenceLoss(exact)
 		exact[i] = x
-		if want := (above - below) / (2 * h); math.Abs(float64(grad[i])-want) > 1e-6 {
+		if want := (lossPlus - lossMinus) / (2 * h); math.Abs(float64(grad[i])-want) > 1e-6 {
 			t.Errorf("gradient %d is %v, want %v", i, grad[i], want)
 		}
 	}

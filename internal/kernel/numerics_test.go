@@ -45,12 +45,12 @@ func TestNumericsGoldenDigests(t *testing.T) {
 	if Numerics != name {
 		t.Errorf("the digests are for %s, but Numerics is %s", name, Numerics)
 	}
-	for _, class := range append(vectorClasses(), "portable") {
-		useClass(t, class)
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
 		check := func(function string, results ...[]float32) {
 			t.Helper()
 			if got := digest(results); got != want[function] {
-				t.Errorf("%s: digest of %q = %q, want %q", class, function, got, want[function])
+				t.Errorf("%s: digest of %q = %q, want %q", isa, function, got, want[function])
 			}
 		}
 		for _, op := range operations {
@@ -67,9 +67,9 @@ func TestNumericsGoldenDigests(t *testing.T) {
 }
 
 // digest returns a prefix of the SHA-256 of the values' bits, with NaNs canonicalized.
-func digest(numbers [][]float32) string {
+func digest(vectors [][]float32) string {
 	hash := sha256.New()
-	for _, x := range numbers {
+	for _, x := range vectors {
 		for _, v := range x {
 			if v != v {
 				v = float32(math.NaN())

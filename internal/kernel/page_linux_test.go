@@ -31,8 +31,8 @@ func floatsBeforeGuardPage(t *testing.T, n int) []float32 {
 func TestNoReadPastEndOfSlice(t *testing.T) {
 	const maxLen = 70
 	x, y, z := floatsBeforeGuardPage(t, maxLen), floatsBeforeGuardPage(t, maxLen), floatsBeforeGuardPage(t, maxLen)
-	for _, class := range append(vectorClasses(), "portable") {
-		useClass(t, class)
+	for _, isa := range append(vectorISAs(), "portable") {
+		useISA(t, isa)
 		for _, op := range operations {
 			for n := 1; n <= maxLen; n++ {
 				op.run(x[maxLen-n:], y[maxLen-n:], z[maxLen-n:])
@@ -42,9 +42,9 @@ func TestNoReadPastEndOfSlice(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 3))
 			g := newGemmCase(rng, 1+rng.IntN(20), 1+rng.IntN(40), 1+rng.IntN(20), seed&1 != 0, seed&2 != 0, normalFloat)
 			for _, matrix := range []*[]float32{&g.a, &g.b, &g.c} {
-				moved := floatsBeforeGuardPage(t, len(*matrix))
-				copy(moved, *matrix)
-				*matrix = moved
+				guarded := floatsBeforeGuardPage(t, len(*matrix))
+				copy(guarded, *matrix)
+				*matrix = guarded
 			}
 			Gemm(g.transA, g.transB, g.m, g.n, g.k, g.a, g.lda, g.b, g.ldb, g.c, g.ldc)
 		}

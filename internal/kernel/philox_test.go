@@ -34,16 +34,16 @@ func TestPhilox(t *testing.T) {
 	}
 }
 
-func TestPhiloxClassesAgree(t *testing.T) {
+func TestPhiloxISAsAgree(t *testing.T) {
 	const first, stream = math.MaxUint32 - 10, 1<<40 | 7 // the block index crosses 2^32
 	key := [2]uint32{0x9e3779b9, 5}
-	for _, class := range vectorClasses() {
+	for _, isa := range vectorISAs() {
 		for n := 0; n <= 200; n += 4 {
 			want, got := make([]float32, n+1), make([]float32, n+1)
 			philoxPortable(want[:n], first, stream, key[0], key[1])
-			useClass(t, class)
+			useISA(t, isa)
 			if Philox(got[:n], first, stream, key); !slices.Equal(got, want) {
-				t.Fatalf("%s: %d numbers differ from the portable ones at %d", class, n, firstDifference(got, want))
+				t.Fatalf("%s: %d numbers differ from the portable ones at %d", isa, n, firstDifference(got, want))
 			}
 		}
 	}

@@ -149,11 +149,11 @@ func adagradPortable(w, s, g []float32, rate, epsilon float32) {
 	}
 }
 
-func adamPortable(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32) {
+func adamPortable(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2 float32) {
 	for i := range w {
-		m[i] = fma32(beta1, m[i], share1*g[i])
-		v[i] = fma32(beta2, v[i], share2*g[i]*g[i])
-		w[i] = fma32(-rate, m[i]*scale1/(squareRoot(v[i]*scale2)+epsilon), w[i])
+		m[i] = fma32(beta1, m[i], oneMinusBeta1*g[i])
+		v[i] = fma32(beta2, v[i], oneMinusBeta2*g[i]*g[i])
+		w[i] = fma32(-rate, m[i]*correction1/(squareRoot(v[i]*correction2)+epsilon), w[i])
 	}
 }
 

@@ -135,19 +135,19 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	if d, err = parse(content); err != nil {
 		return model.Exported{}, err
 	}
-	var needs []string
+	var requirements []string
 	for _, file := range d.Files {
-		needs = append(needs, file.Digest)
+		requirements = append(requirements, file.Digest)
 	}
-	slices.Sort(needs)
-	needs = slices.Compact(needs)
+	slices.Sort(requirements)
+	requirements = slices.Compact(requirements)
 	objects := cas.New(store)
-	if missing, err := objects.Missing(ctx, needs); err != nil {
+	if missing, err := objects.Missing(ctx, requirements); err != nil {
 		return model.Exported{}, err
 	} else if len(missing) > 0 {
 		return model.Exported{}, fmt.Errorf("digest %s not found; upload the file first", missing[0])
 	}
-	ref, err := objects.Put(ctx, content, needs...)
+	ref, err := objects.Put(ctx, content, requirements...)
 	if err != nil {
 		return model.Exported{}, err
 	}

@@ -141,8 +141,8 @@ func binaryKernel[T number](op string, fmod bool) func(to, x, y []T) {
 }
 
 func isInteger[T number]() bool {
-	_, is := any(T(0)).(int64)
-	return is
+	_, ok := any(T(0)).(int64)
+	return ok
 }
 
 func checkDivisors[T number](y []T) {
@@ -359,11 +359,11 @@ func clip(n *node) opFunc {
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		result := in[0]
-		if least := optional(in, 1); least != nil {
-			result = arithmetic(&node{NodeProto: opNamed("Max")})([]tensor.Tensor{result, least})[0]
+		if minTensor := optional(in, 1); minTensor != nil {
+			result = arithmetic(&node{NodeProto: opNamed("Max")})([]tensor.Tensor{result, minTensor})[0]
 		}
-		if most := optional(in, 2); most != nil {
-			result = arithmetic(&node{NodeProto: opNamed("Min")})([]tensor.Tensor{result, most})[0]
+		if maxTensor := optional(in, 2); maxTensor != nil {
+			result = arithmetic(&node{NodeProto: opNamed("Min")})([]tensor.Tensor{result, maxTensor})[0]
 		}
 		if !n.has("min") && !n.has("max") {
 			return result

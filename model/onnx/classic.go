@@ -165,16 +165,16 @@ func labelEncoder(n *node) opFunc {
 		}
 		return n.tensor(kind + "_tensor")
 	}
-	keys, found := list("keys"), list("values")
+	keys, mapped := list("keys"), list("values")
 	if n.has("classes_strings") { // Version 1 maps between names and their indexes, in either direction.
 		names := n.strs("classes_strings")
 		numbers := make([]int, len(names))
 		for i := range numbers {
 			numbers[i] = i
 		}
-		keys, found = dense([]int{len(names)}, names), intTensor(numbers)
+		keys, mapped = dense([]int{len(names)}, names), intTensor(numbers)
 	}
-	if keys == nil || found == nil || keys.Size() != found.Size() {
+	if keys == nil || mapped == nil || keys.Size() != mapped.Size() {
 		fail("its keys and values do not match")
 	}
 	if dispatch(keys, hasDuplicates[float32], nil, hasDuplicates[int64], nil, hasDuplicates[string]) {
@@ -187,19 +187,19 @@ func labelEncoder(n *node) opFunc {
 	if t := n.tensor("default_tensor"); t != nil {
 		dispatch(t, func(x []float32) any { floatDefault = x[0]; return nil }, nil, func(x []int64) any { intDefault = x[0]; return nil }, nil, func(x []string) any { stringDefault = x[0]; return nil })
 	}
-	encode := func(keys, found tensor.Tensor) func(t tensor.Tensor) tensor.Tensor {
-		return dispatch(found, func(v []float32) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, floatDefault) }, nil,
+	encode := func(keys, mapped tensor.Tensor) func(t tensor.Tensor) tensor.Tensor {
+		return dispatch(mapped, func(v []float32) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, floatDefault) }, nil,
 			func(v []int64) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, intDefault) }, nil,
 			func(v []string) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, stringDefault) })
 	}
-	forward := encode(keys, found)
-	back := forward
+	forward := encode(keys, mapped)
+	inverse := forward
 	if n.has("classes_strings") {
-		back = encode(found, keys)
+		inverse = encode(mapped, keys)
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		if in[0].Dtype() != keys.Dtype() {
-			return back(in[0])
+			return inverse(in[0])
 		}
 		return forward(in[0])
 	})
@@ -209,11 +209,11 @@ func hasDuplicates[T cmp.Ordered](list []T) bool {
 	return len(slices.Compact(slices.Sorted(slices.Values(list)))) < len(list)
 }
 
-// lookUp returns a function that maps each element of a tensor from keys to found, or to the fallback value.
-func lookUp[V element](keys tensor.Tensor, found []V, fallback V) func(tensor.Tensor) tensor.Tensor {
-	return dispatch(keys, func(k []float32) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) }, nil,
-		func(k []int64) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) }, nil,
-		func(k []string) func(tensor.Tensor) tensor.Tensor { return tableOf(k, found, fallback) })
+// lookUp returns a function that maps each element of a tensor from keys to mapped, or to the fallback value.
+func lookUp[V element](keys tensor.Tensor, mapped []V, fallback V) func(tensor.Tensor) tensor.Tensor {
+	return dispatch(keys, func(k []float32) func(tensor.Tensor) tensor.Tensor { return tableOf(k, mapped, fallback) }, nil,
+		func(k []int64) func(tensor.Tensor) tensor.Tensor { return tableOf(k, mapped, fallback) }, nil,
+		func(k []string) func(tensor.Tensor) tensor.Tensor { return tableOf(k, mapped, fallback) })
 }
 
 func tableOf[K, V element](keys []K, found []V, fallback V) func(tensor.Tensor) tensor.Tensor {
@@ -247,9 +247,9 @@ func arrayFeatureExtractor(*node) opFunc {
 		if t.Dims() < 2 {
 			t = reshape(t, []int{1, t.Size()})
 		}
-		at := t.Dims() - 1
+		dim := t.Dims() - 1
 		indices := reshape(in[1], []int{in[1].Size()})
-		return gather(&node{NodeProto: attributeOf("axis", at)})([]tensor.Tensor{t, indices})[0]
+		return gather(&node{NodeProto: attributeOf("axis", dim)})([]tensor.Tensor{t, indices})[0]
 	})
 }
 
@@ -301,20 +301,20 @@ func linearClassifier(n *node) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		scores, count := linear(in[0], coefficients, intercepts, classes)
 		if classes == 1 && labels.size() == 2 { // Binary classification with a single score.
-			both := make([]float32, 2*count)
-			chosen := make([]int, count)
+			binaryScores := make([]float32, 2*count)
+			predicted := make([]int, count)
 			for i, s := range scores {
 				if s > 0 {
-					chosen[i] = 1
+					predicted[i] = 1
 				}
-				if both[2*i], both[2*i+1] = 1-s, s; transform == "LOGISTIC" {
-					both[2*i], both[2*i+1] = float32(sigmoid(float64(-s))), float32(sigmoid(float64(s)))
+				if binaryScores[2*i], binaryScores[2*i+1] = 1-s, s; transform == "LOGISTIC" {
+					binaryScores[2*i], binaryScores[2*i+1] = float32(sigmoid(float64(-s))), float32(sigmoid(float64(s)))
 				}
 			}
-			return []tensor.Tensor{labels.choose(chosen), dense([]int{count, 2}, both)}
+			return []tensor.Tensor{labels.lookup(predicted), dense([]int{count, 2}, binaryScores)}
 		}
-		chosen := labels.choose(bestClasses(scores, classes))
-		return []tensor.Tensor{chosen, dense([]int{count, classes}, postTransform(transform, scores, classes))}
+		predicted := labels.lookup(bestClasses(scores, classes))
+		return []tensor.Tensor{predicted, dense([]int{count, classes}, postTransform(transform, scores, classes))}
 	}
 }
 
@@ -361,7 +361,7 @@ func (l labels) names() []string {
 	return names
 }
 
-func (l labels) choose(positions []int) tensor.Tensor {
+func (l labels) lookup(positions []int) tensor.Tensor {
 	if len(l.strs) > 0 {
 		to := make([]string, len(positions))
 		for i, pos := range positions {

@@ -31,12 +31,12 @@ func ifThenElse(n *node) opFunc {
 		g := n.body(name)
 		return func(in []tensor.Tensor) []tensor.Tensor { return g.run(nil, in[1:]) }
 	}
-	yes, no := n.body("then_branch"), n.body("else_branch")
+	thenBranch, elseBranch := n.body("then_branch"), n.body("else_branch")
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		if values[bool](in[0])[0] {
-			return yes.run(nil, in[1:1+len(yes.captured)])
+			return thenBranch.run(nil, in[1:1+len(thenBranch.captured)])
 		}
-		return no.run(nil, in[1+len(yes.captured):])
+		return elseBranch.run(nil, in[1+len(thenBranch.captured):])
 	}
 }
 
@@ -45,11 +45,11 @@ const maxIterations = 1 << 20
 
 // loop implements Loop, with loop-carried values and scan outputs.
 func loop(n *node) opFunc {
-	own := len(n.GetInput())
-	g := n.body("body", append([]elementType{typeInt64, typeBool}, n.types[min(2, own):]...)...)
+	numInputs := len(n.GetInput())
+	g := n.body("body", append([]elementType{typeInt64, typeBool}, n.types[min(2, numInputs):]...)...)
 	var empty []tensor.Tensor // the scan outputs after zero iterations
 	for i, output := range n.attribute("body").GetG().GetOutput() {
-		if i > own-2 {
+		if i > numInputs-2 {
 			empty = append(empty, emptyStack(output, g.outputType(i)))
 		}
 	}
@@ -61,7 +61,7 @@ func loop(n *node) opFunc {
 		if in[1] != nil {
 			keepGoing = values[bool](in[1])[0]
 		}
-		carried, captured := slices.Clone(in[2:own]), slices.Clone(in[own:])
+		carried, captured := slices.Clone(in[2:numInputs]), slices.Clone(in[numInputs:])
 		collected := make([][]tensor.Tensor, max(len(g.outputs)-1-len(carried), 0))
 		for i := int64(0); i < tripCount && keepGoing; i++ {
 			if i == maxIterations {

@@ -13,8 +13,8 @@ import (
 // window is the geometry of a convolution or pooling window, as (height, width) pairs. 1-D inputs are treated as images
 // of height 1.
 type window struct {
-	size, stride, dilation, before, after [2]int
-	out                                   [2]int
+	size, stride, dilation, padBegin, padEnd [2]int
+	out                                      [2]int
 }
 
 // pair converts a 1-D or 2-D attribute to a (height, width) pair. line is the height to use in the 1-D case.
@@ -50,25 +50,25 @@ func (n *node) window(kernel, image []int) window {
 		w.stride[0], w.dilation[0] = 1, 1
 	}
 	if pads := n.ints("pads"); len(pads) > 0 {
-		w.before, w.after = pair(pads[:len(pads)/2], 0, 0), pair(pads[len(pads)/2:], 0, 0)
+		w.padBegin, w.padEnd = pair(pads[:len(pads)/2], 0, 0), pair(pads[len(pads)/2:], 0, 0)
 	}
 	auto := n.str("auto_pad", "NOTSET")
 	for i := range 2 {
-		reach := (w.size[i]-1)*w.dilation[i] + 1
+		extent := (w.size[i]-1)*w.dilation[i] + 1
 		if auto == "SAME_UPPER" || auto == "SAME_LOWER" {
-			total := max(0, ((image[i]+w.stride[i]-1)/w.stride[i]-1)*w.stride[i]+reach-image[i])
-			w.before[i], w.after[i] = total/2, total-total/2
+			total := max(0, ((image[i]+w.stride[i]-1)/w.stride[i]-1)*w.stride[i]+extent-image[i])
+			w.padBegin[i], w.padEnd[i] = total/2, total-total/2
 			if auto == "SAME_LOWER" {
-				w.before[i], w.after[i] = w.after[i], w.before[i]
+				w.padBegin[i], w.padEnd[i] = w.padEnd[i], w.padBegin[i]
 			}
 		}
-		slack := image[i] + w.before[i] + w.after[i] - reach
+		slack := image[i] + w.padBegin[i] + w.padEnd[i] - extent
 		if slack < 0 {
 			fail("an image of shape %v is too small", image)
 		}
 		if w.out[i] = slack/w.stride[i] + 1; n.int("ceil_mode", 0) != 0 {
 			w.out[i] = (slack+w.stride[i]-1)/w.stride[i] + 1
-			if (w.out[i]-1)*w.stride[i] >= image[i]+w.before[i] { // The last window must not start in the trailing padding.
+			if (w.out[i]-1)*w.stride[i] >= image[i]+w.padBegin[i] { // The last window must not start in the trailing padding.
 				w.out[i]--
 			}
 		}
@@ -76,12 +76,12 @@ func (n *node) window(kernel, image []int) window {
 	return w
 }
 
-// at returns the input coordinate, in dimension i, of window element k at output position o. It may be in the padding.
-func (w *window) at(i, o, k int) int { return o*w.stride[i] - w.before[i] + k*w.dilation[i] }
+// inputIndex returns the input coordinate, in dimension i, of window element k at output position o. It may be in the padding.
+func (w *window) inputIndex(i, o, k int) int { return o*w.stride[i] - w.padBegin[i] + k*w.dilation[i] }
 
 // span returns the range [first, end) of output positions for which window element k is inside the image.
 func (w *window) span(i, k, size int) (first, end int) {
-	shift := w.before[i] - k*w.dilation[i]
+	shift := w.padBegin[i] - k*w.dilation[i]
 	first = max(0, (shift+w.stride[i]-1)/w.stride[i])
 	if size-1+shift < 0 {
 		return 0, 0
@@ -93,7 +93,7 @@ func (w *window) span(i, k, size int) (first, end int) {
 // paddedCount returns the number of window elements at output position o that are inside the padded image.
 func (w *window) paddedCount(i, o, size int) (count int) {
 	for k := range w.size[i] {
-		if w.at(i, o, k) < size+w.after[i] {
+		if w.inputIndex(i, o, k) < size+w.padEnd[i] {
 			count++
 		}
 	}
@@ -127,12 +127,12 @@ func convolution(n *node) opFunc {
 			fail("the input has %d channels, but the weights expect %d", shape[1], in[1].Shape()[1]*groups)
 		}
 		to, patches := make([]float32, shape[0]*units*positions), make([]float32, depth*positions)
-		image, each := shape[1]*shape[2]*shape[3], units/groups
+		image, unitsPerGroup := shape[1]*shape[2]*shape[3], units/groups
 		pixels := values[float32](x)
 		for r := range shape[0] {
 			for g := range groups {
 				w.im2col(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
-				kernel.Product(false, false, each, positions, depth, weight[g*each*depth:], depth, patches, positions, to[(r*units+g*each)*positions:], positions)
+				kernel.Product(false, false, unitsPerGroup, positions, depth, weight[g*unitsPerGroup*depth:], depth, patches, positions, to[(r*units+g*unitsPerGroup)*positions:], positions)
 			}
 		}
 		if bias := optional(in, 2); bias != nil {
@@ -166,13 +166,13 @@ func (w *window) im2col(patches, image []float32, height, width int) {
 			for kx := range w.size[1] {
 				first, end := w.span(1, kx, width)
 				for oy, last := w.span(0, ky, height); oy < last; oy++ {
-					line, from := row[oy*w.out[1]+first:oy*w.out[1]+end], image[w.at(0, oy, ky)*width:]
+					line, from := row[oy*w.out[1]+first:oy*w.out[1]+end], image[w.inputIndex(0, oy, ky)*width:]
 					if w.stride[1] == 1 {
-						copy(line, from[w.at(1, first, kx):])
+						copy(line, from[w.inputIndex(1, first, kx):])
 						continue
 					}
 					for i := range line {
-						line[i] = from[w.at(1, first+i, kx)]
+						line[i] = from[w.inputIndex(1, first+i, kx)]
 					}
 				}
 				row = row[positions:]
@@ -182,7 +182,7 @@ func (w *window) im2col(patches, image []float32, height, width int) {
 }
 
 func pool(n *node) opFunc {
-	mean, all, global := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool", n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
+	mean, includePad, global := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool", n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
 	n.checkWindow()
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x := in[0]
@@ -198,7 +198,7 @@ func pool(n *node) opFunc {
 		w := n.window(size, shape[2:])
 		positions := w.out[0] * w.out[1]
 		to, pixels := make([]float32, shape[0]*shape[1]*positions), values[float32](x)
-		counts := w.counts(shape[2], shape[3], all)
+		counts := w.counts(shape[2], shape[3], includePad)
 		for row := to; len(row) > 0; row, pixels = row[positions:], pixels[shape[2]*shape[3]:] {
 			if mean {
 				w.pool(row[:positions], pixels, shape[2], shape[3], true)
@@ -225,8 +225,8 @@ func (w *window) pool(to, image []float32, height, width int, add bool) {
 		for kx := range w.size[1] {
 			first, end := w.span(1, kx, width)
 			for oy, last := w.span(0, ky, height); oy < last; oy++ {
-				line, from := to[oy*w.out[1]+first:oy*w.out[1]+end], image[w.at(0, oy, ky)*width:]
-				at, stride := w.at(1, first, kx), w.stride[1]
+				line, from := to[oy*w.out[1]+first:oy*w.out[1]+end], image[w.inputIndex(0, oy, ky)*width:]
+				at, stride := w.inputIndex(1, first, kx), w.stride[1]
 				if add {
 					for i := range line {
 						line[i] += from[at+i*stride]

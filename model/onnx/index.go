@@ -63,21 +63,21 @@ func maskElements[T element](x []T, isKept func(int) bool) []T {
 
 // cumSum computes the cumulative sum along an axis.
 func cumSum(n *node) opFunc {
-	exclusive, backward := n.int("exclusive", 0) != 0, n.int("reverse", 0) != 0
+	exclusive, reverse := n.int("exclusive", 0) != 0, n.int("reverse", 0) != 0
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
-		at := axis(int(values[int64](in[1])[0]), len(shape))
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) },
-			func(x []float64) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) },
-			func(x []int64) tensor.Tensor { return dense(shape, prefixSums(x, shape, at, exclusive, backward)) }, nil, nil)
+		dim := axis(int(values[int64](in[1])[0]), len(shape))
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, prefixSums(x, shape, dim, exclusive, reverse)) },
+			func(x []float64) tensor.Tensor { return dense(shape, prefixSums(x, shape, dim, exclusive, reverse)) },
+			func(x []int64) tensor.Tensor { return dense(shape, prefixSums(x, shape, dim, exclusive, reverse)) }, nil, nil)
 	})
 }
 
-func prefixSums[T number](x []T, shape []int, at int, exclusive, backward bool) []T {
+func prefixSums[T number](x []T, shape []int, dim int, exclusive, backward bool) []T {
 	to := make([]T, len(x))
-	inner, length := size(shape[at+1:]), shape[at]
-	for first := range len(x) / max(length, 1) {
-		pos := first/inner*inner*length + first%inner
+	inner, length := size(shape[dim+1:]), shape[dim]
+	for line := range len(x) / max(length, 1) {
+		pos := line/inner*inner*length + line%inner
 		var sum T
 		for i := range length {
 			if backward {
@@ -99,7 +99,7 @@ func prefixSums[T number](x []T, shape []int, at int, exclusive, backward bool) 
 func gatherElements(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		from, shape := in[0].Shape(), in[1].Shape()
-		at := axis(n.int("axis", 0), len(from))
+		dim := axis(n.int("axis", 0), len(from))
 		if len(from) != len(shape) {
 			fail("incompatible ranks %d and %d", len(from), len(shape))
 		}
@@ -107,15 +107,15 @@ func gatherElements(n *node) opFunc {
 		positions := make([]int, len(indices))
 		for i, index := range indices {
 			if index < 0 {
-				index += int64(from[at])
+				index += int64(from[dim])
 			}
-			if index < 0 || index >= int64(from[at]) {
-				fail("%w: %d is outside the range 0 to %d", ErrValue, indices[i], from[at]-1)
+			if index < 0 || index >= int64(from[dim]) {
+				fail("%w: %d is outside the range 0 to %d", ErrValue, indices[i], from[dim]-1)
 			}
 			rest := i
 			for d := len(shape) - 1; d >= 0; d-- {
 				pos := rest % shape[d]
-				if rest /= shape[d]; d == at {
+				if rest /= shape[d]; d == dim {
 					pos = int(index)
 				}
 				positions[i] += pos * steps[d]
@@ -136,17 +136,17 @@ func pickAll[T element](x []T, positions []int) []T {
 
 // topK returns the k largest or smallest values along an axis, with their indexes.
 func topK(n *node) opFunc {
-	most := n.int("largest", 1) != 0
+	largest := n.int("largest", 1) != 0
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
-		at, k := axis(n.int("axis", -1), len(shape)), int(values[int64](in[1])[0])
-		if k < 0 || k > shape[at] {
-			fail("cannot select %d of %d values", k, shape[at])
+		dim, k := axis(n.int("axis", -1), len(shape)), int(values[int64](in[1])[0])
+		if k < 0 || k > shape[dim] {
+			fail("cannot select %d of %d values", k, shape[dim])
 		}
 		result := slices.Clone([]int(shape))
-		result[at] = k
+		result[dim] = k
 		x := values[float32](in[0])
-		inner, length := size(shape[at+1:]), shape[at]
+		inner, length := size(shape[dim+1:]), shape[dim]
 		best, positions := make([]float32, size(result)), make([]int64, size(result))
 		order := make([]int64, length)
 		for first := range len(x) / max(length, 1) {
@@ -156,7 +156,7 @@ func topK(n *node) opFunc {
 				order[i] = int64(i)
 			}
 			slices.SortStableFunc(order, func(a, b int64) int {
-				if most {
+				if largest {
 					a, b = b, a
 				}
 				return cmp.Compare(-value(b), -value(a)) // NaN sorts as the largest, as in onnxruntime and PyTorch.
@@ -198,24 +198,24 @@ func einsum(n *node) opFunc {
 	})
 }
 
-// sumProducts contracts a and b. It classifies the subscripts as batch (both), row, column or summed (inner)
+// sumProducts contracts a and b. It classifies the subscripts as batch, row, column or summed (inner)
 // dimensions.
-func sumProducts(a, b tensor.Tensor, first, second, result string, sizes map[rune]int) tensor.Tensor {
-	var both, rows, cols, inner []rune
-	for i, letter := range first {
-		switch inSecond, stays := strings.ContainsRune(second, letter), strings.ContainsRune(result, letter); {
-		case strings.ContainsRune(first[:i], letter): // the diagonal
-		case inSecond && stays:
-			both = append(both, letter)
-		case stays:
+func sumProducts(a, b tensor.Tensor, labelsA, labelsB, result string, sizes map[rune]int) tensor.Tensor {
+	var batch, rows, cols, inner []rune
+	for i, letter := range labelsA {
+		switch inSecond, inResult := strings.ContainsRune(labelsB, letter), strings.ContainsRune(result, letter); {
+		case strings.ContainsRune(labelsA[:i], letter): // the diagonal
+		case inSecond && inResult:
+			batch = append(batch, letter)
+		case inResult:
 			rows = append(rows, letter)
 		default:
 			inner = append(inner, letter)
 		}
 	}
-	for i, letter := range second {
+	for i, letter := range labelsB {
 		switch {
-		case strings.ContainsRune(first+second[:i], letter):
+		case strings.ContainsRune(labelsA+labelsB[:i], letter):
 		case strings.ContainsRune(result, letter):
 			cols = append(cols, letter)
 		default:
@@ -229,10 +229,10 @@ func sumProducts(a, b tensor.Tensor, first, second, result string, sizes map[run
 		}
 		return n
 	}
-	x := arrangeOperand(a, first, slices.Concat(both, rows, inner), sizes, []int{extent(both), extent(rows), extent(inner)})
-	y := arrangeOperand(b, second, slices.Concat(both, inner, cols), sizes, []int{extent(both), extent(inner), extent(cols)})
+	x := arrangeOperand(a, labelsA, slices.Concat(batch, rows, inner), sizes, []int{extent(batch), extent(rows), extent(inner)})
+	y := arrangeOperand(b, labelsB, slices.Concat(batch, inner, cols), sizes, []int{extent(batch), extent(inner), extent(cols)})
 	product := matMul(nil)([]tensor.Tensor{x, y})[0]
-	letters := slices.Concat(both, rows, cols)
+	letters := slices.Concat(batch, rows, cols)
 	shape, order := make([]int, len(letters)), make([]int, len(letters))
 	for i, letter := range letters {
 		shape[i] = sizes[letter]

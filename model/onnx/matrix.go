@@ -90,11 +90,11 @@ func matMul(*node) opFunc {
 			shape = shape[:len(shape)-1]
 		}
 		if vectorA {
-			at := len(shape) - 2
+			dim := len(shape) - 2
 			if vectorB {
-				at++
+				dim++
 			}
-			shape = slices.Delete(shape, at, at+1)
+			shape = slices.Delete(shape, dim, dim+1)
 		}
 		return reshape(result, shape)
 	})
@@ -102,24 +102,24 @@ func matMul(*node) opFunc {
 
 // batchMatMul multiplies the matrices of two tensors, broadcasting the leading dimensions.
 func batchMatMul[T number](a, b tensor.Tensor, multiply func(m, n, k int, a, b, c []T)) tensor.Tensor {
-	as, bs := []int(a.Shape()), []int(b.Shape())
-	m, k, n := as[len(as)-2], as[len(as)-1], bs[len(bs)-1]
-	if bs[len(bs)-2] != k {
-		fail("incompatible shapes %v and %v", as, bs)
+	shapeA, shapeB := []int(a.Shape()), []int(b.Shape())
+	m, k, n := shapeA[len(shapeA)-2], shapeA[len(shapeA)-1], shapeB[len(shapeB)-1]
+	if shapeB[len(shapeB)-2] != k {
+		fail("incompatible shapes %v and %v", shapeA, shapeB)
 	}
-	if size(bs[:len(bs)-2]) == 1 && len(bs) <= len(as) { // All rows share one matrix, so a single product suffices.
-		rows := size(as[:len(as)-1])
+	if size(shapeB[:len(shapeB)-2]) == 1 && len(shapeB) <= len(shapeA) { // All rows share one matrix, so a single product suffices.
+		rows := size(shapeA[:len(shapeA)-1])
 		to := make([]T, rows*n)
 		multiply(rows, n, k, values[T](a), values[T](b), to)
-		return dense(append(slices.Clone(as[:len(as)-1]), n), to)
+		return dense(append(slices.Clone(shapeA[:len(shapeA)-1]), n), to)
 	}
-	lead := broadcastShape(as[:len(as)-2], bs[:len(bs)-2])
-	x, y := values[T](broadcastTo(a, slices.Concat(lead, []int{m, k}))), values[T](broadcastTo(b, slices.Concat(lead, []int{k, n})))
-	to := make([]T, size(lead)*m*n)
-	for i := range size(lead) {
+	batchShape := broadcastShape(shapeA[:len(shapeA)-2], shapeB[:len(shapeB)-2])
+	x, y := values[T](broadcastTo(a, slices.Concat(batchShape, []int{m, k}))), values[T](broadcastTo(b, slices.Concat(batchShape, []int{k, n})))
+	to := make([]T, size(batchShape)*m*n)
+	for i := range size(batchShape) {
 		multiply(m, n, k, x[i*m*k:(i+1)*m*k], y[i*k*n:(i+1)*k*n], to[i*m*n:(i+1)*m*n])
 	}
-	return dense(slices.Concat(lead, []int{m, n}), to)
+	return dense(slices.Concat(batchShape, []int{m, n}), to)
 }
 
 func product[T number](m, n, k int, a, b, c []T) {

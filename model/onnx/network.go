@@ -26,12 +26,12 @@ type Network struct {
 
 // OpenNetwork binds a graph to a model's parameters, which must not be modified afterward.
 func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network, error) {
-	read, err := onnxpb.Parse(content)
+	message, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", errNoModel)
 	}
-	bindParameters(read.GetGraph(), m.Tensors())
-	graph, err := prepare(read, func(string) ([]byte, error) { return raw.Bytes(parameters), nil })
+	bindParameters(message.GetGraph(), m.Tensors())
+	graph, err := prepare(message, func(string) ([]byte, error) { return raw.Bytes(parameters), nil })
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", err)
 	}

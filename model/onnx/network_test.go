@@ -61,9 +61,9 @@ func TestNetworkMatchesPyTorch(t *testing.T) {
 		}
 	}
 	// A record's outputs are bit-for-bit identical alone and in a batch.
-	one := make([]float32, 3)
-	if err := n.Outputs(model.Arrays{Rows: 1, Features: features[:16]}, one); err != nil || !slices.Equal(one, got[:3]) {
-		t.Errorf("got %v alone and %v in a batch (%v)", one, got[:3], err)
+	single := make([]float32, 3)
+	if err := n.Outputs(model.Arrays{Rows: 1, Features: features[:16]}, single); err != nil || !slices.Equal(single, got[:3]) {
+		t.Errorf("got %v alone and %v in a batch (%v)", single, got[:3], err)
 	}
 }
 
@@ -106,20 +106,20 @@ func TestExportedNetworkMatchesWeir(t *testing.T) {
 	if err := p.Predict(t.Context(), model.Records{Count: 5, Features: features}, want, nil); err != nil {
 		t.Fatal(err)
 	}
-	written, err := onnx.Write(b, m)
+	encoded, err := onnx.Write(b, m)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if dir := os.Getenv("WEIR_ONNX_FOLDER"); dir != "" {
-		if err := os.WriteFile(filepath.Join(dir, "program.onnx"), written, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, "program.onnx"), encoded, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	opened, err := onnx.Open(written, nil)
+	loaded, err := onnx.Open(encoded, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	outputs, err := opened.Run([]tensor.Tensor{tensor.New(tensor.WithShape(5, 16), tensor.WithBacking(features))})
+	outputs, err := loaded.Run([]tensor.Tensor{tensor.New(tensor.WithShape(5, 16), tensor.WithBacking(features))})
 	if err != nil {
 		t.Fatal(err)
 	}

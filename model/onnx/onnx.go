@@ -61,14 +61,14 @@ func Open(content []byte, open func(name string) ([]byte, error)) (m *Model, err
 	return prepare(read, open)
 }
 
-func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m *Model, err error) {
+func prepare(message *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m *Model, err error) {
 	defer recoverError(&err)
-	content := read.GetGraph()
+	content := message.GetGraph()
 	if len(content.GetNode()) == 0 {
 		return nil, errNoModel
 	}
 	versions := make(map[string]int64)
-	for _, set := range read.GetOpsetImport() {
+	for _, set := range message.GetOpsetImport() {
 		versions[domainOf(set.GetDomain())] = max(versions[domainOf(set.GetDomain())], set.GetVersion())
 	}
 	m = &Model{opset: versions[""]}
@@ -103,7 +103,7 @@ func prepare(read *onnxpb.ModelProto, open func(name string) ([]byte, error)) (m
 	}
 	m.graph.shapeCache = m.graph.newShapeCache()
 	m.classes, m.bytes = b.classes, m.graph.finish()
-	for _, note := range read.GetMetadataProps() {
+	for _, note := range message.GetMetadataProps() {
 		if note.GetKey() == classesKey && m.classes == nil {
 			_ = json.Unmarshal([]byte(note.GetValue()), &m.classes) // Other producers may use this key differently.
 		}

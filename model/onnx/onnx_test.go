@@ -33,18 +33,18 @@ func decode(t testing.TB, kind string, shape []int, values json.RawMessage) tens
 	}
 	switch kind {
 	case "float32":
-		return backed[float32](shape, read)
+		return decodeDense[float32](shape, read)
 	case "float64":
-		return backed[float64](shape, read)
+		return decodeDense[float64](shape, read)
 	case "int64":
-		return backed[int64](shape, read)
+		return decodeDense[int64](shape, read)
 	case "bool":
-		return backed[bool](shape, read)
+		return decodeDense[bool](shape, read)
 	}
-	return backed[string](shape, read)
+	return decodeDense[string](shape, read)
 }
 
-func backed[T any](shape []int, read func(any)) tensor.Tensor {
+func decodeDense[T any](shape []int, read func(any)) tensor.Tensor {
 	var list []T
 	read(&list)
 	if len(shape) == 0 {
@@ -105,8 +105,8 @@ func TestOutputsMatchONNXRuntime(t *testing.T) {
 			for i, want := range e.Outputs {
 				if got := outputs[i]; !slices.Equal([]int(got.Shape()), want.Shape) {
 					t.Errorf("output %d has the shape %v, want %v", i, got.Shape(), want.Shape)
-				} else if worst := distance(got, decode(t, want.Type, want.Shape, want.Values)); worst > 1e-5 {
-					t.Errorf("output %d is off by %g:\n%v\nwant %v", i, worst, got.Data(), string(want.Values[:min(len(want.Values), 400)]))
+				} else if diff := maxDiff(got, decode(t, want.Type, want.Shape, want.Values)); diff > 1e-5 {
+					t.Errorf("output %d is off by %g:\n%v\nwant %v", i, diff, got.Data(), string(want.Values[:min(len(want.Values), 400)]))
 				}
 			}
 			if _, err := m.Signature(); err != nil {
@@ -116,9 +116,9 @@ func TestOutputsMatchONNXRuntime(t *testing.T) {
 	}
 }
 
-// distance returns the largest elementwise difference, relative for magnitudes above 1. For types other than float32,
+// maxDiff returns the largest elementwise difference, relative for magnitudes above 1. For types other than float32,
 // it is 0 or infinity.
-func distance(got, want tensor.Tensor) (worst float64) {
+func maxDiff(got, want tensor.Tensor) (worst float64) {
 	if want.Size() == 0 {
 		return 0
 	}

@@ -10,15 +10,15 @@ import (
 func pad(n *node) opFunc {
 	mode := n.str("mode", "constant")
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		pads, before, axes := n.axes("pads", in, 1), []int(in[0].Shape()), n.axes("", in, 3)
-		shape, first, last := slices.Clone(before), make([]int, len(before)), make([]int, len(before))
+		pads, inShape, axes := n.axes("pads", in, 1), []int(in[0].Shape()), n.axes("", in, 3)
+		shape, padBegin, padEnd := slices.Clone(inShape), make([]int, len(inShape)), make([]int, len(inShape))
 		for i := range len(pads) / 2 {
-			at := i
+			dim := i
 			if len(axes) > 0 {
-				at = axis(axes[i], len(before))
+				dim = axis(axes[i], len(inShape))
 			}
-			first[at], last[at] = pads[i], pads[i+len(pads)/2]
-			shape[at] += first[at] + last[at]
+			padBegin[dim], padEnd[dim] = pads[i], pads[i+len(pads)/2]
+			shape[dim] += padBegin[dim] + padEnd[dim]
 		}
 		_ = checkedSize(shape) // Fails if the result is too large.
 		// Compute the source index of each output element, one dimension at a time. -1 selects the fill value.
@@ -26,25 +26,27 @@ func pad(n *node) opFunc {
 		for d := range shape {
 			var next []int
 			// Negative pads crop first, so cropped elements are not repeated.
-			cropped := max(-first[d], 0)
-			kept := max(before[d]-cropped-max(-last[d], 0), 0)
+			cropped := max(-padBegin[d], 0)
+			kept := max(inShape[d]-cropped-max(-padEnd[d], 0), 0)
 			for _, pos := range positions {
 				for i := range max(shape[d], 0) {
-					from := padSource(i-max(first[d], 0), kept, mode)
+					from := padSource(i-max(padBegin[d], 0), kept, mode)
 					if pos < 0 || from < 0 {
 						next = append(next, -1)
 					} else {
-						next = append(next, pos*before[d]+cropped+from)
+						next = append(next, pos*inShape[d]+cropped+from)
 					}
 				}
 			}
 			positions = next
 		}
 		fill := optional(in, 2)
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, filled(x, positions, fill, n.float("value", 0))) },
+		return dispatch(in[0], func(x []float32) tensor.Tensor {
+			return dense(shape, gatherOrFill(x, positions, fill, n.float("value", 0)))
+		},
 			func(x []float64) tensor.Tensor {
-				return dense(shape, filled(x, positions, fill, float64(n.float("value", 0))))
-			}, func(x []int64) tensor.Tensor { return dense(shape, filled(x, positions, fill, 0)) }, nil, nil)
+				return dense(shape, gatherOrFill(x, positions, fill, float64(n.float("value", 0))))
+			}, func(x []int64) tensor.Tensor { return dense(shape, gatherOrFill(x, positions, fill, 0)) }, nil, nil)
 	})
 }
 
@@ -69,7 +71,7 @@ func padSource(i, size int, mode string) int {
 	return -1
 }
 
-func filled[T element](x []T, positions []int, fill tensor.Tensor, fallback T) []T {
+func gatherOrFill[T element](x []T, positions []int, fill tensor.Tensor, fallback T) []T {
 	if fill != nil {
 		fallback = values[T](fill)[0]
 	}

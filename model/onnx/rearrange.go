@@ -74,15 +74,15 @@ func tile(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		// Insert a dimension of stride 0 before each one, then merge the pairs.
 		repeats := toInts(values[int64](in[1]))
-		var apart, whole []int
+		var tiledShape, outShape []int
 		v := view{}
 		for i, stride := range strides(in[0].Shape()) {
-			apart = append(apart, repeats[i], in[0].Shape()[i])
+			tiledShape = append(tiledShape, repeats[i], in[0].Shape()[i])
 			v.strides = append(v.strides, 0, stride)
-			whole = append(whole, repeats[i]*in[0].Shape()[i])
+			outShape = append(outShape, repeats[i]*in[0].Shape()[i])
 		}
-		v.shape = apart
-		return reshape(v.materialize(in[0]), whole)
+		v.shape = tiledShape
+		return reshape(v.materialize(in[0]), outShape)
 	})
 }
 
@@ -92,14 +92,14 @@ func slice(n *node) opFunc {
 		shape := in[0].Shape()
 		v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
 		for i := range starts {
-			at, step := i, 1
+			dim, step := i, 1
 			if len(axes) > 0 {
-				at = axis(axes[i], len(shape))
+				dim = axis(axes[i], len(shape))
 			}
 			if len(steps) > 0 {
 				step = steps[i]
 			}
-			d := shape[at]
+			d := shape[dim]
 			step = min(max(step, -d-1), d+1) // Larger steps select the same elements and could overflow.
 			from, to := starts[i], ends[i]
 			if from < 0 {
@@ -110,13 +110,13 @@ func slice(n *node) opFunc {
 			}
 			if step > 0 {
 				from, to = min(max(from, 0), d), min(max(to, 0), d)
-				v.shape[at] = max(0, (to-from+step-1)/step)
+				v.shape[dim] = max(0, (to-from+step-1)/step)
 			} else {
 				from, to = min(max(from, 0), d-1), min(max(to, -1), d-1)
-				v.shape[at] = max(0, (from-to-step-1)/-step)
+				v.shape[dim] = max(0, (from-to-step-1)/-step)
 			}
-			v.offset += from * v.strides[at]
-			v.strides[at] *= step
+			v.offset += from * v.strides[dim]
+			v.strides[dim] *= step
 		}
 		return v.materialize(in[0])
 	})
@@ -125,19 +125,19 @@ func slice(n *node) opFunc {
 func split(n *node) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor {
 		shape := in[0].Shape()
-		at, parts := axis(n.int("axis", 0), len(shape)), n.axes("split", in, 1)
+		dim, parts := axis(n.int("axis", 0), len(shape)), n.axes("split", in, 1)
 		if len(parts) == 0 {
 			count := len(n.GetOutput())
-			each := (shape[at] + count - 1) / count
+			partSize := (shape[dim] + count - 1) / count
 			for i := range count {
-				parts = append(parts, min(each, max(shape[at]-i*each, 0)))
+				parts = append(parts, min(partSize, max(shape[dim]-i*partSize, 0)))
 			}
 		}
 		var results []tensor.Tensor
 		offset := 0
 		for _, width := range parts {
 			v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
-			v.shape[at], v.offset = width, offset*v.strides[at]
+			v.shape[dim], v.offset = width, offset*v.strides[dim]
 			results = append(results, v.materialize(in[0]))
 			offset += width
 		}
@@ -147,29 +147,29 @@ func split(n *node) opFunc {
 
 func concat(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		at := axis(n.int("axis", 1), in[0].Dims())
+		dim := axis(n.int("axis", 1), in[0].Dims())
 		shape := slices.Clone([]int(in[0].Shape()))
-		shape[at] = 0
+		shape[dim] = 0
 		for _, t := range in {
 			if t.Dims() != len(shape) {
 				fail("incompatible ranks %d and %d", len(shape), t.Dims())
 			}
-			shape[at] += t.Shape()[at]
+			shape[dim] += t.Shape()[dim]
 		}
-		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, at) }, func([]float64) tensor.Tensor { return join[float64](in, shape, at) },
-			func([]int64) tensor.Tensor { return join[int64](in, shape, at) }, func([]bool) tensor.Tensor { return join[bool](in, shape, at) }, func([]string) tensor.Tensor { return join[string](in, shape, at) })
+		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, dim) }, func([]float64) tensor.Tensor { return join[float64](in, shape, dim) },
+			func([]int64) tensor.Tensor { return join[int64](in, shape, dim) }, func([]bool) tensor.Tensor { return join[bool](in, shape, dim) }, func([]string) tensor.Tensor { return join[string](in, shape, dim) })
 	})
 }
 
-func join[T element](in []tensor.Tensor, shape []int, at int) tensor.Tensor {
+func join[T element](in []tensor.Tensor, shape []int, dim int) tensor.Tensor {
 	to := make([]T, size(shape))
-	width, first := size(shape[at:]), 0
+	width, offset := size(shape[dim:]), 0
 	for _, t := range in {
-		from, part := values[T](t), size(t.Shape()[at:])
+		from, part := values[T](t), size(t.Shape()[dim:])
 		for row := 0; part > 0 && row*part < len(from); row++ {
-			copy(to[row*width+first:][:part], from[row*part:])
+			copy(to[row*width+offset:][:part], from[row*part:])
 		}
-		first += part
+		offset += part
 	}
 	return dense(shape, to)
 }
@@ -177,26 +177,26 @@ func join[T element](in []tensor.Tensor, shape []int, at int) tensor.Tensor {
 func gather(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
-		at := axis(n.int("axis", 0), len(shape))
+		dim := axis(n.int("axis", 0), len(shape))
 		indices := slices.Clone(values[int64](in[1]))
 		for i, x := range indices {
 			if x < 0 {
-				indices[i] += int64(shape[at])
+				indices[i] += int64(shape[dim])
 			}
-			if indices[i] < 0 || indices[i] >= int64(shape[at]) {
-				fail("%w: %d is outside the range 0 to %d", ErrValue, x, shape[at]-1)
+			if indices[i] < 0 || indices[i] >= int64(shape[dim]) {
+				fail("%w: %d is outside the range 0 to %d", ErrValue, x, shape[dim]-1)
 			}
 		}
-		result := slices.Concat([]int(shape[:at]), []int(in[1].Shape()), []int(shape[at+1:]))
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) },
-			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []bool) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) }, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, at, indices)) })
+		result := slices.Concat([]int(shape[:dim]), []int(in[1].Shape()), []int(shape[dim+1:]))
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
+			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []bool) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) })
 	})
 }
 
-func takeAlongAxis[T element](from []T, shape []int, at int, indices []int64) []T {
-	inner, whole := size(shape[at+1:]), size(shape[at:])
-	to := make([]T, 0, size(shape[:at])*len(indices)*inner)
-	for ; len(from) > 0; from = from[whole:] {
+func takeAlongAxis[T element](from []T, shape []int, dim int, indices []int64) []T {
+	inner, outerStride := size(shape[dim+1:]), size(shape[dim:])
+	to := make([]T, 0, size(shape[:dim])*len(indices)*inner)
+	for ; len(from) > 0; from = from[outerStride:] {
 		for _, i := range indices {
 			to = append(to, from[int(i)*inner:(int(i)+1)*inner]...)
 		}
@@ -207,18 +207,18 @@ func takeAlongAxis[T element](from []T, shape []int, at int, indices []int64) []
 func where(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := broadcastShape(broadcastShape(in[0].Shape(), in[1].Shape()), in[2].Shape())
-		choice := values[bool](broadcastTo(in[0], shape))
-		yes, no := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
-		return dispatch(yes, func(x []float32) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []float64) tensor.Tensor { return dense(shape, choose(choice, x, no)) },
-			func(x []int64) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []bool) tensor.Tensor { return dense(shape, choose(choice, x, no)) }, func(x []string) tensor.Tensor { return dense(shape, choose(choice, x, no)) })
+		cond := values[bool](broadcastTo(in[0], shape))
+		ifTrue, ifFalse := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
+		return dispatch(ifTrue, func(x []float32) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []float64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
+			func(x []int64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []bool) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []string) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) })
 	})
 }
 
-func choose[T element](choice []bool, yes []T, fallback tensor.Tensor) []T {
+func selectWhere[T element](cond []bool, ifTrue []T, fallback tensor.Tensor) []T {
 	result := slices.Clone(values[T](fallback))
-	for i, is := range choice {
-		if is {
-			result[i] = yes[i]
+	for i, ok := range cond {
+		if ok {
+			result[i] = ifTrue[i]
 		}
 	}
 	return result

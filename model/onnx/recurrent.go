@@ -39,40 +39,40 @@ func recurrent(n *node) opFunc {
 		n.pack(2)
 	}
 	return func(in []tensor.Tensor) []tensor.Tensor {
-		of := cells
-		if of == nil {
-			of = n.cells(in)
+		layerCells := cells
+		if layerCells == nil {
+			layerCells = n.cells(in)
 		}
-		length, records, units := in[0].Shape()[0], in[0].Shape()[1], of[0].units
+		length, records, units := in[0].Shape()[0], in[0].Shape()[1], layerCells[0].units
 		lengths := slices.Repeat([]int64{int64(length)}, records)
-		if given := optional(in, 4); given != nil {
-			lengths = values[int64](given)
+		if seqLens := optional(in, 4); seqLens != nil {
+			lengths = values[int64](seqLens)
 		}
 		if len(lengths) != records || slices.ContainsFunc(lengths, func(l int64) bool { return l < 0 || l > int64(length) }) {
 			fail("%w: each of the %d sequences needs a length from 0 to %d", ErrValue, records, length)
 		}
-		all := make([]float32, length*len(of)*records*units)
-		last, memory := make([]float32, len(of)*records*units), make([]float32, len(of)*records*units)
-		for d, c := range of {
+		all := make([]float32, length*len(layerCells)*records*units)
+		last, memory := make([]float32, len(layerCells)*records*units), make([]float32, len(layerCells)*records*units)
+		for d, c := range layerCells {
 			part := func(t []float32) []float32 { return t[d*records*units : (d+1)*records*units] }
-			state, kept := part(last), part(memory)
+			state, cellState := part(last), part(memory)
 			if h := optional(in, 5); h != nil {
 				copy(state, part(values[float32](h)))
 			}
 			if m := optional(in, 6); m != nil {
-				copy(kept, part(values[float32](m)))
+				copy(cellState, part(values[float32](m)))
 			}
-			c.run(values[float32](in[0]), length, lengths, direction == "reverse" || d == 1, state, kept, func(t, r int) {
-				copy(all[((t*len(of)+d)*records+r)*units:], state[r*units:(r+1)*units])
+			c.run(values[float32](in[0]), length, lengths, direction == "reverse" || d == 1, state, cellState, func(t, r int) {
+				copy(all[((t*len(layerCells)+d)*records+r)*units:], state[r*units:(r+1)*units])
 			})
 			for r, l := range lengths {
 				if l == 0 { // onnxruntime does not return the initial state of an empty sequence.
 					clear(state[r*units : (r+1)*units])
-					clear(kept[r*units : (r+1)*units])
+					clear(cellState[r*units : (r+1)*units])
 				}
 			}
 		}
-		shape := []int{len(of), records, units}
+		shape := []int{len(layerCells), records, units}
 		return []tensor.Tensor{dense(append([]int{length}, shape...), all), dense(shape, last), dense(shape, memory)}
 	}
 }
@@ -96,15 +96,15 @@ func (n *node) cells(in []tensor.Tensor) []*cell {
 			copy(c.biasInput, values[float32](b)[2*d*width:])
 			copy(c.biasState, values[float32](b)[(2*d+1)*width:])
 		}
-		own := []string{"Sigmoid", "Tanh", "Tanh"}
+		defaults := []string{"Sigmoid", "Tanh", "Tanh"}
 		if c.kind == "RNN" {
-			own = []string{"Tanh"}
+			defaults = []string{"Tanh"}
 		}
 		if len(names) > 0 {
 			count := len(names) / w.Shape()[0]
-			copy(own, names[d*count:(d+1)*count])
+			copy(defaults, names[d*count:(d+1)*count])
 		}
-		for _, name := range own {
+		for _, name := range defaults {
 			c.activate = append(c.activate, activationNamed(name))
 		}
 		cells = append(cells, c)
@@ -129,9 +129,9 @@ func activationNamed(name string) func(to, x []float32) {
 // in place, and calls done after time step t of record r. Steps beyond a record's length are skipped.
 func (c *cell) run(x []float32, length int, lengths []int64, backward bool, state, memory []float32, done func(t, r int)) {
 	width, records := c.gates*c.units, len(lengths)
-	given := make([]float32, length*records*width)
-	kernel.Product(false, false, length*records, width, c.inputs, x, c.inputs, c.input, width, given, width)
-	kernel.AddRow(given, length*records, width, c.biasInput)
+	inputGates := make([]float32, length*records*width)
+	kernel.Product(false, false, length*records, width, c.inputs, x, c.inputs, c.input, width, inputGates, width)
+	kernel.AddRow(inputGates, length*records, width, c.biasInput)
 	from := make([]float32, records*width)
 	scratch := make([]float32, 2*c.units)
 	for i := range length {
@@ -141,7 +141,7 @@ func (c *cell) run(x []float32, length int, lengths []int64, backward bool, stat
 		}
 		kernel.Product(false, false, records, width, c.units, state, c.units, c.state, width, from, width)
 		kernel.AddRow(from, records, width, c.biasState)
-		now := given[t*records*width : (t+1)*records*width]
+		now := inputGates[t*records*width : (t+1)*records*width]
 		for r := range records {
 			if int64(t) >= lengths[r] {
 				continue
@@ -173,24 +173,24 @@ func (c *cell) step(x, h, state, memory, scratch []float32) {
 	case "GRU": // gate order: update, reset, hidden
 		kernel.Add(x[:2*n], h[:2*n])
 		c.activate[0](x[:2*n], x[:2*n])
-		fresh, reset := x[2*n:], x[n:2*n]
+		candidate, reset := x[2*n:], x[n:2*n]
 		if c.linearBeforeReset {
-			for i := range fresh {
-				fresh[i] += float32(reset[i] * h[2*n+i])
+			for i := range candidate {
+				candidate[i] += float32(reset[i] * h[2*n+i])
 			}
 		} else {
-			held, product := scratch[:n], scratch[n:2*n]
-			for i := range held {
-				held[i] = reset[i] * state[i]
+			resetState, product := scratch[:n], scratch[n:2*n]
+			for i := range resetState {
+				resetState[i] = reset[i] * state[i]
 			}
-			kernel.Product(false, false, 1, n, n, held, n, c.state[2*n:], 3*n, product, n)
-			for i := range fresh {
-				fresh[i] += product[i] + c.biasState[2*n+i]
+			kernel.Product(false, false, 1, n, n, resetState, n, c.state[2*n:], 3*n, product, n)
+			for i := range candidate {
+				candidate[i] += product[i] + c.biasState[2*n+i]
 			}
 		}
-		c.activate[1](fresh, fresh)
+		c.activate[1](candidate, candidate)
 		for i := range state {
-			state[i] = float32((1-x[i])*fresh[i]) + float32(x[i]*state[i])
+			state[i] = float32((1-x[i])*candidate[i]) + float32(x[i]*state[i])
 		}
 	}
 }

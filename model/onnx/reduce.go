@@ -12,28 +12,28 @@ import (
 
 // Reduction and normalization operators.
 
-// moveAxesLast transposes t so that each run of width elements reduces to one result. rest is the result shape without
-// the reduced axes, and kept is the shape with those axes set to 1.
-func moveAxesLast(t tensor.Tensor, axes []int) (arranged tensor.Tensor, width int, rest, kept []int) {
+// moveAxesLast transposes t so that each run of width elements reduces to one result. reducedShape is the result shape without
+// the reduced axes, and keepDimsShape is the shape with those axes set to 1.
+func moveAxesLast(t tensor.Tensor, axes []int) (moved tensor.Tensor, width int, reducedShape, keepDimsShape []int) {
 	shape := t.Shape()
 	var order, last []int
-	width, kept = 1, slices.Clone([]int(shape))
+	width, keepDimsShape = 1, slices.Clone([]int(shape))
 	for i, d := range shape {
 		if slices.Contains(axes, i) {
-			last, width, kept[i] = append(last, i), width*d, 1
+			last, width, keepDimsShape[i] = append(last, i), width*d, 1
 		} else {
-			order, rest = append(order, i), append(rest, d)
+			order, reducedShape = append(order, i), append(reducedShape, d)
 		}
 	}
 	order = append(order, last...)
 	if slices.IsSorted(order) {
-		return t, width, rest, kept
+		return t, width, reducedShape, keepDimsShape
 	}
-	return transpose(t, order), width, rest, kept
+	return transpose(t, order), width, reducedShape, keepDimsShape
 }
 
 func reduce(n *node) opFunc {
-	op, keep := n.GetOpType(), n.int("keepdims", 1) != 0
+	op, keepDims := n.GetOpType(), n.int("keepdims", 1) != 0
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		axes := n.axes("axes", in, 1)
 		if len(axes) == 0 && n.int("noop_with_empty_axes", 0) == 0 { // Otherwise each element is reduced alone.
@@ -45,7 +45,7 @@ func reduce(n *node) opFunc {
 			axes[i] = axis(axes[i], in[0].Dims())
 		}
 		t, width, shape, kept := moveAxesLast(in[0], axes)
-		if keep {
+		if keepDims {
 			shape = kept
 		}
 		count, inf := size(shape), math.Inf(1)
@@ -54,8 +54,8 @@ func reduce(n *node) opFunc {
 		},
 			func(x []float64) tensor.Tensor { return dense(shape, fold(op, x, count, width, -inf, inf)) },
 			func(x []int64) tensor.Tensor {
-				least, most := integerRange(n.inputType(0))
-				return dense(shape, fold(op, x, count, width, least, most))
+				lowest, highest := integerRange(n.inputType(0))
+				return dense(shape, fold(op, x, count, width, lowest, highest))
 			}, nil, nil)
 	})
 }
@@ -158,23 +158,23 @@ func foldRow[T number](op string, x []T) T {
 }
 
 func argMinMax(n *node) opFunc {
-	most, keep, last := n.GetOpType() == "ArgMax", n.int("keepdims", 1) != 0, n.int("select_last_index", 0) != 0
+	isMax, keepDims, selectLast := n.GetOpType() == "ArgMax", n.int("keepdims", 1) != 0, n.int("select_last_index", 0) != 0
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		t, width, shape, kept := moveAxesLast(in[0], []int{axis(n.int("axis", 0), in[0].Dims())})
-		if keep {
+		if keepDims {
 			shape = kept
 		}
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) }, func(x []float64) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) },
-			func(x []int64) tensor.Tensor { return dense(shape, argExtremes(x, width, most, last)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) }, func(x []float64) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) },
+			func(x []int64) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) }, nil, nil)
 	})
 }
 
-func argExtremes[T number](x []T, width int, most, last bool) []int64 {
+func argExtremes[T number](x []T, width int, isMax, last bool) []int64 {
 	var to []int64
 	for ; len(x) > 0; x = x[width:] {
 		best := 0
 		for i, v := range x[:width] {
-			if most && v > x[best] || !most && v < x[best] || last && v == x[best] {
+			if isMax && v > x[best] || !isMax && v < x[best] || last && v == x[best] {
 				best = i
 			}
 		}
@@ -185,7 +185,7 @@ func argExtremes[T number](x []T, width int, most, last bool) []int64 {
 
 // softmax normalizes over one axis or, before opset 13, over all axes from that one on.
 func softmax(n *node) opFunc {
-	logarithm := n.GetOpType() == "LogSoftmax"
+	isLog := n.GetOpType() == "LogSoftmax"
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		if in[0].Size() == 0 {
@@ -203,25 +203,25 @@ func softmax(n *node) opFunc {
 		x := values[float32](t)
 		to := make([]float32, len(x))
 		kernel.Softmax(to, x, len(x)/width, width)
-		if logarithm {
+		if isLog {
 			logSoftmax(to, x, width)
 		}
 		if t == in[0] {
 			return dense(shape, to)
 		}
 		// Move the axis back to its original position.
-		back, at := make([]int, 0, len(shape)), axes[0]
+		inversePerm, dim := make([]int, 0, len(shape)), axes[0]
 		for i := range shape {
 			switch {
-			case i < at:
-				back = append(back, i)
-			case i == at:
-				back = append(back, len(shape)-1)
+			case i < dim:
+				inversePerm = append(inversePerm, i)
+			case i == dim:
+				inversePerm = append(inversePerm, len(shape)-1)
 			default:
-				back = append(back, i-1)
+				inversePerm = append(inversePerm, i-1)
 			}
 		}
-		return transpose(dense(append(rest, shape[at]), to), back)
+		return transpose(dense(append(rest, shape[dim]), to), inversePerm)
 	})
 }
 

@@ -11,11 +11,11 @@ import (
 func shapeOf(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
-		clip := func(at int) int {
-			if at < 0 {
-				at += len(shape)
+		clip := func(dim int) int {
+			if dim < 0 {
+				dim += len(shape)
 			}
-			return min(max(at, 0), len(shape))
+			return min(max(dim, 0), len(shape))
 		}
 		from, to := clip(n.int("start", 0)), clip(n.int("end", len(shape)))
 		return intTensor(shape[from:max(from, to)])
@@ -39,29 +39,29 @@ func constantOfShape(n *node) opFunc {
 
 func reshapeTo(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		shape, before := slices.Clone(n.axes("shape", in, 1)), in[0].Shape()
-		rest, free := 1, -1
+		shape, inShape := slices.Clone(n.axes("shape", in, 1)), in[0].Shape()
+		knownSize, inferredDim := 1, -1
 		for i, d := range shape {
 			switch {
 			case d == -1:
-				free = i
+				inferredDim = i
 				continue
 			case d == 0 && n.int("allowzero", 0) == 0:
-				if i >= len(before) {
-					fail("shape %v copies a dimension that %v does not have", shape, before)
+				if i >= len(inShape) {
+					fail("shape %v copies a dimension that %v does not have", shape, inShape)
 				}
-				shape[i] = before[i]
+				shape[i] = inShape[i]
 			}
-			rest *= shape[i]
+			knownSize *= shape[i]
 		}
-		if free >= 0 {
-			if rest == 0 || in[0].Size()%rest != 0 {
+		if inferredDim >= 0 {
+			if knownSize == 0 || in[0].Size()%knownSize != 0 {
 				fail("cannot reshape %d values to %v", in[0].Size(), shape)
 			}
-			shape[free] = in[0].Size() / rest
+			shape[inferredDim] = in[0].Size() / knownSize
 		}
 		if n.batch > 0 {
-			scaleBatch(shape, before)
+			scaleBatch(shape, inShape)
 		}
 		return reshape(in[0], shape)
 	})
@@ -70,10 +70,10 @@ func reshapeTo(n *node) opFunc {
 // scaleBatch adapts a target shape that has the batch size of the export example baked in, by scaling the first
 // dimension that differs from the input shape. The heuristic is right for flattening images but wrong for some
 // transformers, so callers must verify the outputs of large batches against small ones.
-func scaleBatch(shape, before []int) {
-	if have, want := size(before), size(shape); want > 0 && have != want && have%want == 0 {
+func scaleBatch(shape, inShape []int) {
+	if have, want := size(inShape), size(shape); want > 0 && have != want && have%want == 0 {
 		for i := range shape {
-			if i >= len(before) || shape[i] != before[i] {
+			if i >= len(inShape) || shape[i] != inShape[i] {
 				shape[i] *= have / want
 				return
 			}
@@ -84,28 +84,28 @@ func scaleBatch(shape, before []int) {
 func flatten(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
-		at := n.int("axis", 1)
-		if at < 0 {
-			at += len(shape)
+		dim := n.int("axis", 1)
+		if dim < 0 {
+			dim += len(shape)
 		}
-		return reshape(in[0], []int{size(shape[:at]), size(shape[at:])})
+		return reshape(in[0], []int{size(shape[:dim]), size(shape[dim:])})
 	})
 }
 
 func squeeze(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		axes, before := n.axes("axes", in, 1), in[0].Shape()
+		axes, inShape := n.axes("axes", in, 1), in[0].Shape()
 		for i := range axes {
-			axes[i] = axis(axes[i], len(before))
+			axes[i] = axis(axes[i], len(inShape))
 		}
 		var shape []int
-		for i, d := range before {
+		for i, d := range inShape {
 			if len(axes) == 0 && d == 1 {
 				continue
 			}
 			if slices.Contains(axes, i) {
 				if d != 1 {
-					fail("dimension %d of %v is not 1", i, before)
+					fail("dimension %d of %v is not 1", i, inShape)
 				}
 				continue
 			}

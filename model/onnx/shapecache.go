@@ -26,21 +26,21 @@ type shapeCache struct {
 
 // newShapeCache returns nil if there is nothing to cache, or if the shape of some value depends on input values.
 func (g *graph) newShapeCache() *shapeCache {
-	follows := make([]bool, len(g.constants))
+	shapeDerived := make([]bool, len(g.constants))
 	for i, constant := range g.constants {
-		follows[i] = constant != nil
+		shapeDerived[i] = constant != nil
 	}
 	s := &shapeCache{steps: make([]bool, len(g.steps)), known: make(map[string][]tensor.Tensor)}
 	for i, step := range g.steps {
-		free := func(from int) bool { return from >= 0 && !follows[from] }
+		dependsOnData := func(from int) bool { return from >= 0 && !shapeDerived[from] }
 		op := step.GetOpType()
-		s.steps[i] = op == "Shape" || op == "Size" || !slices.ContainsFunc(step.from, free)
-		if !s.steps[i] && slices.ContainsFunc(step.from[min(firstShapeInput(op), len(step.from)):], free) {
+		s.steps[i] = op == "Shape" || op == "Size" || !slices.ContainsFunc(step.from, dependsOnData)
+		if !s.steps[i] && slices.ContainsFunc(step.from[min(firstShapeInput(op), len(step.from)):], dependsOnData) {
 			return nil
 		}
 		for _, to := range step.to {
 			if to >= 0 && s.steps[i] {
-				follows[to] = true
+				shapeDerived[to] = true
 				s.values = append(s.values, to)
 			}
 		}

@@ -110,7 +110,7 @@ func (m *Model) Signature() (*model.Signature, error) {
 // Synthesize returns a pseudorandom tensor that most models accept: floats between -1 and 1, or 0 and 1 as integers,
 // booleans or strings.
 func Synthesize(datatype string, shape []int, seed uint64) tensor.Tensor {
-	draw := func() float64 { // splitmix64
+	next := func() float64 { // splitmix64
 		seed += 0x9e3779b97f4a7c15
 		z := (seed ^ seed>>30) * 0xbf58476d1ce4e5b9
 		z = (z ^ z>>27) * 0x94d049bb133111eb
@@ -121,31 +121,31 @@ func Synthesize(datatype string, shape []int, seed uint64) tensor.Tensor {
 	case "FP32":
 		list := make([]float32, count)
 		for i := range list {
-			list[i] = float32(float64(2*draw()) - 1)
+			list[i] = float32(float64(2*next()) - 1)
 		}
 		return dense(shape, list)
 	case "FP64":
 		list := make([]float64, count)
 		for i := range list {
-			list[i] = float64(2*draw()) - 1
+			list[i] = float64(2*next()) - 1
 		}
 		return dense(shape, list)
 	case "BYTES":
 		list := make([]string, count)
 		for i := range list {
-			list[i] = strconv.Itoa(int(2 * draw())) // for models that cast them to numbers
+			list[i] = strconv.Itoa(int(2 * next())) // for models that cast them to numbers
 		}
 		return dense(shape, list)
 	case "BOOL":
 		list := make([]bool, count)
 		for i := range list {
-			list[i] = draw() < 0.5
+			list[i] = next() < 0.5
 		}
 		return dense(shape, list)
 	}
 	list := make([]int64, count)
 	for i := range list {
-		list[i] = int64(2 * draw())
+		list[i] = int64(2 * next())
 	}
 	return dense(shape, list)
 }

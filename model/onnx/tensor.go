@@ -147,14 +147,14 @@ func pick[T any](v view, from []T) []T {
 	}
 	last := len(v.shape) - 1
 	width, stride := v.shape[last], v.strides[last]
-	pos, at := make([]int, last), v.offset
+	pos, offset := make([]int, last), v.offset
 	for row := to; ; {
 		switch stride {
 		case 1:
-			copy(row[:width], from[at:at+width])
+			copy(row[:width], from[offset:offset+width])
 		default:
 			for i := range width {
-				row[i] = from[at+i*stride]
+				row[i] = from[offset+i*stride]
 			}
 		}
 		if row = row[width:]; len(row) == 0 {
@@ -162,11 +162,11 @@ func pick[T any](v view, from []T) []T {
 		}
 		for d := last - 1; ; d-- {
 			pos[d]++
-			at += v.strides[d]
+			offset += v.strides[d]
 			if pos[d] < v.shape[d] {
 				break
 			}
-			at -= v.strides[d] * v.shape[d]
+			offset -= v.strides[d] * v.shape[d]
 			pos[d] = 0
 		}
 	}
@@ -191,10 +191,10 @@ func broadcastTo(t tensor.Tensor, shape []int) tensor.Tensor {
 		return t
 	}
 	v := view{shape: shape, strides: make([]int, len(shape))}
-	lead := len(shape) - t.Dims()
+	extraDims := len(shape) - t.Dims()
 	for i, stride := range strides(t.Shape()) {
 		if t.Shape()[i] != 1 {
-			v.strides[lead+i] = stride
+			v.strides[extraDims+i] = stride
 		}
 	}
 	return v.materialize(t)

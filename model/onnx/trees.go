@@ -21,12 +21,12 @@ type forest struct {
 
 // treeNode is a split or a leaf. A leaf's weights are forest.leaves[low:high].
 type treeNode struct {
-	value     float64
-	feature   int32
-	mode      mode
-	missing   bool // whether a missing value follows the yes branch
-	yes, no   int32
-	low, high int32
+	value                 float64
+	feature               int32
+	mode                  mode
+	missing               bool // whether a missing value follows the yes branch
+	trueChild, falseChild int32
+	low, high             int32
 }
 
 // weight is a leaf's contribution to one target.
@@ -59,9 +59,9 @@ func modeOf(name string) mode {
 func (n *node) forest(kind string, targets int) *forest {
 	trees, ids := n.ints("nodes_treeids"), n.ints("nodes_nodeids")
 	features, modes := n.ints("nodes_featureids"), n.strs("nodes_modes")
-	yes, no, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
+	trueIDs, falseIDs, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
 	thresholds := n.float64s("nodes_values")
-	if count := len(ids); len(trees) != count || len(features) != count || len(modes) != count || len(yes) != count || len(no) != count || len(thresholds) != count {
+	if count := len(ids); len(trees) != count || len(features) != count || len(modes) != count || len(trueIDs) != count || len(falseIDs) != count || len(thresholds) != count {
 		fail("its node attributes have different lengths")
 	}
 	f := &forest{nodes: make([]treeNode, len(ids)), targets: targets, average: n.str("aggregate_function", "SUM") == "AVERAGE"}
@@ -97,7 +97,7 @@ func (n *node) forest(kind string, targets int) *forest {
 			if f.features = max(f.features, features[i]+1); features[i] < 0 {
 				fail("invalid feature index %d", features[i])
 			}
-			b.yes, b.no = child(i, yes[i]), child(i, no[i])
+			b.trueChild, b.falseChild = child(i, trueIDs[i]), child(i, falseIDs[i])
 		}
 		f.nodes[i] = b
 	}
@@ -125,7 +125,7 @@ func (f *forest) hasCycle(parents []int) bool {
 	sorted := slices.Clone(f.roots)
 	for i := 0; i < len(sorted); i++ {
 		if b := &f.nodes[sorted[i]]; b.mode != leaf {
-			for _, child := range [2]int32{b.yes, b.no} {
+			for _, child := range [2]int32{b.trueChild, b.falseChild} {
 				if parents[child]--; parents[child] == 0 {
 					sorted = append(sorted, child)
 				}
@@ -209,13 +209,13 @@ func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
 		for r := range count {
 			record, b := x[r*width:(r+1)*width], &f.nodes[root]
 			for b.mode != leaf {
-				next := b.no
+				next := b.falseChild
 				if value := record[b.feature]; b.mode == lessOrEqual && value == value {
 					if value <= b.value { // fast path for the most common mode
-						next = b.yes
+						next = b.trueChild
 					}
 				} else if b.matches(value) {
-					next = b.yes
+					next = b.trueChild
 				}
 				b = &f.nodes[next]
 			}
@@ -232,23 +232,23 @@ func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
 	return sums, count
 }
 
-func (b *treeNode) matches(x float64) bool {
+func (n *treeNode) matches(x float64) bool {
 	if x != x {
-		return b.missing || b.mode == notEqual
+		return n.missing || n.mode == notEqual
 	}
-	switch b.mode {
+	switch n.mode {
 	case lessOrEqual:
-		return x <= b.value
+		return x <= n.value
 	case less:
-		return x < b.value
+		return x < n.value
 	case greaterOrEqual:
-		return x >= b.value
+		return x >= n.value
 	case greater:
-		return x > b.value
+		return x > n.value
 	case equal:
-		return x == b.value
+		return x == n.value
 	}
-	return x != b.value
+	return x != n.value
 }
 
 func treeRegressor(n *node) opFunc {
@@ -299,9 +299,9 @@ func treeClassifier(n *node) opFunc {
 				}
 			}
 			scores := convert[float32](sums)
-			return []tensor.Tensor{labels.choose(bestClasses(scores, classes)), dense([]int{count, classes}, postTransform(transform, scores, classes))}
+			return []tensor.Tensor{labels.lookup(bestClasses(scores, classes)), dense([]int{count, classes}, postTransform(transform, scores, classes))}
 		}
-		scores, chosen := make([]float32, 2*count), make([]int, count)
+		scores, predicted := make([]float32, 2*count), make([]int, count)
 		for i := range count {
 			s := sums[2*i] + sums[2*i+1] // One of them is 0.
 			if len(f.base) > 0 {
@@ -315,10 +315,10 @@ func treeClassifier(n *node) opFunc {
 				low = 1 - s
 			}
 			if positive && s > 0.5 || !positive && s > 0 {
-				chosen[i] = 1
+				predicted[i] = 1
 			}
 			scores[2*i], scores[2*i+1] = float32(low), float32(high)
 		}
-		return []tensor.Tensor{labels.choose(chosen), dense([]int{count, 2}, scores)}
+		return []tensor.Tensor{labels.lookup(predicted), dense([]int{count, 2}, scores)}
 	}
 }

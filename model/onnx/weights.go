@@ -43,8 +43,8 @@ func Files(content []byte) ([]string, error) {
 }
 
 // tensor decodes t. Integers of all widths become int64.
-func (f *tensorLoader) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
-	content, err := f.content(t)
+func (l *tensorLoader) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
+	content, err := l.content(t)
 	if err != nil {
 		return nil, fmt.Errorf("weight %q: %w", t.GetName(), err)
 	}
@@ -56,7 +56,7 @@ func (f *tensorLoader) tensor(t *onnxpb.TensorProto) (tensor.Tensor, error) {
 }
 
 // content returns the raw bytes of t, inline or external, or nil if t uses the typed fields.
-func (f *tensorLoader) content(t *onnxpb.TensorProto) ([]byte, error) {
+func (l *tensorLoader) content(t *onnxpb.TensorProto) ([]byte, error) {
 	if t.GetDataLocation() != onnxpb.TensorProto_EXTERNAL {
 		return t.GetRawData(), nil
 	}
@@ -75,16 +75,16 @@ func (f *tensorLoader) content(t *onnxpb.TensorProto) ([]byte, error) {
 			return nil, fmt.Errorf("external data location: %w", err)
 		}
 	}
-	content, known := f.cache[name]
+	content, known := l.cache[name]
 	if !known {
 		var err error
-		if content, err = f.open(name); err != nil {
+		if content, err = l.open(name); err != nil {
 			return nil, fmt.Errorf("external data file %s: %w", name, err)
 		}
-		if f.cache == nil {
-			f.cache = make(map[string][]byte)
+		if l.cache == nil {
+			l.cache = make(map[string][]byte)
 		}
-		f.cache[name] = content
+		l.cache[name] = content
 	}
 	if length < 0 {
 		length = len(content) - offset

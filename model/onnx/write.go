@@ -150,21 +150,21 @@ func (w *writer) features() string {
 	w.graph.Input = append(w.graph.Input, portOf(model.FeaturesInput, onnxpb.TensorProto_FLOAT, int64(len(numeric))))
 	x := model.FeaturesInput
 	var offsets, scales, fills, lows, highs []float32
-	mayMiss, clips := false, false
+	hasMissing, hasClip := false, false
 	for _, f := range numeric {
 		fill := float32(0)
 		if f.Missing != nil {
-			fill, mayMiss = *f.Missing, true
+			fill, hasMissing = *f.Missing, true
 		}
 		clip := [2]float32{-math.MaxFloat32, math.MaxFloat32}
 		if f.Clip != nil {
-			clip, clips = *f.Clip, true
+			clip, hasClip = *f.Clip, true
 		}
 		lows, highs = append(lows, clip[0]), append(highs, clip[1])
 		offsets, scales, fills = append(offsets, f.Offset), append(scales, f.Scale), append(fills, fill)
 	}
 	missing := ""
-	if mayMiss {
+	if hasMissing {
 		missing = w.node("IsNaN", nil, x)
 		markers := schema.Markers()
 		for _, marker := range markers.Numbers() {
@@ -172,7 +172,7 @@ func (w *writer) features() string {
 		}
 		x = w.node("Where", nil, missing, w.floats([]int{len(fills)}, fills), x)
 	}
-	if clips { // Clip takes only scalar bounds.
+	if hasClip { // Clip takes only scalar bounds.
 		x = w.node("Min", nil, w.node("Max", nil, x, w.floats([]int{len(lows)}, lows)), w.floats([]int{len(highs)}, highs))
 	}
 	x = w.node("Mul", nil, w.node("Sub", nil, x, w.floats([]int{len(offsets)}, offsets)), w.floats([]int{len(scales)}, scales))
@@ -180,7 +180,7 @@ func (w *writer) features() string {
 		return x
 	}
 	// Append the missing-value indicators, then gather the columns in schema order.
-	both := w.node("Concat", intAttribute("axis", 1), x, w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_FLOAT)), missing))
+	withIndicators := w.node("Concat", intAttribute("axis", 1), x, w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_FLOAT)), missing))
 	var positions []int64
 	column := -1
 	for _, f := range schema.Features {
@@ -191,7 +191,7 @@ func (w *writer) features() string {
 		column++
 		positions = append(positions, int64(column))
 	}
-	return w.node("Gather", intAttribute("axis", 1), both, w.ints(positions...))
+	return w.node("Gather", intAttribute("axis", 1), withIndicators, w.ints(positions...))
 }
 
 // parameter returns the values and shape of the named model tensor.

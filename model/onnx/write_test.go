@@ -98,10 +98,10 @@ func TestExportedModelsMatchNative(t *testing.T) {
 		return features
 	}
 	optional := []model.Feature{{Name: "a", Offset: 1, Scale: 2, Missing: &filler}, {Name: "a", Scale: 1, Indicator: true}, {Name: "b", Scale: 1}, {Name: "c", Scale: 3, Missing: &filler}, {Name: "c", Scale: 1, Indicator: true}}
-	three, two := []string{"no", "perhaps", "yes"}, []string{"no", "yes"}
+	threeClasses, twoClasses := []string{"no", "perhaps", "yes"}, []string{"no", "yes"}
 	words := map[string][]string{"city": {"bern", "oslo", "rome"}, "user": {"1", "2", "3", "4"}}
-	off := false
-	journey := model.Spec{Program: &model.Program{Class: "journey", Layout: &model.Layout{
+	disabled := false
+	programSpec := model.Spec{Program: &model.Program{Class: "journey", Layout: &model.Layout{
 		Tensors:    []model.TensorShape{{Name: "output.bias", Shape: []int{2}}, {Name: "output.weight", Shape: []int{2, 7}}},
 		Embeddings: []model.Embedding{{Name: "city", Category: "city", Dimension: 3}, {Name: "user", Category: "user", Dimension: 2}},
 	}}}
@@ -111,18 +111,18 @@ func TestExportedModelsMatchNative(t *testing.T) {
 	}
 	cases := map[string]testCase{
 		"linear":        {model.Spec{}, model.Schema{Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}},
-		"softmax":       {model.Spec{}, model.Schema{Features: numbers(3), Classes: three}},
-		"missing":       {model.Spec{}, model.Schema{Features: optional, Classes: two, MissingValues: []string{"-999"}}},
-		"perceptron":    {layers(model.Layer{Type: "dense", Units: 5}, model.Layer{Type: "dropout", Rate: 0.5}, model.Layer{Type: "layer_norm"}, model.Layer{Type: "dense", Units: 4, Activation: "tanh"}, model.Layer{Type: "batch_norm"}), model.Schema{Features: numbers(4), Classes: three}},
+		"softmax":       {model.Spec{}, model.Schema{Features: numbers(3), Classes: threeClasses}},
+		"missing":       {model.Spec{}, model.Schema{Features: optional, Classes: twoClasses, MissingValues: []string{"-999"}}},
+		"perceptron":    {layers(model.Layer{Type: "dense", Units: 5}, model.Layer{Type: "dropout", Rate: 0.5}, model.Layer{Type: "layer_norm"}, model.Layer{Type: "dense", Units: 4, Activation: "tanh"}, model.Layer{Type: "batch_norm"}), model.Schema{Features: numbers(4), Classes: threeClasses}},
 		"cross":         {layers(model.Layer{Type: "cross"}, model.Layer{Type: "cross", Rank: 2}, model.Layer{Type: "dense", Units: 4, Activation: "sigmoid"}), model.Schema{Features: numbers(4), Target: &model.Feature{Scale: 1}}},
-		"image":         {model.Spec{Image: []int{6, 5, 2}, Layers: []model.Layer{{Type: "conv2d", Units: 3, Size: 2}, {Type: "batch_norm"}, {Type: "max_pool", Size: 2}, {Type: "dense", Units: 4}}}, model.Schema{Features: numbers(60), Classes: three}},
-		"program":       {journey, model.Schema{Features: numbers(2), Categories: []string{"user", "city"}, Classes: two, Vocabulary: words}},
-		"weights":       {model.Spec{}, model.Schema{Categories: []string{"city", "user", "city * user"}, Classes: three, Vocabulary: words}},
-		"factorization": {model.Spec{Factors: 3}, model.Schema{Features: numbers(2), Categories: []string{"city", "user"}, Classes: two, Vocabulary: words}},
-		"deep":          {model.Spec{Factors: 3, Pairs: &off, Layers: []model.Layer{{Type: "dense", Units: 4}}}, model.Schema{Features: numbers(2), Categories: []string{"vocabulary(city, rome, oslo)", "user"}, Classes: two, Vocabulary: words}},
+		"image":         {model.Spec{Image: []int{6, 5, 2}, Layers: []model.Layer{{Type: "conv2d", Units: 3, Size: 2}, {Type: "batch_norm"}, {Type: "max_pool", Size: 2}, {Type: "dense", Units: 4}}}, model.Schema{Features: numbers(60), Classes: threeClasses}},
+		"program":       {programSpec, model.Schema{Features: numbers(2), Categories: []string{"user", "city"}, Classes: twoClasses, Vocabulary: words}},
+		"weights":       {model.Spec{}, model.Schema{Categories: []string{"city", "user", "city * user"}, Classes: threeClasses, Vocabulary: words}},
+		"factorization": {model.Spec{Factors: 3}, model.Schema{Features: numbers(2), Categories: []string{"city", "user"}, Classes: twoClasses, Vocabulary: words}},
+		"deep":          {model.Spec{Factors: 3, Pairs: &disabled, Layers: []model.Layer{{Type: "dense", Units: 4}}}, model.Schema{Features: numbers(2), Categories: []string{"vocabulary(city, rome, oslo)", "user"}, Classes: twoClasses, Vocabulary: words}},
 	}
 	for _, loss := range model.LossNames() {
-		for _, schema := range []model.Schema{{Features: numbers(3), Classes: two}, {Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}} {
+		for _, schema := range []model.Schema{{Features: numbers(3), Classes: twoClasses}, {Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}} {
 			if m, err := model.New(model.Spec{Loss: loss}, schema); err == nil && m.Link().Op != "" {
 				cases[loss] = testCase{model.Spec{Loss: loss}, schema}
 			}
@@ -141,11 +141,11 @@ func TestExportedModelsMatchNative(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			written, err := onnx.Open(content, nil)
+			exported, err := onnx.Open(content, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if s, err := written.Signature(); err != nil || !slices.Equal(s.Classes, c.schema.Classes) {
+			if s, err := exported.Signature(); err != nil || !slices.Equal(s.Classes, c.schema.Classes) {
 				t.Errorf("its classes are %v, %v", s, err)
 			}
 			const count = 20
@@ -170,7 +170,7 @@ func TestExportedModelsMatchNative(t *testing.T) {
 				records.Columns = append(records.Columns, strs)
 				inputs = append(inputs, tensor.New(tensor.WithShape(count), tensor.WithBacking(slices.Clone(strs))))
 			}
-			outputs, err := written.Run(inputs)
+			outputs, err := exported.Run(inputs)
 			if err != nil {
 				t.Fatal(err)
 			}

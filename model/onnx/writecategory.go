@@ -154,7 +154,7 @@ func (c categoryValues) add(w *writer, x string) string {
 	for _, factors := range c.factors {
 		squares = append(squares, w.node("Mul", nil, factors, factors))
 	}
-	more := w.node("Sub", nil, w.node("Mul", nil, sum, sum), w.node("Sum", nil, squares...))
-	pairs := w.node("ReduceSum", intAttribute("keepdims", 1), more, w.ints(1))
+	interactions := w.node("Sub", nil, w.node("Mul", nil, sum, sum), w.node("Sum", nil, squares...))
+	pairs := w.node("ReduceSum", intAttribute("keepdims", 1), interactions, w.ints(1))
 	return w.node("Add", nil, x, w.node("Mul", nil, pairs, w.floats(nil, []float32{0.5})))
 }

@@ -58,13 +58,13 @@ func (w *writer) embeddings() map[string]string {
 	for i := range embeddings {
 		isSeen[w.model.EmbeddedCategory(i)] = true
 	}
-	var seen []model.Category // in schema order, as in requests
+	var used []model.Category // in schema order, as in requests
 	for i, c := range categories {
 		if isSeen[i] {
-			seen = append(seen, c)
+			used = append(used, c)
 		}
 	}
-	positions, width := w.columns(seen), w.model.Tables()[0].Dimension
+	positions, width := w.columns(used), w.model.Tables()[0].Dimension
 	for i, e := range embeddings {
 		rows := w.lookupRows(categories[w.model.EmbeddedCategory(i)], positions, width)
 		if e.Dimension < width {

@@ -109,11 +109,11 @@ func FuzzDecode(f *testing.F) {
 			}
 			return
 		}
-		again, err := safetensors.Encode(tensors, metadata)
+		encoded, err := safetensors.Encode(tensors, metadata)
 		if err != nil {
 			t.Fatalf("cannot encode a decoded file: %v", err)
 		}
-		got, gotMetadata, err := safetensors.Decode(again)
+		got, gotMetadata, err := safetensors.Decode(encoded)
 		same := slices.EqualFunc(got, tensors, func(a, b safetensors.Tensor) bool {
 			return a.Name == b.Name && a.DType == b.DType && slices.Equal(a.Shape, b.Shape) && bytes.Equal(a.Data, b.Data)
 		})

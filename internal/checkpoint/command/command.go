@@ -43,8 +43,8 @@ type Location struct {
 	Try, Started uint32
 }
 
-func (p Location) prefix() string {
-	return fmt.Sprintf("checkpoints/%s/%s%012d-%d-%d/", p.Step, savedDir, p.Version, p.Try, p.Started)
+func (l Location) prefix() string {
+	return fmt.Sprintf("checkpoints/%s/%s%012d-%d-%d/", l.Step, savedDir, l.Version, l.Try, l.Started)
 }
 
 // Put stores a local file or directory as a checkpoint and returns the record to report to the coordinators.
@@ -97,15 +97,15 @@ func IsPartial(ctx context.Context, store blob.Store, c *weirv1.Checkpoint) (boo
 // describes the newer versions that could not be read, so it may be non-nil even if found is set.
 func Fetch(ctx context.Context, store blob.Store, versions []*weirv1.Checkpoint, dir string) (found *weirv1.Checkpoint, file string, err error) {
 	versions = slices.SortedFunc(slices.Values(versions), func(a, b *weirv1.Checkpoint) int { return cmp.Compare(b.GetVersion(), a.GetVersion()) })
-	var damaged []error
+	var corrupt []error
 	for _, c := range versions {
 		file, err := fetch(ctx, store, c, dir)
 		if err == nil {
-			return c, file, errors.Join(damaged...)
+			return c, file, errors.Join(corrupt...)
 		}
-		damaged = append(damaged, fmt.Errorf("checkpoint %d: %w", c.GetVersion(), err))
+		corrupt = append(corrupt, fmt.Errorf("checkpoint %d: %w", c.GetVersion(), err))
 	}
-	return nil, "", errors.Join(damaged...)
+	return nil, "", errors.Join(corrupt...)
 }
 
 func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) (string, error) {
@@ -128,13 +128,13 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 	return target, nil
 }
 
-// Sweep deletes a step's checkpoints that are not in kept and returns their number. Versions after the latest kept one
+// Sweep deletes a step's checkpoints that are not in retained and returns their number. Versions after the latest kept one
 // remain, because they may still be uploading.
-func Sweep(ctx context.Context, store blob.Store, step string, kept []*weirv1.Checkpoint) (deleted int, err error) {
-	if len(kept) == 0 {
+func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv1.Checkpoint) (deleted int, err error) {
+	if len(retained) == 0 {
 		return 0, nil
 	}
-	newest := slices.MaxFunc(kept, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.GetVersion(), b.GetVersion()) }).GetVersion()
+	newest := slices.MaxFunc(retained, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.GetVersion(), b.GetVersion()) }).GetVersion()
 	prefix := "checkpoints/" + step + "/" + savedDir
 	objects, err := store.List(ctx, prefix)
 	if err != nil {
@@ -143,9 +143,9 @@ func Sweep(ctx context.Context, store blob.Store, step string, kept []*weirv1.Ch
 	removed := make(map[string]bool)
 	for _, o := range objects {
 		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
-		number, _, _ := strings.Cut(version, "-")
-		n, err := strconv.ParseUint(number, 10, 64)
-		if err != nil || n > newest || slices.ContainsFunc(kept, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+		versionStr, _, _ := strings.Cut(version, "-")
+		n, err := strconv.ParseUint(versionStr, 10, 64)
+		if err != nil || n > newest || slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
 			continue
 		}
 		if err := store.Delete(ctx, o.Key); err != nil {

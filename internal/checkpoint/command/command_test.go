@@ -68,19 +68,19 @@ func TestFetchReturnsLatestIntactVersion(t *testing.T) {
 // version also uses.
 func TestFetchFallsBackAfterPartialDownload(t *testing.T) {
 	store := openStore(t)
-	one, two := put(t, store, 1, "one"), put(t, store, 2, strings.Repeat("two", cas.ChunkBytes/2))
-	objects, err := store.List(t.Context(), strings.TrimSuffix(two.Manifest, "saved.json")+cas.Prefix)
+	v1, v2 := put(t, store, 1, "one"), put(t, store, 2, strings.Repeat("two", cas.ChunkBytes/2))
+	objects, err := store.List(t.Context(), strings.TrimSuffix(v2.Manifest, "saved.json")+cas.Prefix)
 	if err != nil || len(objects) < 3 {
 		t.Fatalf("version 2 has the objects %v, %v", objects, err)
 	}
 	for _, o := range objects {
-		if !strings.Contains(o.Key, two.ModelDigest) { // keep the index object
+		if !strings.Contains(o.Key, v2.ModelDigest) { // keep the index object
 			if err := store.Delete(t.Context(), o.Key); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	found, file, fetchErr := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{one, two}, t.TempDir())
+	found, file, fetchErr := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{v1, v2}, t.TempDir())
 	if found == nil {
 		t.Fatal(fetchErr)
 	}
@@ -112,12 +112,12 @@ func TestDirectoryRoundTrip(t *testing.T) {
 
 func TestSweepKeepsRetainedAndNewerVersions(t *testing.T) {
 	store := openStore(t)
-	one, two, three, four := put(t, store, 1, "one"), put(t, store, 2, "two"), put(t, store, 3, "three"), put(t, store, 4, "four")
-	deleted, err := command.Sweep(t.Context(), store, "R/clean", []*weirv1.Checkpoint{two, three})
+	v1, v2, v3, v4 := put(t, store, 1, "one"), put(t, store, 2, "two"), put(t, store, 3, "three"), put(t, store, 4, "four")
+	deleted, err := command.Sweep(t.Context(), store, "R/clean", []*weirv1.Checkpoint{v2, v3})
 	if err != nil || deleted != 1 {
 		t.Fatalf("%d versions deleted, %v", deleted, err)
 	}
-	for c, want := range map[*weirv1.Checkpoint]bool{one: false, two: true, three: true, four: true} {
+	for c, want := range map[*weirv1.Checkpoint]bool{v1: false, v2: true, v3: true, v4: true} {
 		_, _, err := command.Fetch(t.Context(), store, []*weirv1.Checkpoint{c}, t.TempDir())
 		if (err == nil) != want || !want && !errors.Is(err, blob.ErrNotFound) {
 			t.Errorf("version %d: %v", c.Version, err)

@@ -50,8 +50,8 @@ func Find(ctx context.Context, store blob.Store, p model.Point) (dir string, err
 	var steps []string
 	for _, object := range objects {
 		step, _, _ := strings.Cut(strings.TrimPrefix(object.Key, root), "/")
-		wanted := path.Join(model.TrainingFolder(p.Run, step, p.Lineage), model.DescriptionFile)
-		if object.Key == wanted && (p.Step == "" || p.Step == step) {
+		wantKey := path.Join(model.TrainingFolder(p.Run, step, p.Lineage), model.DescriptionFile)
+		if object.Key == wantKey && (p.Step == "" || p.Step == step) {
 			steps = append(steps, step)
 		}
 	}

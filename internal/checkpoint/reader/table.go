@@ -74,18 +74,18 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 }
 
 // add appends keys and returns the stored keys and the slice to fill with their rows.
-func (u *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
-	first := len(u.keys)
-	u.keys = append(u.keys, keys...)
-	u.values = u.values[:len(u.keys)*u.dimension]
-	return u.keys[first:], u.values[first*u.dimension:]
+func (b *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
+	start := len(b.keys)
+	b.keys = append(b.keys, keys...)
+	b.values = b.values[:len(b.keys)*b.dimension]
+	return b.keys[start:], b.values[start*b.dimension:]
 }
 
 // sorted returns copies of the keys and rows, sorted by key.
 func (u *rowBuffer) sorted() (keys []uint64, values []float32) {
 	type row struct {
 		key   uint64
-		place int
+		index int
 	}
 	order := make([]row, len(u.keys))
 	for i, key := range u.keys {
@@ -94,7 +94,7 @@ func (u *rowBuffer) sorted() (keys []uint64, values []float32) {
 	slices.SortFunc(order, func(a, b row) int { return cmp.Compare(a.key, b.key) })
 	keys, values = make([]uint64, 0, len(u.keys)), make([]float32, 0, len(u.values))
 	for _, r := range order {
-		keys, values = append(keys, r.key), append(values, u.values[r.place*u.dimension:][:u.dimension]...)
+		keys, values = append(keys, r.key), append(values, u.values[r.index*u.dimension:][:u.dimension]...)
 	}
 	return keys, values
 }

@@ -14,14 +14,14 @@ func elementwiseFunctions() {
 			streams: []stream{{"x", read}, {"y", read | write}},
 			scalars: []string{"alpha"},
 			vectors: 4,
-			body:    func(x []group, s []VecVirtual) { each(VFMADD231PS, x[0], s[0], x[1]) },
+			body:    func(x []group, s []VecVirtual) { emitEach(VFMADD231PS, x[0], s[0], x[1]) },
 		},
 		{
 			name: "addAVX2", signature: "func(dst, x []float32)",
 			doc:     "addAVX2 sets dst[i] += x[i].",
 			streams: []stream{{"dst", read | write}, {"x", read}},
 			vectors: 4,
-			body:    func(x []group, _ []VecVirtual) { each(VADDPS, x[1], x[0], x[0]) },
+			body:    func(x []group, _ []VecVirtual) { emitEach(VADDPS, x[1], x[0], x[0]) },
 		},
 		{
 			name: "scaleAVX2", signature: "func(alpha float32, x []float32)",
@@ -29,7 +29,7 @@ func elementwiseFunctions() {
 			streams: []stream{{"x", read | write}},
 			scalars: []string{"alpha"},
 			vectors: 4,
-			body:    func(x []group, s []VecVirtual) { each(VMULPS, s[0], x[0], x[0]) },
+			body:    func(x []group, s []VecVirtual) { emitEach(VMULPS, s[0], x[0], x[0]) },
 		},
 		{
 			name: "divideAVX2", signature: "func(divisor float32, x []float32)",
@@ -37,7 +37,7 @@ func elementwiseFunctions() {
 			streams: []stream{{"x", read | write}},
 			scalars: []string{"divisor"},
 			vectors: 1,
-			body:    func(x []group, s []VecVirtual) { each(VDIVPS, s[0], x[0], x[0]) },
+			body:    func(x []group, s []VecVirtual) { emitEach(VDIVPS, s[0], x[0], x[0]) },
 		},
 		{
 			name: "reluAVX2", signature: "func(dst, src []float32)",
@@ -45,8 +45,8 @@ func elementwiseFunctions() {
 			streams: []stream{{"dst", write}, {"src", read}},
 			vectors: 4,
 			body: func(x []group, _ []VecVirtual) {
-				each(VXORPS, x[0], x[0], x[0])
-				each(VMAXPS, x[1], x[0], x[0]) // VMAXPS returns its second source, src, for NaN and -0
+				emitEach(VXORPS, x[0], x[0], x[0])
+				emitEach(VMAXPS, x[1], x[0], x[0]) // VMAXPS returns its second source, src, for NaN and -0
 			},
 		},
 		{
@@ -55,9 +55,9 @@ func elementwiseFunctions() {
 			streams: []stream{{"dst", write}, {"grad", read}, {"out", read}},
 			vectors: 4,
 			body: func(x []group, _ []VecVirtual) {
-				each(VXORPS, x[0], x[0], x[0])
-				each(VCMPPS, notLessOrEqual, x[0], x[2], x[0])
-				each(VANDPS, x[1], x[0], x[0])
+				emitEach(VXORPS, x[0], x[0], x[0])
+				emitEach(VCMPPS, notLessOrEqual, x[0], x[2], x[0])
+				emitEach(VANDPS, x[1], x[0], x[0])
 			},
 		},
 		{
@@ -66,9 +66,9 @@ func elementwiseFunctions() {
 			streams: []stream{{"dst", write}, {"grad", read}, {"out", read}},
 			vectors: 2,
 			body: func(x []group, _ []VecVirtual) {
-				each(VMOVUPS, constant(1), x[0])
-				each(VFNMADD231PS, x[2], x[2], x[0])
-				each(VMULPS, x[0], x[1], x[0])
+				emitEach(VMOVUPS, constant(1), x[0])
+				emitEach(VFNMADD231PS, x[2], x[2], x[0])
+				emitEach(VMULPS, x[0], x[1], x[0])
 			},
 		},
 		{
@@ -77,9 +77,9 @@ func elementwiseFunctions() {
 			streams: []stream{{"dst", write}, {"grad", read}, {"out", read}},
 			vectors: 2,
 			body: func(x []group, _ []VecVirtual) {
-				each(VMOVAPS, x[2], x[0])
-				each(VFNMADD231PS, x[2], x[2], x[0])
-				each(VMULPS, x[0], x[1], x[0])
+				emitEach(VMOVAPS, x[2], x[0])
+				emitEach(VFNMADD231PS, x[2], x[2], x[0])
+				emitEach(VMULPS, x[0], x[1], x[0])
 			},
 		},
 		{
@@ -89,8 +89,8 @@ func elementwiseFunctions() {
 			scalars: []string{"rate", "mu"},
 			vectors: 2,
 			body: func(x []group, s []VecVirtual) {
-				each(VFMADD213PS, x[2], s[1], x[1])
-				each(VFNMADD231PS, s[0], x[1], x[0])
+				emitEach(VFMADD213PS, x[2], s[1], x[1])
+				emitEach(VFNMADD231PS, s[0], x[1], x[0])
 			},
 		},
 		{
@@ -100,12 +100,12 @@ func elementwiseFunctions() {
 			scalars: []string{"rate", "epsilon"},
 			vectors: 2,
 			body: func(x []group, s []VecVirtual) {
-				each(VFMADD231PS, x[2], x[2], x[1])
-				root := x[1].like()
-				each(VSQRTPS, x[1], root)
-				each(VADDPS, s[1], root, root)
-				each(VDIVPS, root, x[2], x[2])
-				each(VFNMADD231PS, s[0], x[2], x[0])
+				emitEach(VFMADD231PS, x[2], x[2], x[1])
+				root := x[1].newLike()
+				emitEach(VSQRTPS, x[1], root)
+				emitEach(VADDPS, s[1], root, root)
+				emitEach(VDIVPS, root, x[2], x[2])
+				emitEach(VFNMADD231PS, s[0], x[2], x[0])
 			},
 		},
 		{
@@ -117,43 +117,43 @@ func elementwiseFunctions() {
 			vectors:   1,
 			body: func(x []group, s []VecVirtual) {
 				w, z, n, g := x[0], x[1], x[2], x[3]
-				inverse, beta, first, l1, l2 := s[0], s[1], s[2], s[3], s[4]
-				sign, t, u, v := constantBits(1<<31), g.like(), g.like(), g.like()
+				invRate, beta, initScale, l1, l2 := s[0], s[1], s[2], s[3], s[4]
+				sign, t, u, v := constantBits(1<<31), g.newLike(), g.newLike(), g.newLike()
 				Comment("z = -(w*first + copySign(l1, w)) where n == 0 && z == 0 && w != 0")
-				each(VXORPS, u, u, u)
-				each(VCMPPS, equal, n, u, t)
-				each(VCMPPS, equal, z, u, v)
-				each(VANDPS, v, t, t)
-				each(VCMPPS, notEqual, w, u, v)
-				each(VANDPS, v, t, t)
-				each(VMULPS, first, w, v)
-				each(VANDPS, sign, w, u)
-				each(VORPS, l1, u, u)
-				each(VADDPS, u, v, v)
-				each(VXORPS, sign, v, v)
-				each(blend, t, v, z, z)
+				emitEach(VXORPS, u, u, u)
+				emitEach(VCMPPS, equal, n, u, t)
+				emitEach(VCMPPS, equal, z, u, v)
+				emitEach(VANDPS, v, t, t)
+				emitEach(VCMPPS, notEqual, w, u, v)
+				emitEach(VANDPS, v, t, t)
+				emitEach(VMULPS, initScale, w, v)
+				emitEach(VANDPS, sign, w, u)
+				emitEach(VORPS, l1, u, u)
+				emitEach(VADDPS, u, v, v)
+				emitEach(VXORPS, sign, v, v)
+				emitEach(blend, t, v, z, z)
 				Comment("v = sqrt(n); n = g*g + n; t = sqrt(n)")
-				each(VSQRTPS, n, v)
-				each(VMULPS, g, g, u)
-				each(VADDPS, u, n, n)
-				each(VSQRTPS, n, t)
+				emitEach(VSQRTPS, n, v)
+				emitEach(VMULPS, g, g, u)
+				emitEach(VADDPS, u, n, n)
+				emitEach(VSQRTPS, n, t)
 				Comment("z = z + g - (t-v)*inverse*w")
-				each(VSUBPS, v, t, v)
-				each(VMULPS, inverse, v, v)
-				each(VMULPS, w, v, v)
-				each(VADDPS, g, z, z)
-				each(VSUBPS, v, z, z)
+				emitEach(VSUBPS, v, t, v)
+				emitEach(VMULPS, invRate, v, v)
+				emitEach(VMULPS, w, v, v)
+				emitEach(VADDPS, g, z, z)
+				emitEach(VSUBPS, v, z, z)
 				Comment("w = (copySign(l1, z) - z) / ((beta+t)*inverse + l2) where |z| > l1, else 0")
-				each(VADDPS, beta, t, t)
-				each(VMULPS, inverse, t, t)
-				each(VADDPS, l2, t, t)
-				each(VANDPS, sign, z, u)
-				each(VXORPS, u, z, v)
-				each(VCMPPS, greater, l1, v, v)
-				each(VORPS, l1, u, u)
-				each(VSUBPS, z, u, u)
-				each(VDIVPS, t, u, u)
-				each(VANDPS, v, u, w)
+				emitEach(VADDPS, beta, t, t)
+				emitEach(VMULPS, invRate, t, t)
+				emitEach(VADDPS, l2, t, t)
+				emitEach(VANDPS, sign, z, u)
+				emitEach(VXORPS, u, z, v)
+				emitEach(VCMPPS, greater, l1, v, v)
+				emitEach(VORPS, l1, u, u)
+				emitEach(VSUBPS, z, u, u)
+				emitEach(VDIVPS, t, u, u)
+				emitEach(VANDPS, v, u, w)
 			},
 		},
 		{
@@ -165,22 +165,22 @@ func elementwiseFunctions() {
 			vectors:   1,
 			body: func(x []group, s []VecVirtual) {
 				w, m, v, g := x[0], x[1], x[2], x[3]
-				rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 := s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7]
-				t := g.like()
+				rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2 := s[0], s[1], s[2], s[3], s[4], s[5], s[6], s[7]
+				t := g.newLike()
 				Comment("m = fma(beta1, m, share1*g)")
-				each(VMULPS, share1, g, t)
-				each(VFMADD213PS, t, beta1, m)
+				emitEach(VMULPS, oneMinusBeta1, g, t)
+				emitEach(VFMADD213PS, t, beta1, m)
 				Comment("v = fma(beta2, v, share2*g*g)")
-				each(VMULPS, share2, g, t)
-				each(VMULPS, g, t, t)
-				each(VFMADD213PS, t, beta2, v)
+				emitEach(VMULPS, oneMinusBeta2, g, t)
+				emitEach(VMULPS, g, t, t)
+				emitEach(VFMADD213PS, t, beta2, v)
 				Comment("w = fma(-rate, m*scale1 / (sqrt(v*scale2)+epsilon), w)")
-				each(VMULPS, scale2, v, t)
-				each(VSQRTPS, t, t)
-				each(VADDPS, epsilon, t, t)
-				each(VMULPS, scale1, m, g)
-				each(VDIVPS, t, g, g)
-				each(VFNMADD231PS, rate, g, w)
+				emitEach(VMULPS, correction2, v, t)
+				emitEach(VSQRTPS, t, t)
+				emitEach(VADDPS, epsilon, t, t)
+				emitEach(VMULPS, correction1, m, g)
+				emitEach(VDIVPS, t, g, g)
+				emitEach(VFNMADD231PS, rate, g, w)
 			},
 		},
 	} {

@@ -12,7 +12,7 @@ func fingerprint() {
 	Pragma("noescape")
 	Doc("fingerprintAVX2 folds words into the checksum lanes.")
 	state := Load(Param("lanes"), GP64())
-	left := Load(Param("words").Len(), GP64()).(GPVirtual)
+	remaining := Load(Param("words").Len(), GP64()).(GPVirtual)
 	base := Load(Param("words").Base(), GP64())
 	factor := broadcast("factor")
 	sums := make([]VecVirtual, blockVectors)
@@ -30,13 +30,13 @@ func fingerprint() {
 			VPADDD(words, sum, sum)
 		}
 	}
-	repeat("blocks", "tail", left, index, blockVectors, func() {
+	repeat("blocks", "tail", remaining, index, blockVectors, func() {
 		accumulate(func(_ int, from Mem, dst Register) { VMOVDQU(from, dst) })
 	})
 	Label("tail")
-	TESTQ(left, left)
+	TESTQ(remaining, remaining)
 	JZ(LabelRef("done"))
-	masks := tailMasks(blockVectors, left)
+	masks := tailMasks(blockVectors, remaining)
 	accumulate(func(v int, from Mem, dst Register) { masks[v].load(from, dst) })
 	Label("done")
 	for v, sum := range sums {

@@ -89,9 +89,9 @@ func (p panel) block(rows int) {
 	sums := make([][]VecVirtual, rows)
 
 	Commentf("%d rows: initialize the accumulators from C, or to 0.", rows)
-	begun, zero := fmt.Sprintf("begun%d", rows), fmt.Sprintf("zero%d", rows)
-	fresh := Load(Param("fresh"), GP64())
-	TESTQ(fresh, fresh)
+	initDone, zero := fmt.Sprintf("begun%d", rows), fmt.Sprintf("zero%d", rows)
+	overwrite := Load(Param("fresh"), GP64())
+	TESTQ(overwrite, overwrite)
 	JNZ(LabelRef(zero))
 	for i := range sums {
 		for range p.vectors {
@@ -106,14 +106,14 @@ func (p panel) block(rows int) {
 			ADDQ(p.cRow, c)
 		}
 	})
-	JMP(LabelRef(begun))
+	JMP(LabelRef(initDone))
 	Label(zero)
 	for i := range sums {
 		for _, sum := range sums[i] {
 			VXORPS(sum, sum, sum)
 		}
 	}
-	Label(begun)
+	Label(initDone)
 
 	Comment("c[i][j] = fma(a[i][p], b[p][j], c[i][j]) for p ascending.")
 	b := Load(Param("b"), GP64())
@@ -129,7 +129,7 @@ func (p panel) block(rows int) {
 		Label(label)
 		p.load(b, row, last)
 		for i := range sums {
-			VBROADCASTSS(address.of(i), factor)
+			VBROADCASTSS(address.row(i), factor)
 			for v := range row {
 				VFMADD231PS(row[v], factor, sums[i][v])
 			}
@@ -212,7 +212,7 @@ func (p panel) rowAddresses(rows int) rowAddresses {
 	return r
 }
 
-func (r rowAddresses) of(row int) Mem {
+func (r rowAddresses) row(row int) Mem {
 	base := r.low
 	if row >= 4 {
 		base = r.high

@@ -14,8 +14,8 @@ const (
 // group is one loop variable, unrolled over several vectors. Their instructions are interleaved to hide latency.
 type group []VecVirtual
 
-// like allocates a new group of the same size as g.
-func (g group) like() group { return newGroup(len(g)) }
+// newLike allocates a new group of the same size as g.
+func (g group) newLike() group { return newGroup(len(g)) }
 
 func newGroup(vectors int) group {
 	g := make(group, vectors)
@@ -25,8 +25,8 @@ func newGroup(vectors int) group {
 	return g
 }
 
-// each emits an instruction once per vector. Operands that are not groups are shared by all vectors.
-func each(instruction func(...Op), operands ...any) {
+// emitEach emits an instruction once per vector. Operands that are not groups are shared by all vectors.
+func emitEach(instruction func(...Op), operands ...any) {
 	for v := range operands[len(operands)-1].(group) {
 		ops := make([]Op, len(operands))
 		for i, operand := range operands {

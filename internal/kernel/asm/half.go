@@ -43,11 +43,11 @@ func halfConversions() {
 		TEXT(c.name, NOSPLIT, signature)
 		Pragma("noescape")
 		Doc(c.doc)
-		left := Load(Param("src").Len(), GP64())
+		remaining := Load(Param("src").Len(), GP64())
 		dst, src := Load(Param("dst").Base(), GP64()), Load(Param("src").Base(), GP64())
 		index := GP64()
 		XORQ(index, index)
-		repeat("vectors", "done", left, index, 1, func() {
+		repeat("vectors", "done", remaining, index, 1, func() {
 			x := YMM()
 			if c.widen {
 				VMOVUPS(Mem{Base: src, Index: index, Scale: 2}, x.AsX())

@@ -10,12 +10,12 @@ func int8Conversions() {
 	TEXT("toInt8AVX2", NOSPLIT, "func(dst []uint8, src, draws []float32, scale float32)")
 	Pragma("noescape")
 	Doc("toInt8AVX2 is the vectorized toInt8Portable for a multiple of 8 elements.")
-	left := Load(Param("src").Len(), GP64())
+	remaining := Load(Param("src").Len(), GP64())
 	dst, src, draws := Load(Param("dst").Base(), GP64()), Load(Param("src").Base(), GP64()), Load(Param("draws").Base(), GP64())
 	scale := broadcast("scale")
 	index := GP64()
 	XORQ(index, index)
-	repeat("vectors", "done", left, index, 1, func() {
+	repeat("vectors", "done", remaining, index, 1, func() {
 		x, chance, upper := YMM(), YMM(), XMM()
 		VMOVUPS(Mem{Base: src, Index: index, Scale: 4}, x)
 		VDIVPS(scale, x, x)
@@ -38,12 +38,12 @@ func int8Conversions() {
 	TEXT("fromInt8AVX2", NOSPLIT, "func(dst []float32, src []uint8, scale float32)")
 	Pragma("noescape")
 	Doc("fromInt8AVX2 is the vectorized fromInt8Portable for a multiple of 8 elements.")
-	left = Load(Param("src").Len(), GP64())
+	remaining = Load(Param("src").Len(), GP64())
 	dst, src = Load(Param("dst").Base(), GP64()), Load(Param("src").Base(), GP64())
 	scale = broadcast("scale")
 	index = GP64()
 	XORQ(index, index)
-	repeat("vectors", "done", left, index, 1, func() {
+	repeat("vectors", "done", remaining, index, 1, func() {
 		x := YMM()
 		VPMOVZXBD(Mem{Base: src, Index: index, Scale: 1}, x)
 		VCVTDQ2PS(x, x)

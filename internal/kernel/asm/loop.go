@@ -40,7 +40,7 @@ func (e elementwise) emit() {
 	TEXT(e.name, NOSPLIT, e.signature)
 	Pragma("noescape")
 	Doc(e.doc)
-	left := Load(Param(e.streams[0].name).Len(), GP64()).(GPVirtual)
+	remaining := Load(Param(e.streams[0].name).Len(), GP64()).(GPVirtual)
 	bases := make([]Register, len(e.streams))
 	for i, s := range e.streams {
 		bases[i] = Load(Param(s.name).Base(), GP64())
@@ -53,12 +53,12 @@ func (e elementwise) emit() {
 	XORQ(index, index)
 	iteration := func(vectors int, load, store vectorMove) {
 		x := make([]group, len(e.streams))
-		at := func(i, v int) Mem { return Mem{Base: bases[i], Index: index, Scale: 4, Disp: v * vectorBytes} }
+		address := func(i, v int) Mem { return Mem{Base: bases[i], Index: index, Scale: 4, Disp: v * vectorBytes} }
 		for i, s := range e.streams {
 			x[i] = newGroup(vectors)
 			if s.access&read != 0 {
 				for v := range x[i] {
-					load(at(i, v), x[i][v])
+					load(address(i, v), x[i][v])
 				}
 			}
 		}
@@ -66,21 +66,21 @@ func (e elementwise) emit() {
 		for i, s := range e.streams {
 			if s.access&write != 0 {
 				for v := range x[i] {
-					store(x[i][v], at(i, v))
+					store(x[i][v], address(i, v))
 				}
 			}
 		}
 	}
 
 	if e.vectors > 1 {
-		repeat("groups", "vectors", left, index, e.vectors, func() { iteration(e.vectors, move, move) })
+		repeat("groups", "vectors", remaining, index, e.vectors, func() { iteration(e.vectors, move, move) })
 	}
-	repeat("vectors", "tail", left, index, 1, func() { iteration(1, move, move) })
+	repeat("vectors", "tail", remaining, index, 1, func() { iteration(1, move, move) })
 	Label("tail")
-	TESTQ(left, left)
+	TESTQ(remaining, remaining)
 	JZ(LabelRef("done"))
-	mask := newTailMask(lanes, left)
-	iteration(1, mask.loadInPage, func(from, to Op) { storeFirst(left, from.(VecVirtual), to.(Mem)) })
+	mask := newTailMask(lanes, remaining)
+	iteration(1, mask.loadInPage, func(from, to Op) { storeFirst(remaining, from.(VecVirtual), to.(Mem)) })
 	Label("done")
 	VZEROUPPER()
 	RET()
@@ -91,15 +91,15 @@ type vectorMove func(from, to Op)
 
 func move(from, to Op) { VMOVUPS(from, to) }
 
-// repeat emits a loop that processes the given number of vectors per iteration, advancing index and decrementing left.
+// repeat emits a loop that processes the given number of vectors per iteration, advancing index and decrementing remaining.
 // It jumps to next when too few elements remain.
-func repeat(label, next string, left, index Register, vectors int, iteration func()) {
+func repeat(label, next string, remaining, index Register, vectors int, iteration func()) {
 	Label(label)
-	CMPQ(left, U32(vectors*lanes))
+	CMPQ(remaining, U32(vectors*lanes))
 	JL(LabelRef(next))
 	iteration()
 	ADDQ(U32(vectors*lanes), index)
-	SUBQ(U32(vectors*lanes), left)
+	SUBQ(U32(vectors*lanes), remaining)
 	JMP(LabelRef(label))
 }
 

@@ -75,16 +75,16 @@ func (m tailMask) loadInPage(from, dst Op) {
 // storeFirst stores the first count lanes (1 to 7) of a 256-bit vector in pieces, because VMASKMOVPS is even slower for
 // stores. It clobbers src.
 func storeFirst(count Register, src VecVirtual, to Mem) {
-	at, rest := GP64(), src.AsX()
-	LEAQ(to, at)
+	address, rest := GP64(), src.AsX()
+	LEAQ(to, address)
 	for _, piece := range []struct {
 		lanes int
 		store func()
 		next  func()
 	}{
-		{4, func() { VMOVUPS(rest, Mem{Base: at}) }, func() { VEXTRACTF128(U8(1), src, rest) }},
-		{2, func() { VMOVLPS(rest, Mem{Base: at}) }, func() { VPSRLDQ(U8(8), rest, rest) }},
-		{1, func() { VMOVSS(rest, Mem{Base: at}) }, func() {}},
+		{4, func() { VMOVUPS(rest, Mem{Base: address}) }, func() { VEXTRACTF128(U8(1), src, rest) }},
+		{2, func() { VMOVLPS(rest, Mem{Base: address}) }, func() { VPSRLDQ(U8(8), rest, rest) }},
+		{1, func() { VMOVSS(rest, Mem{Base: address}) }, func() {}},
 	} {
 		skip := newLabel("stored")
 		TESTQ(U32(piece.lanes), count)
@@ -92,7 +92,7 @@ func storeFirst(count Register, src VecVirtual, to Mem) {
 		piece.store()
 		piece.next()
 		if piece.lanes > 1 {
-			ADDQ(U32(4*piece.lanes), at)
+			ADDQ(U32(4*piece.lanes), address)
 		}
 		Label(skip)
 	}

@@ -13,13 +13,13 @@ func philox() {
 	TEXT("philoxAVX2", NOSPLIT, "func(dst []float32, block, stream uint64, key0, key1 uint32)")
 	Pragma("noescape")
 	Doc("philoxAVX2 is the vectorized philoxPortable for a multiple of 32 elements.")
-	dst, left := Load(Param("dst").Base(), GP64()), Load(Param("dst").Len(), GP64())
+	dst, remaining := Load(Param("dst").Base(), GP64()), Load(Param("dst").Len(), GP64())
 	counter, stream := YMM(), parameter("stream")
 	VPBROADCASTQ(parameter("block"), counter)
 	VPADDQ(ascending(blocks), counter, counter)
 
 	Label("blocks")
-	CMPQ(left, U32(4*blocks*groups))
+	CMPQ(remaining, U32(4*blocks*groups))
 	JL(LabelRef("done"))
 	keys := [2]VecVirtual{broadcast("key0"), broadcast("key1")}
 	var states [groups][4]VecVirtual
@@ -33,7 +33,7 @@ func philox() {
 		VPSRLQ(U8(32), c[0], c[1])
 		VPBROADCASTQ(stream, c[2])
 		VPSRLQ(U8(32), c[2], c[3])
-		VPADDQ(every64(blocks), counter, counter)
+		VPADDQ(splat64(blocks), counter, counter)
 	}
 	for round := range rounds {
 		Commentf("Round %d.", round+1)
@@ -73,7 +73,7 @@ func philox() {
 		}
 	}
 	ADDQ(U32(groups*2*vectorBytes), dst)
-	SUBQ(U32(4*blocks*groups), left)
+	SUBQ(U32(4*blocks*groups), remaining)
 	JMP(LabelRef("blocks"))
 	Label("done")
 	VZEROUPPER()
@@ -89,16 +89,16 @@ func ascending(n int) Mem {
 	return m
 }
 
-// every64 returns a vector in memory that holds n in every 64-bit lane.
-func every64(n int) Mem {
-	if every == nil {
+// splat64 returns a vector in memory that holds n in every 64-bit lane.
+func splat64(n int) Mem {
+	if splat64Mem == nil {
 		m := GLOBL("every", RODATA|NOPTR)
 		for lane := range 4 {
 			DATA(8*lane, U64(n))
 		}
-		every = &m
+		splat64Mem = &m
 	}
-	return *every
+	return *splat64Mem
 }
 
-var every *Mem
+var splat64Mem *Mem

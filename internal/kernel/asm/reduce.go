@@ -78,7 +78,7 @@ func (r reduction) emit() {
 	TEXT(r.name, NOSPLIT, r.signature)
 	Pragma("noescape")
 	Doc(r.doc)
-	left := Load(Param(r.slices[0]).Len(), GP64()).(GPVirtual)
+	remaining := Load(Param(r.slices[0]).Len(), GP64()).(GPVirtual)
 	bases := make([]Register, len(r.slices))
 	for i, name := range r.slices {
 		bases[i] = Load(Param(name).Base(), GP64())
@@ -102,17 +102,17 @@ func (r reduction) emit() {
 		}
 		r.fold(partial[v], x)
 	}
-	repeat("blocks", "tail", left, index, blockVectors, func() {
+	repeat("blocks", "tail", remaining, index, blockVectors, func() {
 		for v := range partial {
 			vector(v, move)
 		}
 	})
 
 	Label("tail")
-	TESTQ(left, left)
+	TESTQ(remaining, remaining)
 	JZ(LabelRef("done"))
 	Comment("The last block is padded.")
-	for v, mask := range tailMasks(blockVectors, left) {
+	for v, mask := range tailMasks(blockVectors, remaining) {
 		vector(v, func(from, dst Op) {
 			mask.loadInPage(from, dst)
 			if r.padding != nil {

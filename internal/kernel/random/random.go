@@ -49,20 +49,20 @@ func Uniform(dst []float32, k Key, first uint64) {
 		return
 	}
 	key, block := k.words(), first/4
-	edge := func(skip uint64) { // fills a partial block
+	fillPartial := func(skip uint64) { // fills a partial block
 		var whole [4]float32
 		kernel.Philox(whole[:], block, k.Stream, key)
 		dst = dst[copy(dst, whole[skip:]):]
 		block++
 	}
 	if first%4 != 0 {
-		edge(first % 4)
+		fillPartial(first % 4)
 	}
 	whole := len(dst) &^ 3
 	kernel.Philox(dst[:whole], block, k.Stream, key)
 	dst, block = dst[whole:], block+uint64(whole/4)
 	if len(dst) > 0 {
-		edge(0)
+		fillPartial(0)
 	}
 }
 

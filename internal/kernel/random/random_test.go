@@ -9,14 +9,14 @@ import (
 func TestUniformIsIndependentOfCallBoundaries(t *testing.T) {
 	key := Key{Seed: 7, Purpose: Initialize, Stream: 3}
 	const first = math.MaxUint32*4 - 20 // the block index crosses 2^32
-	whole := make([]float32, 100)
-	Uniform(whole, key, first)
-	for begin := range len(whole) {
+	want := make([]float32, 100)
+	Uniform(want, key, first)
+	for start := range len(want) {
 		for _, length := range []int{0, 1, 3, 4, 9} {
-			part := make([]float32, min(length, len(whole)-begin))
-			Uniform(part, key, first+uint64(begin))
-			if !slices.Equal(part, whole[begin:begin+len(part)]) {
-				t.Fatalf("values %d to %d differ from those of a single call", begin, begin+len(part))
+			part := make([]float32, min(length, len(want)-start))
+			Uniform(part, key, first+uint64(start))
+			if !slices.Equal(part, want[start:start+len(part)]) {
+				t.Fatalf("values %d to %d differ from those of a single call", start, start+len(part))
 			}
 		}
 	}
@@ -24,10 +24,10 @@ func TestUniformIsIndependentOfCallBoundaries(t *testing.T) {
 
 func TestUniformIsUniform(t *testing.T) {
 	const n, buckets = 1 << 16, 64
-	draws := make([]float32, n)
-	Uniform(draws, Key{Seed: 1, Purpose: Dropout}, 0)
+	samples := make([]float32, n)
+	Uniform(samples, Key{Seed: 1, Purpose: Dropout}, 0)
 	var counts [buckets]float64
-	for _, x := range draws {
+	for _, x := range samples {
 		if x < -1 || x >= 1 {
 			t.Fatalf("%v is not in [-1, 1)", x)
 		}
@@ -45,8 +45,8 @@ func TestUniformIsUniform(t *testing.T) {
 
 func TestEveryKeyFieldChangesOutput(t *testing.T) {
 	base := Key{Seed: 1, Purpose: Shuffle, Stream: 1}
-	draws := map[uint64]string{}
-	for name, draw := range map[string]uint64{
+	seen := map[uint64]string{}
+	for name, value := range map[string]uint64{
 		"base":       Uint64(base, 0),
 		"index":      Uint64(base, 1),
 		"high index": Uint64(base, 1<<32),
@@ -55,10 +55,10 @@ func TestEveryKeyFieldChangesOutput(t *testing.T) {
 		"purpose":    Uint64(Key{1, Split, 1}, 0),
 		"stream":     Uint64(Key{1, Shuffle, 2}, 0),
 	} {
-		if other, taken := draws[draw]; taken {
+		if other, ok := seen[value]; ok {
 			t.Errorf("%s and %s give the same draw", name, other)
 		}
-		draws[draw] = name
+		seen[value] = name
 	}
 }
 

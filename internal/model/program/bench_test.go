@@ -51,40 +51,40 @@ func BenchmarkGradient(b *testing.B) {
 			buf := wire.Floats(memory.Bytes())
 			parameters, gradient := buf[:len(d.Start)], buf[len(d.Start):2*len(d.Start)]
 			copy(parameters, d.Start)
-			drawn := batch(rows, s, 1)
+			randomBatch := batch(rows, s, 1)
 			features := buf[2*len(d.Start):]
-			copy(features, drawn.Features)
-			drawn.Features = features
+			copy(features, randomBatch.Features)
+			randomBatch.Features = features
 
-			alone := exec.Command(interpreter, "alone.py", strconv.Itoa(rows))
-			alone.Dir, alone.Stderr = "testdata", os.Stderr
-			alone.Env = append(os.Environ(), "PYTHONPATH=../../../python")
-			stdin, err := alone.StdinPipe()
+			standalone := exec.Command(interpreter, "alone.py", strconv.Itoa(rows))
+			standalone.Dir, standalone.Stderr = "testdata", os.Stderr
+			standalone.Env = append(os.Environ(), "PYTHONPATH=../../../python")
+			stdin, err := standalone.StdinPipe()
 			if err != nil {
 				b.Fatal(err)
 			}
-			stdout, err := alone.StdoutPipe()
+			stdout, err := standalone.StdoutPipe()
 			if err != nil {
 				b.Fatal(err)
 			}
-			if err := alone.Start(); err != nil {
+			if err := standalone.Start(); err != nil {
 				b.Fatal(err)
 			}
 			responses := bufio.NewReader(stdout)
-			defer alone.Wait() // It exits when its stdin is closed.
+			defer standalone.Wait() // It exits when its stdin is closed.
 			defer stdin.Close()
-			const turn = 50
-			var bridged, others []float64
+			const stepsPerRound = 50
+			var bridgedTimes, standaloneTimes []float64
 			for b.Loop() {
-				for i := range turn {
-					drawn.Draws.Stream = uint64(i)
-					began := time.Now()
-					if _, err := p.Gradient(parameters, drawn, gradient); err != nil {
+				for i := range stepsPerRound {
+					randomBatch.Draws.Stream = uint64(i)
+					start := time.Now()
+					if _, err := p.Gradient(parameters, randomBatch, gradient); err != nil {
 						b.Fatal(err)
 					}
-					bridged = append(bridged, float64(time.Since(began).Microseconds()))
+					bridgedTimes = append(bridgedTimes, float64(time.Since(start).Microseconds()))
 				}
-				if _, err := io.WriteString(stdin, strconv.Itoa(turn)+"\n"); err != nil {
+				if _, err := io.WriteString(stdin, strconv.Itoa(stepsPerRound)+"\n"); err != nil {
 					b.Fatal(err)
 				}
 				line, err := responses.ReadString('\n')
@@ -92,18 +92,18 @@ func BenchmarkGradient(b *testing.B) {
 					b.Fatal(err)
 				}
 				for _, text := range strings.Fields(line) {
-					took, err := strconv.ParseFloat(text, 64)
+					elapsed, err := strconv.ParseFloat(text, 64)
 					if err != nil {
 						b.Fatal(err)
 					}
-					others = append(others, took)
+					standaloneTimes = append(standaloneTimes, elapsed)
 				}
 			}
-			slices.Sort(bridged)
-			slices.Sort(others)
-			b.ReportMetric(bridged[len(bridged)/10], "bridged-µs")
-			b.ReportMetric(others[len(others)/10], "alone-µs")
-			b.ReportMetric(bridged[len(bridged)/10]/others[len(others)/10], "ratio")
+			slices.Sort(bridgedTimes)
+			slices.Sort(standaloneTimes)
+			b.ReportMetric(bridgedTimes[len(bridgedTimes)/10], "bridged-µs")
+			b.ReportMetric(standaloneTimes[len(standaloneTimes)/10], "alone-µs")
+			b.ReportMetric(bridgedTimes[len(bridgedTimes)/10]/standaloneTimes[len(standaloneTimes)/10], "ratio")
 		})
 	}
 }

@@ -74,22 +74,22 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		}
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
-	var a description
-	if err := p.call(r, &a); err != nil {
+	var desc description
+	if err := p.call(r, &desc); err != nil {
 		return nil, err
 	}
-	described := p.cfg.Program
-	described.Layout = &a.Layout
-	m, err := model.New(model.Spec{Program: &described}, *schema)
+	spec := p.cfg.Program
+	spec.Layout = &desc.Layout
+	m, err := model.New(model.Spec{Program: &spec}, *schema)
 	if err != nil {
 		return nil, &Fault{p.cfg.Program.Title(), strings.TrimPrefix(err.Error(), "model: ")}
 	}
-	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, a.Embeddings
-	if unused := unusedCategories(schema, a.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {
-		a.Notes = append(a.Notes, fmt.Sprintf("the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
+	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, desc.Embeddings
+	if unused := unusedCategories(schema, desc.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {
+		desc.Notes = append(desc.Notes, fmt.Sprintf("the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
 			strings.Join(unused, ", "), unused[0]))
 	}
-	return &Description{Layout: a.Layout, Start: slices.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: a.Notes}, nil
+	return &Description{Layout: desc.Layout, Start: slices.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: desc.Notes}, nil
 }
 
 // unusedCategories returns the categories that no embedding reads.

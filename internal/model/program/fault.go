@@ -35,23 +35,23 @@ func (p *Program) call(request any, response plugin.Response) error {
 	stop := p.watchSlowRequest()
 	err := p.process.Call(request, response, p.cfg.Timeout)
 	stop()
-	var reported *plugin.Error
+	var pluginErr *plugin.Error
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &reported):
-		if reported.Traceback != "" {
-			fmt.Fprintln(p.cfg.Output, reported.Traceback)
+	case errors.As(err, &pluginErr):
+		if pluginErr.Traceback != "" {
+			fmt.Fprintln(p.cfg.Output, pluginErr.Traceback)
 		}
-		return &Fault{p.cfg.Program.Title(), reported.Reply.Error}
+		return &Fault{p.cfg.Program.Title(), pluginErr.Reply.Error}
 	}
 	stack := p.stack()
-	if how := p.process.ExitStatus(); how != "" && len(stack) > 0 { // The stack is more informative than the last line of output.
+	if exitStatus := p.process.ExitStatus(); exitStatus != "" && len(stack) > 0 { // The stack is more informative than the last line of output.
 		if !p.exitLogged {
-			fmt.Fprintf(p.cfg.Output, "%s\n%s\n", stack, how)
+			fmt.Fprintf(p.cfg.Output, "%s\n%s\n", stack, exitStatus)
 		}
 		p.exitLogged = true
-		err = fmt.Errorf("exited (%s)", how)
+		err = fmt.Errorf("exited (%s)", exitStatus)
 	}
 	if len(stack) > 0 {
 		return fmt.Errorf("%s %w at %s", p.cfg.Program.Title(), err, stack.innermost())
@@ -106,15 +106,15 @@ func (p *Program) stack() stack {
 var framePattern = regexp.MustCompile(`(?m)^  File "([^"]+)", line (\d+) in (.+)$`)
 
 // parseStack returns those frames of the last stack dump in text whose files are under dir.
-func parseStack(text, dir string) (calls stack) {
+func parseStack(text, dir string) (frames stack) {
 	text = text[max(strings.LastIndex(text, "(most recent call first):"), 0):]
 	for _, found := range framePattern.FindAllStringSubmatch(text, -1) {
-		if file, own := strings.CutPrefix(found[1], dir+"/"); own {
-			calls = append(calls, stackFrame{file, found[2], found[3]})
+		if file, isUserCode := strings.CutPrefix(found[1], dir+"/"); isUserCode {
+			frames = append(frames, stackFrame{file, found[2], found[3]})
 		}
 	}
-	slices.Reverse(calls)
-	return calls
+	slices.Reverse(frames)
+	return frames
 }
 
 // innermost returns the location of the innermost frame.
@@ -126,8 +126,8 @@ func (s stack) innermost() string {
 // String formats the stack as a Python traceback.
 func (s stack) String() string {
 	lines := []string{"Traceback (most recent call last):"}
-	for _, c := range s {
-		lines = append(lines, fmt.Sprintf("  File %q, line %s, in %s", c.file, c.line, c.function))
+	for _, frame := range s {
+		lines = append(lines, fmt.Sprintf("  File %q, line %s, in %s", frame.file, frame.line, frame.function))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -16,10 +16,10 @@ import (
 func TestPythonModuleErrorsAreReported(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	for _, c := range []struct {
-		class string
-		want  []string // substrings of the error or the output
-		dies  bool     // the process exits, so the error is retryable
-		late  bool     // the error occurs only in a training step
+		class       string
+		want        []string // substrings of the error or the output
+		exits       bool     // the process exits, so the error is retryable
+		failsInStep bool     // the error occurs only in a training step
 	}{
 		{class: "nothing:Net", want: []string{"nothing.py: not found in the model's directory (available: ", "faults.py, "}},
 		{class: "faults:None", want: []string{"faults: no torch.nn.Module subclass named None (available: Base, Wide,"}},
@@ -30,15 +30,15 @@ func TestPythonModuleErrorsAreReported(t *testing.T) {
 		{class: "faults:Writes", want: []string{"modifies parameter out.bias in place"}},
 		{class: "faults:Imports", want: []string{"faults.py:78 needs the package surely_not_there", "-m pip install surely_not_there"}},
 		{class: "net:Bag", want: []string{`the data has no category "city"; add city to 'categories' in the split step`}},
-		{class: "faults:Divides", late: true, want: []string{"ZeroDivisionError: division by zero", "  File \"faults.py\", line 48, in fail\n    self.out.weight"}},
-		{class: "faults:Exits", late: true, want: []string{"SystemExit: enough"}},
-		{class: "faults:Crashes", late: true, dies: true, want: []string{"signal: Segmentation fault", "at faults.py:58, in fail", "line 17, in forward\n  File \"faults.py\", line 58, in fail\nsignal: Segmentation fault"}},
-		{class: "faults:Hangs", late: true, dies: true, want: []string{"has not responded for 2s", "at faults.py:6", ", in fail", "current stack:"}},
+		{class: "faults:Divides", failsInStep: true, want: []string{"ZeroDivisionError: division by zero", "  File \"faults.py\", line 48, in fail\n    self.out.weight"}},
+		{class: "faults:Exits", failsInStep: true, want: []string{"SystemExit: enough"}},
+		{class: "faults:Crashes", failsInStep: true, exits: true, want: []string{"signal: Segmentation fault", "at faults.py:58, in fail", "line 17, in forward\n  File \"faults.py\", line 58, in fail\nsignal: Segmentation fault"}},
+		{class: "faults:Hangs", failsInStep: true, exits: true, want: []string{"has not responded for 2s", "at faults.py:6", ", in fail", "current stack:"}},
 	} {
 		t.Run(c.class, func(t *testing.T) {
-			var printed syncBuffer
+			var output syncBuffer
 			p, err := program.Start(t.Context(), program.Config{
-				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Folder: "testdata", Output: &printed,
+				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Folder: "testdata", Output: &output,
 				Python: interpreter, Parent: openParent(t, interpreter),
 			})
 			if err != nil {
@@ -46,26 +46,26 @@ func TestPythonModuleErrorsAreReported(t *testing.T) {
 			}
 			defer p.Close()
 			d, err := p.Describe(t.Context())
-			if c.late && err != nil {
+			if c.failsInStep && err != nil {
 				t.Fatal(err)
 			}
-			if c.late {
+			if c.failsInStep {
 				p.SetTimeout(2 * time.Second)
 				_, err = p.Gradient(d.Start, batch(5, schema(7, 3), 1), make([]float32, len(d.Start)))
 			}
 			if err == nil {
 				t.Fatal("got no error")
 			}
-			if dies := !errors.As(err, new(*program.Fault)); dies != c.dies {
-				t.Errorf("retryable = %v, want %v", dies, c.dies)
+			if exited := !errors.As(err, new(*program.Fault)); exited != c.exits {
+				t.Errorf("retryable = %v, want %v", exited, c.exits)
 			}
-			all := err.Error() + "\n" + printed.String()
+			all := err.Error() + "\n" + output.String()
 			for _, part := range c.want {
 				if !strings.Contains(all, part) {
 					t.Errorf("the output lacks %q", part)
 				}
 			}
-			if strings.Contains(printed.String(), "weir/training") {
+			if strings.Contains(output.String(), "weir/training") {
 				t.Error("the traceback includes frames outside the user's code")
 			}
 			t.Log(all)

@@ -67,8 +67,8 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	r.Seed = random.Uint64(b.Draws, 0) >> 11 // 53 bits are exact in any language's JSON parser.
 	copies := []func(){copyBack}
 	for i, g := range b.EmbeddedGradients {
-		place, copyBack := p.outputRegion(g)
-		copies, r.InputGradients = append(copies, copyBack), append(r.InputGradients, &place)
+		region, copyBack := p.outputRegion(g)
+		copies, r.InputGradients = append(copies, copyBack), append(r.InputGradients, &region)
 		if p.embeddings[i].Length > 0 {
 			r.InputGradients = append(r.InputGradients, nil)
 		}
@@ -128,7 +128,7 @@ func (n network) Outputs(in model.Arrays, out []float32) error {
 // newRequest starts a request and places its parameters and result first, so that their offsets are the same in every
 // request.
 func (p *Program) newRequest(verb string, parameters, result []float32) (r *request, copyBack func()) {
-	p.used = 0
+	p.usedBytes = 0
 	r = &request{Verb: verb, Parameters: p.inputRegion(raw.Bytes(parameters))}
 	r.Result, copyBack = p.outputRegion(result)
 	return r, copyBack
@@ -174,21 +174,21 @@ func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack 
 	return place, func() { copy(bytes, buf) }
 }
 
-func (p *Program) findShared(values []byte) (place plugin.Region, seen bool) {
-	at, seen := p.shared.Offset(values)
-	return plugin.Region{Offset: int64(at), Bytes: int64(len(values)), Shared: true}, seen
+func (p *Program) findShared(values []byte) (place plugin.Region, ok bool) {
+	offset, ok := p.shared.Offset(values)
+	return plugin.Region{Offset: int64(offset), Bytes: int64(len(values)), Shared: true}, ok
 }
 
 // allocate reserves 64-byte aligned memory for the current request.
 func (p *Program) allocate(size int) (plugin.Region, []byte) {
-	at := p.used
-	p.used += (size + 63) &^ 63
+	at := p.usedBytes
+	p.usedBytes += (size + 63) &^ 63
 	return plugin.Region{Offset: int64(at), Bytes: int64(size)}, p.memory.Bytes()[at:][:size]
 }
 
 // checkLength panics if a caller passes a slice that does not fit the model.
-func (p *Program) checkLength(what string, got, want int) {
+func (p *Program) checkLength(name string, got, want int) {
 	if got != want {
-		panic(fmt.Sprintf("program: %s has %d values, want %d", what, got, want))
+		panic(fmt.Sprintf("program: %s has %d values, want %d", name, got, want))
 	}
 }

@@ -26,9 +26,9 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	} else if err != nil {
 		return nil, "", err
 	}
-	described := p.cfg.Program
-	described.Layout = &d.Layout
-	m, err := model.New(model.Spec{Program: &described}, p.cfg.Schema)
+	spec := p.cfg.Program
+	spec.Layout = &d.Layout
+	m, err := model.New(model.Spec{Program: &spec}, p.cfg.Schema)
 	if err != nil {
 		return nil, "", err
 	}
@@ -53,14 +53,14 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 func (p *Program) compare(m *model.Model, parameters []float32, network model.Network) (reason string, err error) {
 	in := p.sampleInputs(m, SampleRecords)
 	width := m.NumOutputs()
-	want, got, alone := make([]float32, SampleRecords*width), make([]float32, SampleRecords*width), make([]float32, width)
+	want, got, unbatched := make([]float32, SampleRecords*width), make([]float32, SampleRecords*width), make([]float32, width)
 	if err := p.Outputs(parameters, in, want); err != nil {
 		return "", err
 	}
-	if err := p.Outputs(parameters, p.sampleInputs(m, 1), alone); err != nil {
+	if err := p.Outputs(parameters, p.sampleInputs(m, 1), unbatched); err != nil {
 		return "", err
 	}
-	if differ(alone, want[:width]) {
+	if differ(unbatched, want[:width]) {
 		return "what it says of a record depends on the records beside it", nil
 	}
 	if err := network.Outputs(in, got); err != nil {
@@ -75,7 +75,7 @@ func (p *Program) compare(m *model.Model, parameters []float32, network model.Ne
 // sampleInputs returns the sample's features, repeated as needed, with random embedding rows. The leading records do
 // not depend on the number requested.
 func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
-	draw := func(size int, stream uint64) []float32 {
+	randomValues := func(size int, stream uint64) []float32 {
 		values := make([]float32, size)
 		random.Uniform(values, random.Key{Seed: 1, Stream: stream}, 0)
 		return values
@@ -85,9 +85,9 @@ func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 		in.Features[i] = p.cfg.Sample.Features[i%len(p.cfg.Sample.Features)]
 	}
 	for i, e := range m.Embeddings() {
-		rows := model.Embedded{Values: draw(records*e.Rows()*e.Dimension, uint64(i+1)), Mask: make([]float32, records*e.Length)}
+		rows := model.Embedded{Values: randomValues(records*e.Rows()*e.Dimension, uint64(i+1)), Mask: make([]float32, records*e.Length)}
 		for j := range rows.Mask { // Each record's list is one shorter than the previous, down to length 1.
-			if record, place := j/e.Length, j%e.Length; place >= min(record, e.Length-1) {
+			if record, pos := j/e.Length, j%e.Length; pos >= min(record, e.Length-1) {
 				rows.Mask[j] = 1
 				continue
 			}
@@ -101,7 +101,7 @@ func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 // differ reports whether a and b differ by more than rounding errors.
 func differ(a, b []float32) bool {
 	for i, x := range a {
-		if off := math.Abs(float64(x - b[i])); !(off <= 1e-4*max(1, math.Abs(float64(x)))) {
+		if diff := math.Abs(float64(x - b[i])); !(diff <= 1e-4*max(1, math.Abs(float64(x)))) {
 			return true
 		}
 	}

@@ -29,8 +29,8 @@ func TestPythonGradientIsSummedForAnyReduction(t *testing.T) {
 	b := batch(33, s, 5)
 	_, _, wantLoss, want := gradientOf(t, "Plain", s, b)
 	for _, class := range []string{"Mean", "Sum", "Each", "Own", "Moves"} {
-		if _, _, loss, gradient := gradientOf(t, class, s, b); math.Abs(loss-wantLoss) > 1e-4 || distance(gradient, want) > 1e-5 {
-			t.Errorf("%s: loss %g, want %g; the gradient is off by %g", class, loss, wantLoss, distance(gradient, want))
+		if _, _, loss, gradient := gradientOf(t, class, s, b); math.Abs(loss-wantLoss) > 1e-4 || maxDiff(gradient, want) > 1e-5 {
+			t.Errorf("%s: loss %g, want %g; the gradient is off by %g", class, loss, wantLoss, maxDiff(gradient, want))
 		}
 	}
 }
@@ -40,24 +40,24 @@ func TestPythonRunningAveragesMatchBuiltInLayers(t *testing.T) {
 	const features, classes = 7, 3
 	s := schema(features, classes)
 	s.Edition = edition.Newest
-	own, err := model.New(model.Spec{Layers: []model.Layer{{Type: "batch_norm"}}}, s)
+	builtin, err := model.New(model.Spec{Layers: []model.Layer{{Type: "batch_norm"}}}, s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	b := batch(33, s, 5)
 	p, d, loss, gradient := gradientOf(t, "Normal", s, b)
 	// Both use the order: norm bias and weight, output bias and weight, mean, variance.
-	at := 2*features + classes
+	offset := 2*features + classes
 	convert := func(v []float32) []float32 {
-		return slices.Concat(v[:at], transposed(v[at:][:classes*features], classes, features), v[at+classes*features:])
+		return slices.Concat(v[:offset], transposed(v[offset:][:classes*features], classes, features), v[offset+classes*features:])
 	}
-	if d.Layout.Averages != 2*features || len(d.Start) != own.NumParameters() {
+	if d.Layout.Averages != 2*features || len(d.Start) != builtin.NumParameters() {
 		t.Fatalf("%d of %d values are averages", d.Layout.Averages, len(d.Start))
 	}
 	want := make([]float32, len(gradient))
-	wantLoss := own.Gradient(model.NewWorkspace(), convert(d.Start), model.Batch{Rows: b.Rows, Features: b.Features, Labels: b.Labels}, want)
-	if math.Abs(loss-wantLoss) > 1e-3 || distance(convert(gradient), want) > 1e-3 {
-		t.Errorf("loss %g, want %g; the gradient is off by %g", loss, wantLoss, distance(convert(gradient), want))
+	wantLoss := builtin.Gradient(model.NewWorkspace(), convert(d.Start), model.Batch{Rows: b.Rows, Features: b.Features, Labels: b.Labels}, want)
+	if math.Abs(loss-wantLoss) > 1e-3 || maxDiff(convert(gradient), want) > 1e-3 {
+		t.Errorf("loss %g, want %g; the gradient is off by %g", loss, wantLoss, maxDiff(convert(gradient), want))
 	}
 	if _, err := p.Gradient(d.Start, batch(1, s, 5), gradient); err != nil {
 		t.Errorf("single record: %v", err)

@@ -39,7 +39,7 @@ func openParent(t *testing.T, interpreter string) (address string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		opened, err := plugin.OpenForkServer(plugin.ForkServerConfig{
+		server, err := plugin.OpenForkServer(plugin.ForkServerConfig{
 			Dir: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
 			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
 			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -49,8 +49,8 @@ func openParent(t *testing.T, interpreter string) (address string) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
-		running.Go(func() { opened.Run(ctx) })
-		parent.address = opened.Address()
+		running.Go(func() { server.Run(ctx) })
+		parent.address = server.Address()
 		parent.end = func() {
 			cancel()
 			running.Wait()
@@ -66,18 +66,18 @@ func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
 	cfg.Python, cfg.Parent = python.With(t, "torch"), "none"
 	b := batch(33, cfg.Schema, 5)
 	gradient := func(cfg program.Config) ([]float32, *program.Program, time.Duration) {
-		began := time.Now()
+		startTime := time.Now()
 		p, d := start(t, cfg)
 		gradient := make([]float32, len(d.Start))
 		if _, err := p.Gradient(d.Start, b, gradient); err != nil {
 			t.Fatal(err)
 		}
-		return gradient, p, time.Since(began)
+		return gradient, p, time.Since(startTime)
 	}
-	want, _, alone := gradient(cfg)
+	want, _, unforkedTime := gradient(cfg)
 	cfg.Parent = openParent(t, cfg.Python)
-	var printed bytes.Buffer
-	cfg.Output = &printed
+	var output bytes.Buffer
+	cfg.Output = &output
 	first, p, _ := gradient(cfg)
 	if !slices.Equal(first, want) {
 		t.Error("the forked program's gradient differs")
@@ -93,13 +93,13 @@ func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
 		if _, err := p.Gradient(want, b, want); err == nil || errors.As(err, new(*program.Fault)) {
 			t.Errorf("a killed program: %v", err)
 		}
-		var again []float32
-		var took time.Duration
-		again, p, took = gradient(cfg)
-		if !slices.Equal(again, first) {
+		var second []float32
+		var elapsed time.Duration
+		second, p, elapsed = gradient(cfg)
+		if !slices.Equal(second, first) {
 			t.Error("the replacement's gradient differs")
 		}
-		t.Logf("the next gradient after %s, and %s without a parent", took, alone)
+		t.Logf("the next gradient after %s, and %s without a parent", elapsed, unforkedTime)
 	}
 }
 

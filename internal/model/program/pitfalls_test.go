@@ -14,9 +14,9 @@ import (
 )
 
 func TestPythonLossThatDependsOnReplicasGetsANote(t *testing.T) {
-	// try returns the notes, and the distance between a batch's gradient and the sum of the gradients of its parts.
-	try := func(form string) (notes string, difference float64) {
-		p, d, b := startOnTokens(t, "Normalized", fmt.Sprintf(`{"form": %q}`, form))
+	// run returns the notes, and the distance between a batch's gradient and the sum of the gradients of its parts.
+	run := func(lossExpr string) (notes string, difference float64) {
+		p, d, b := startOnTokens(t, "Normalized", fmt.Sprintf(`{"form": %q}`, lossExpr))
 		gradient := func(from, to int) []float32 {
 			part, result := b, make([]float32, len(d.Start))
 			part.Rows, part.Features, part.Labels = to-from, b.Features[4*from:4*to], b.Labels[from:to]
@@ -29,20 +29,20 @@ func TestPythonLossThatDependsOnReplicasGetsANote(t *testing.T) {
 		for i, value := range gradient(4, b.Rows) {
 			sum[i] += value
 		}
-		return strings.Join(d.Notes, "\n"), distance(sum, gradient(0, b.Rows))
+		return strings.Join(d.Notes, "\n"), maxDiff(sum, gradient(0, b.Rows))
 	}
-	notes, _ := try("cross_entropy(outputs, target, weight=weight)")
-	advised := regexp.MustCompile(`cross_entropy\(.*\)`).FindString(notes)
-	if advised == "" {
+	notes, _ := run("cross_entropy(outputs, target, weight=weight)")
+	suggestion := regexp.MustCompile(`cross_entropy\(.*\)`).FindString(notes)
+	if suggestion == "" {
 		t.Fatalf("notes: %q", notes)
 	}
-	for form, depends := range map[string]bool{
-		advised:                          false,
+	for lossExpr, depends := range map[string]bool{
+		suggestion:                       false,
 		"cross_entropy(outputs, target)": false,
 		"cross_entropy(outputs, target, ignore_index=0)": true,
 	} {
-		if notes, difference := try(form); (notes != "") != depends || (difference > 0.01) != depends {
-			t.Errorf("%s: the gradients differ by %g; notes %q", form, difference, notes)
+		if notes, difference := run(lossExpr); (notes != "") != depends || (difference > 0.01) != depends {
+			t.Errorf("%s: the gradients differ by %g; notes %q", lossExpr, difference, notes)
 		}
 	}
 }

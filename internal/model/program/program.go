@@ -55,7 +55,7 @@ type Program struct {
 	process    *plugin.Process
 	source     *shm.Memory // holds the Python package
 	memory     *shm.Memory // scratch memory, passed to the process at startup
-	used       int         // bytes of memory allocated to the current request
+	usedBytes  int         // bytes of memory allocated to the current request
 	shared     *shm.Memory // see Share
 	reason     string      // see Reason
 	exitLogged bool        // the exit has been written to cfg.Output

@@ -92,8 +92,8 @@ func runLinearModel() {
 			p, x, y := read(r.Parameters), read(r.Inputs[0]), read(r.Target)
 			loss, a, b := 0.0, 0.0, 0.0
 			for i := range x {
-				off := p[0]*x[i] + p[1] - y[i]
-				loss, a, b = loss+off*off, a+2*off*x[i], b+2*off
+				residual := p[0]*x[i] + p[1] - y[i]
+				loss, a, b = loss+residual*residual, a+2*residual*x[i], b+2*residual
 			}
 			write(r.Result.Offset, a, b)
 			response = fmt.Sprintf(`{"loss": %g}`, loss)
@@ -126,29 +126,29 @@ type syncBuffer struct {
 	text strings.Builder
 }
 
-func (t *syncBuffer) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.Write(b)
+func (sb *syncBuffer) Write(b []byte) (int, error) {
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	return sb.text.Write(b)
 }
 
-func (t *syncBuffer) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.String()
+func (sb *syncBuffer) String() string {
+	sb.mu.Lock()
+	defer sb.mu.Unlock()
+	return sb.text.String()
 }
 
-func startLinearModel(t *testing.T) (p *program.Program, printed *syncBuffer) {
+func startLinearModel(t *testing.T) (p *program.Program, output *syncBuffer) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	printed = new(syncBuffer)
+	output = new(syncBuffer)
 	p, err = program.Start(t.Context(), program.Config{
 		Program: model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`)},
 		Schema:  model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
-		Output:  printed,
+		Output:  output,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -165,7 +165,7 @@ func startLinearModel(t *testing.T) (p *program.Program, printed *syncBuffer) {
 	if len(d.Layout.Tensors) != 2 || len(d.Start) != 2 || d.Start[0] != 2 || d.Start[1] != 1 {
 		t.Fatalf("Describe returned %+v", d)
 	}
-	return p, printed
+	return p, output
 }
 
 func points(targets ...float32) program.Batch {
@@ -199,14 +199,14 @@ func TestAnyProgramCanBeAModel(t *testing.T) {
 // An error in a program is reported with its traceback, and the program keeps running. An exit is reported with the
 // last line of output.
 func TestUserErrorsAndExitsAreReported(t *testing.T) {
-	p, printed := startLinearModel(t)
+	p, output := startLinearModel(t)
 	gradient := make([]float32, 2)
 	var fault *program.Fault
 	if _, err := p.Gradient([]float32{2, 1}, points(-1), gradient); !errors.As(err, &fault) || fault.Message != "Oops: no such number" {
 		t.Errorf("user error: got %v", err)
 	}
-	if !strings.Contains(printed.String(), "\n  File \"line.py\", line 7, in forward\nOops: no such number\n") {
-		t.Errorf("got output %q, want the traceback", printed)
+	if !strings.Contains(output.String(), "\n  File \"line.py\", line 7, in forward\nOops: no such number\n") {
+		t.Errorf("got output %q, want the traceback", output)
 	}
 	if _, err := p.Gradient([]float32{2, 1}, points(3), gradient); err != nil {
 		t.Errorf("after a user error: %v", err)

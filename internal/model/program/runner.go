@@ -32,28 +32,28 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	if err != nil {
 		return nil, fmt.Errorf("create the directory for the model's code: %w", err)
 	}
-	a := &Runner{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
+	r := &Runner{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Folder: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}
 	if err == nil {
-		a.program, err = a.start(ctx)
+		r.program, err = r.start(ctx)
 	}
 	if err != nil {
-		return nil, errors.Join(err, a.Close())
+		return nil, errors.Join(err, r.Close())
 	}
-	return a, nil
+	return r, nil
 }
 
-func (a *Runner) start(ctx context.Context) (*Program, error) {
-	p, err := Start(ctx, a.cfg)
+func (r *Runner) start(ctx context.Context) (*Program, error) {
+	p, err := Start(ctx, r.cfg)
 	if err != nil {
 		return nil, err
 	}
 	d, err := p.Describe(ctx)
 	if err == nil {
-		if difference := a.bundle.Spec.Program.Layout.Difference(&d.Layout); difference != "" {
-			err = &Fault{a.cfg.Program.Title(), "the program builds a different model than the one that was trained: " + difference}
+		if difference := r.bundle.Spec.Program.Layout.Difference(&d.Layout); difference != "" {
+			err = &Fault{r.cfg.Program.Title(), "the program builds a different model than the one that was trained: " + difference}
 		}
 	}
 	if err != nil {
@@ -64,33 +64,33 @@ func (a *Runner) start(ctx context.Context) (*Program, error) {
 }
 
 // Outputs implements model.Network.
-func (a *Runner) Outputs(in model.Arrays, out []float32) (err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (r *Runner) Outputs(in model.Arrays, out []float32) (err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	// Retry once, since the process may have exited for unrelated reasons. A second exit is blamed on the input.
 	for range 2 {
-		if a.program == nil {
-			if a.program, err = a.start(context.Background()); err != nil {
+		if r.program == nil {
+			if r.program, err = r.start(context.Background()); err != nil {
 				return err
 			}
 		}
-		err = a.program.Outputs(a.bundle.Parameters, in, out)
+		err = r.program.Outputs(r.bundle.Parameters, in, out)
 		if fault := (*Fault)(nil); err == nil || errors.As(err, &fault) {
 			return err
 		}
-		err = errors.Join(err, a.program.Close())
-		a.program = nil
+		err = errors.Join(err, r.program.Close())
+		r.program = nil
 	}
 	return err
 }
 
 // Close stops the program and removes its directory.
-func (a *Runner) Close() (err error) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.program != nil {
-		err = a.program.Close()
-		a.program = nil
+func (r *Runner) Close() (err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.program != nil {
+		err = r.program.Close()
+		r.program = nil
 	}
-	return errors.Join(err, os.RemoveAll(a.cfg.Folder), a.lock.Close())
+	return errors.Join(err, os.RemoveAll(r.cfg.Folder), r.lock.Close())
 }

@@ -19,7 +19,7 @@ func TestRunnerRestartsExitedProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	layout := &model.Layout{Tensors: []model.TensorShape{{Name: "a", Shape: []int{1}}, {Name: "b"}}}
-	a, err := program.NewRunner(t.Context(), &model.Bundle{
+	runner, err := program.NewRunner(t.Context(), &model.Bundle{
 		Spec:       model.Spec{Program: &model.Program{Command: []string{self, "model"}, Arguments: json.RawMessage(`{"slope": 2}`), Layout: layout}},
 		Schema:     model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
 		Parameters: []float32{3, 10},
@@ -29,7 +29,7 @@ func TestRunnerRestartsExitedProgram(t *testing.T) {
 	}
 	predict := func(x ...float32) ([]float32, error) {
 		out := make([]float32, len(x))
-		return out, a.Outputs(model.Arrays{Rows: len(x), Features: x}, out)
+		return out, runner.Outputs(model.Arrays{Rows: len(x), Features: x}, out)
 	}
 	for _, x := range []float32{5, -1, -1} {
 		if got, err := predict(x, 1); err != nil || !slices.Equal(got, []float32{3*x + 10, 13}) {
@@ -42,7 +42,7 @@ func TestRunnerRestartsExitedProgram(t *testing.T) {
 	if got, err := predict(1); err != nil || got[0] != 13 {
 		t.Errorf("after the crash: got %v, %v", got, err)
 	}
-	if err := a.Close(); err != nil {
+	if err := runner.Close(); err != nil {
 		t.Error(err)
 	}
 

@@ -79,11 +79,11 @@ func transposed(weight []float32, outputs, inputs int) []float32 {
 	return result
 }
 
-func distance(a, b []float32) (most float64) {
+func maxDiff(a, b []float32) (largest float64) {
 	for i := range a {
-		most = max(most, math.Abs(float64(a[i]-b[i])))
+		largest = max(largest, math.Abs(float64(a[i]-b[i])))
 	}
-	return most
+	return largest
 }
 
 // A PyTorch module has the same gradient as the equivalent built-in layers, up to rounding.
@@ -91,7 +91,7 @@ func TestPythonGradientMatchesBuiltInLayers(t *testing.T) {
 	const features, hidden, classes, rows = 7, 16, 3, 33
 	s := schema(features, classes)
 	p, d := start(t, program.Config{Program: model.Program{Class: "net:Net"}, Schema: s, Seed: 3})
-	own, err := model.New(model.Spec{Layers: []model.Layer{{Type: "dense", Units: hidden}}}, s)
+	builtin, err := model.New(model.Spec{Layers: []model.Layer{{Type: "dense", Units: hidden}}}, s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,12 +101,12 @@ func TestPythonGradientMatchesBuiltInLayers(t *testing.T) {
 		result := append(append([]float32(nil), vector[:hidden]...), transposed(weight, hidden, features)...)
 		return append(append(result, out[:classes]...), transposed(out[classes:], classes, hidden)...)
 	}
-	if len(d.Start) != own.NumParameters() {
+	if len(d.Start) != builtin.NumParameters() {
 		t.Fatalf("%d values", len(d.Start))
 	}
 	b := batch(rows, s, 5)
-	want := make([]float32, own.NumParameters())
-	wantLoss := own.Gradient(model.NewWorkspace(), convert(d.Start), model.Batch{Rows: rows, Features: b.Features, Labels: b.Labels}, want)
+	want := make([]float32, builtin.NumParameters())
+	wantLoss := builtin.Gradient(model.NewWorkspace(), convert(d.Start), model.Batch{Rows: rows, Features: b.Features, Labels: b.Labels}, want)
 
 	shared, err := shm.New(2 * 4096)
 	if err != nil {
@@ -130,8 +130,8 @@ func TestPythonGradientMatchesBuiltInLayers(t *testing.T) {
 			if math.Abs(loss-wantLoss) > 1e-4 {
 				t.Errorf("%s: loss %g, want %g", name, loss, wantLoss)
 			}
-			if off := distance(convert(gradient), want); off > 1e-5 {
-				t.Errorf("%s: the gradient is off by %g", name, off)
+			if diff := maxDiff(convert(gradient), want); diff > 1e-5 {
+				t.Errorf("%s: the gradient is off by %g", name, diff)
 			}
 		}
 	}

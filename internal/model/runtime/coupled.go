@@ -56,13 +56,13 @@ func mixesRecords(ctx context.Context, m Model, size int) bool {
 		if err != nil {
 			return false
 		}
-		together, err := m.Run(ctx, inputs)
+		batched, err := m.Run(ctx, inputs)
 		if err != nil {
 			continue
 		}
 		for _, index := range []int{0, size - 1} {
-			alone, err := fixedBatch{m, size}.Run(ctx, recordAt(inputs, index))
-			if err == nil && !slices.EqualFunc(alone, recordAt(together, index), approxEqual) {
+			single, err := fixedBatch{m, size}.Run(ctx, recordAt(inputs, index))
+			if err == nil && !slices.EqualFunc(single, recordAt(batched, index), approxEqual) {
 				return true
 			}
 		}

@@ -177,9 +177,9 @@ func startWithFiles(paths map[string]string, runtime string) (*program, error) {
 			if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 				return err
 			}
-			if full, err := filepath.Abs(path); err != nil {
+			if abs, err := filepath.Abs(path); err != nil {
 				return err
-			} else if err := os.Symlink(full, to); err != nil {
+			} else if err := os.Symlink(abs, to); err != nil {
 				return err
 			}
 		}
@@ -301,16 +301,16 @@ func detectBatchSize(ctx context.Context, m Model, size, count int, sample probe
 	if err != nil {
 		return 0, err
 	}
-	few, err := fixedBatch{m, size}.Run(ctx, inputs)
+	outputs, err := fixedBatch{m, size}.Run(ctx, inputs)
 	if err != nil {
 		return 0, err
 	}
 	all, err := m.Run(ctx, inputs)
-	if err != nil || len(all) != len(few) {
+	if err != nil || len(all) != len(outputs) {
 		return size, nil
 	}
 	for i := range all {
-		if !approxEqual(all[i], few[i]) {
+		if !approxEqual(all[i], outputs[i]) {
 			return size, nil
 		}
 	}

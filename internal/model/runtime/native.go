@@ -29,11 +29,11 @@ func openNative(read func(name string) ([]byte, error)) (*native, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, err := graph.Signature()
+	signature, err := graph.Signature()
 	if err != nil {
 		return nil, err
 	}
-	return &native{graph: graph, declared: own, signature: own}, nil
+	return &native{graph: graph, declared: signature, signature: signature}, nil
 }
 
 func (n *native) Signature() *model.Signature { return n.signature }

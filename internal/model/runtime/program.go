@@ -66,17 +66,17 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 		err = errors.Join(fetch(filepath.Join(dir, modelDir)), os.CopyFS(filepath.Join(dir, sourceDir), python.Weir))
 		err = errors.Join(err, uid.Current().Chown(dir))
 	}
-	var described *response
+	var resp *response
 	if err == nil {
-		described, err = p.start()
+		resp, err = p.start()
 	}
 	if err != nil {
 		p.close()
 		return nil, errors.Join(err, os.RemoveAll(dir), lock.Close())
 	}
-	p.signature = &model.Signature{Inputs: described.Inputs, Classes: described.Classes}
-	p.declared, p.records = p.signature, described.Records
-	if err := json.Unmarshal(described.Outputs, &p.signature.Outputs); err != nil || len(p.signature.Inputs) == 0 || len(p.signature.Outputs) == 0 {
+	p.signature = &model.Signature{Inputs: resp.Inputs, Classes: resp.Classes}
+	p.declared, p.records = p.signature, resp.Records
+	if err := json.Unmarshal(resp.Outputs, &p.signature.Outputs); err != nil || len(p.signature.Inputs) == 0 || len(p.signature.Outputs) == 0 {
 		_ = p.Close() // The error below takes precedence.
 		return nil, errors.Join(errors.New("the runtime did not report the model's inputs and outputs"), err)
 	}
@@ -87,8 +87,8 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 func (p *program) start() (*response, error) {
 	// The process lives as long as the model, so it is not tied to any request's context.
 	paths := filepath.Join(p.dir, sourceDir)
-	if own := os.Getenv("PYTHONPATH"); own != "" {
-		paths += string(os.PathListSeparator) + own
+	if inherited := os.Getenv("PYTHONPATH"); inherited != "" {
+		paths += string(os.PathListSeparator) + inherited
 	}
 	started, err := plugin.Start(plugin.Config{
 		Command:     []string{plugin.Interpreter(), "-m", p.module},
@@ -104,7 +104,7 @@ func (p *program) start() (*response, error) {
 	if err != nil {
 		return nil, errors.Join(err, proc.Stop())
 	}
-	p.proc, p.crashes.began = proc, time.Now()
+	p.proc, p.crashes.readyAt = proc, time.Now()
 	return loaded, nil
 }
 
@@ -156,9 +156,9 @@ func (p *program) recordCrash(cause error) {
 
 // restart starts a new process, unless it is in crash backoff. The caller holds p.sem.
 func (p *program) restart() error {
-	if pause := time.Until(p.crashes.next); pause > 0 {
+	if delay := time.Until(p.crashes.next); delay > 0 {
 		return protocol.Errorf(http.StatusServiceUnavailable, "the model's process keeps crashing and restarts in %s: %v",
-			pause.Round(time.Second), p.crashes.cause)
+			delay.Round(time.Second), p.crashes.cause)
 	}
 	if _, err := p.start(); err != nil {
 		p.crashes.add(time.Now(), err)
@@ -186,10 +186,10 @@ func (p *program) restartLoop() {
 
 // crashBackoff schedules restarts: immediately after the first two crashes, then with exponential backoff.
 type crashBackoff struct {
-	count int
-	cause error     // of the last crash
-	began time.Time // when the last process became ready
-	next  time.Time
+	count   int
+	cause   error     // of the last crash
+	readyAt time.Time // when the last process became ready
+	next    time.Time
 }
 
 const (
@@ -200,15 +200,15 @@ const (
 	maxBackoff        = time.Minute
 )
 
-func (d *crashBackoff) add(now time.Time, cause error) {
-	if !d.began.IsZero() && now.Sub(d.began) > stableUptime {
-		d.count = 0
+func (b *crashBackoff) add(now time.Time, cause error) {
+	if !b.readyAt.IsZero() && now.Sub(b.readyAt) > stableUptime {
+		b.count = 0
 	}
-	d.began = time.Time{}
-	d.count++
-	d.cause, d.next = cause, now
-	if d.count > immediateRestarts {
-		d.next = now.Add(min(minBackoff<<min(d.count-immediateRestarts-1, 10), maxBackoff))
+	b.readyAt = time.Time{}
+	b.count++
+	b.cause, b.next = cause, now
+	if b.count > immediateRestarts {
+		b.next = now.Add(min(minBackoff<<min(b.count-immediateRestarts-1, 10), maxBackoff))
 	}
 }
 
@@ -219,11 +219,11 @@ func (p *program) Bytes() int64 {
 	if p.proc == nil {
 		return 0
 	}
-	a, err := p.proc.call(request{Verb: "stats"}, requestTimeout)
+	resp, err := p.proc.call(request{Verb: "stats"}, requestTimeout)
 	if err != nil {
 		return 0
 	}
-	return a.Bytes
+	return resp.Bytes
 }
 
 // Close stops the process and removes its directory.

@@ -80,11 +80,11 @@ func fakeRuntime() {
 			if _, err := memory.WriteAt(data, 0); err != nil {
 				panic(err)
 			}
-			described, err := json.Marshal(map[string]any{"outputs": []plugin.Tensor{{Datatype: "FP32", Shape: in.Shape, Region: plugin.Region{Bytes: in.Bytes}}}})
+			description, err := json.Marshal(map[string]any{"outputs": []plugin.Tensor{{Datatype: "FP32", Shape: in.Shape, Region: plugin.Region{Bytes: in.Bytes}}}})
 			if err != nil {
 				panic(err)
 			}
-			fmt.Fprintln(responses, string(described))
+			fmt.Fprintln(responses, string(description))
 		}
 	}
 }
@@ -139,14 +139,14 @@ func TestProgramPredictsThroughSharedMemory(t *testing.T) {
 
 func TestProgramFailuresAreIsolated(t *testing.T) {
 	p := startFakeRuntime(t)
-	var refusal *protocol.StatusError
-	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -1, 0)}); !errors.As(err, &refusal) || refusal.Code != 400 {
+	var statusErr *protocol.StatusError
+	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -1, 0)}); !errors.As(err, &statusErr) || statusErr.Code != 400 {
 		t.Errorf("rejected input: got %v, want status 400", err)
 	}
-	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -2, 0)}); err == nil || errors.As(err, &refusal) {
+	if _, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -2, 0)}); err == nil || errors.As(err, &statusErr) {
 		t.Errorf("model error: got %v, want an internal error", err)
 	}
-	before := p.proc.PID()
+	oldPID := p.proc.PID()
 	_, err := p.Run(t.Context(), []protocol.Tensor{floats(1, -3, 0)})
 	if ended := new(EndedError); !errors.As(err, &ended) || !strings.Contains(err.Error(), "the runtime exited (exit status 3)") {
 		t.Errorf("crash: got %v, want an EndedError", err)
@@ -158,7 +158,7 @@ func TestProgramFailuresAreIsolated(t *testing.T) {
 	if out, err := p.Run(t.Context(), []protocol.Tensor{floats(1, 5, 0)}); err != nil || string(out[0].Data) != string(floats(1, 10, 0).Data) {
 		t.Errorf("after the crash: %v, %v", out, err)
 	}
-	if p.proc.PID() == before {
+	if p.proc.PID() == oldPID {
 		t.Error("the PID did not change after the crash")
 	}
 }
@@ -190,15 +190,15 @@ func TestCrashLoopRejectsRequests(t *testing.T) {
 
 func TestCrashBackoffGrows(t *testing.T) {
 	now := time.Now()
-	var d crashBackoff
+	var backoff crashBackoff
 	for i, want := range []time.Duration{0, 0, 1, 2, 4, 8, 16, 32, 60, 60} {
-		d.add(now, nil)
-		if pause := d.next.Sub(now); pause != want*time.Second {
-			t.Errorf("crash %d: got backoff %s, want %d s", i+1, pause, want)
+		backoff.add(now, nil)
+		if delay := backoff.next.Sub(now); delay != want*time.Second {
+			t.Errorf("crash %d: got backoff %s, want %d s", i+1, delay, want)
 		}
 	}
-	d.began = now
-	if d.add(now.Add(2*stableUptime), nil); d.next != now.Add(2*stableUptime) {
+	backoff.readyAt = now
+	if backoff.add(now.Add(2*stableUptime), nil); backoff.next != now.Add(2*stableUptime) {
 		t.Error("the backoff was not reset after a stable uptime")
 	}
 }

@@ -80,13 +80,13 @@ func TestRegisteredModelsPredict(t *testing.T) {
 			}
 			// Batching must not change any record's prediction.
 			for r := range records {
-				alone := make([]protocol.Tensor, len(batch))
+				single := make([]protocol.Tensor, len(batch))
 				for i := range batch {
-					if alone[i], batch[i], err = splitRecords(batch[i], 1); err != nil {
+					if single[i], batch[i], err = splitRecords(batch[i], 1); err != nil {
 						t.Fatal(err)
 					}
 				}
-				responses, err := m.Run(t.Context(), alone)
+				responses, err := m.Run(t.Context(), single)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -141,7 +141,7 @@ func TestPythonRuntimes(t *testing.T) {
 		t.Skipf("%s has no onnxruntime", python)
 	}
 	for _, name := range []string{"torch-mlp", "scikit-columns"} {
-		own, err := Inspect(t.Context(), models+name+".onnx", foreign.ONNX)
+		native, err := Inspect(t.Context(), models+name+".onnx", foreign.ONNX)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +149,7 @@ func TestPythonRuntimes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d := own.Description.Signature.Difference(other.Description.Signature); d != "" && !strings.HasPrefix(d, "class") {
+		if d := native.Description.Signature.Difference(other.Description.Signature); d != "" && !strings.HasPrefix(d, "class") {
 			t.Errorf("%s: %s", name, d)
 		}
 	}

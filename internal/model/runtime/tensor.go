@@ -122,9 +122,9 @@ func fromDense(t tensor.Tensor, datatype string) (protocol.Tensor, error) {
 	case []int64:
 		width := elementSize(datatype)
 		for _, x := range list {
-			var whole [8]byte
-			little.PutUint64(whole[:], uint64(x))
-			result.Data = append(result.Data, whole[:width]...) // Little-endian, so this truncates to the low bytes.
+			var buf [8]byte
+			little.PutUint64(buf[:], uint64(x))
+			result.Data = append(result.Data, buf[:width]...) // Little-endian, so this truncates to the low bytes.
 		}
 	case []string:
 		for _, x := range list {
@@ -156,10 +156,10 @@ func squeezeColumns(s *model.Signature) *model.Signature {
 func isColumn(p *model.Port) bool { return len(p.Shape) == 1 && p.Shape[0] == 1 }
 
 // unsqueezeColumns restores the trailing dimension that squeezeColumns hid from clients.
-func unsqueezeColumns(inputs []protocol.Tensor, own *model.Signature) []protocol.Tensor {
+func unsqueezeColumns(inputs []protocol.Tensor, declared *model.Signature) []protocol.Tensor {
 	result := slices.Clone(inputs)
 	for i := range result {
-		if isColumn(&own.Inputs[i]) && len(result[i].Shape) == 1 {
+		if isColumn(&declared.Inputs[i]) && len(result[i].Shape) == 1 {
 			result[i].Shape = append(slices.Clone(result[i].Shape), 1)
 		}
 	}

@@ -34,18 +34,18 @@ func tanhGrad(dst, grad, out []float32)            { tanhGradPortable(dst, grad,
 func sigmoidGrad(dst, grad, out []float32)         { sigmoidGradPortable(dst, grad, out) }
 func momentum(w, m, g []float32, rate, mu float32) { momentumPortable(w, m, g, rate, mu) }
 
-func prefetch(pieces []*byte, size int) { prefetchPortable(pieces, size) }
+func prefetch(regions []*byte, size int) { prefetchPortable(regions, size) }
 
 func adagrad(w, s, g []float32, rate, epsilon float32) {
 	adagradPortable(w, s, g, rate, epsilon)
 }
 
-func adam(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32) {
-	adamPortable(w, m, v, g, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2)
+func adam(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2 float32) {
+	adamPortable(w, m, v, g, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2)
 }
 
-func ftrl(w, z, n, g []float32, inverse, beta, first, l1, l2 float32) {
-	ftrlPortable(w, z, n, g, inverse, beta, first, l1, l2)
+func ftrl(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
+	ftrlPortable(w, z, n, g, invRate, beta, initScale, l1, l2)
 }
 
 func philox(dst []float32, block, stream uint64, key0, key1 uint32) {
@@ -57,14 +57,14 @@ func fromFloat16(dst []float32, src []uint16)  { fromFloat16Portable(dst, src) }
 func toBFloat16(dst []uint16, src []float32)   { toBFloat16Portable(dst, src) }
 func fromBFloat16(dst []float32, src []uint16) { fromBFloat16Portable(dst, src) }
 
-func toInt8(dst []uint8, src, draws []float32, scale float32) { toInt8Portable(dst, src, draws, scale) }
+func toInt8(dst []uint8, src, noise []float32, scale float32) { toInt8Portable(dst, src, noise, scale) }
 func fromInt8(dst []float32, src []uint8, scale float32)      { fromInt8Portable(dst, src, scale) }
 
 func addRow(m []float32, rows, cols int, row []float32) { addRowPortable(m, rows, cols, row) }
 func sumRows(dst, m []float32, rows, cols int)          { sumRowsPortable(dst, m, rows, cols) }
 
-func gemm(fresh, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
-	gemmPortable(fresh, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
+func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
+	gemmPortable(overwrite, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)
 }
 
 func fingerprint(lanes *[32]uint32, words []uint32, factor uint32) {

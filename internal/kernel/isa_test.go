@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// vectorClasses returns the SIMD classes that this CPU supports. Their results must match the portable code.
-func vectorClasses() []string {
+// vectorISAs returns the SIMD instruction sets that this CPU supports. Their results must match the portable code.
+func vectorISAs() []string {
 	var names []string
 	for _, name := range []string{"avx2", "avx512"} {
 		if SetClass(name) == nil {
@@ -18,22 +18,22 @@ func vectorClasses() []string {
 	return names
 }
 
-// useClass selects a class for the rest of the test.
-func useClass(t testing.TB, name string) {
+// useISA selects an instruction set for the rest of the test.
+func useISA(t testing.TB, name string) {
 	t.Helper()
-	before := Class()
+	previous := Class()
 	if err := SetClass(name); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := SetClass(before); err != nil {
+		if err := SetClass(previous); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
 func TestSetClass(t *testing.T) {
-	useClass(t, "portable")
+	useISA(t, "portable")
 	if got := Class(); got != "portable" {
 		t.Errorf("Class() = %q after choosing portable", got)
 	}
@@ -98,11 +98,11 @@ var operations = []struct {
 	}},
 }
 
-// TestClassesAgree compares every function in every class bit for bit with its portable loop. It covers all lengths
+// TestISAsAgree compares every function in every ISA bit for bit with its portable loop. It covers all lengths
 // around the register and block widths, random alignments and special values.
-func TestClassesAgree(t *testing.T) {
-	classes := vectorClasses()
-	if len(classes) == 0 {
+func TestISAsAgree(t *testing.T) {
+	isas := vectorISAs()
+	if len(isas) == 0 {
 		t.Skip("no SIMD support on this CPU or in this build")
 	}
 	for _, op := range operations {
@@ -114,18 +114,18 @@ func TestClassesAgree(t *testing.T) {
 					for i := range in {
 						in[i] = fill(rng, n, values)
 					}
-					useClass(t, "portable")
+					useISA(t, "portable")
 					want, wantResult := runGuarded(t, rng, in, op.run)
-					for _, class := range classes {
-						useClass(t, class)
+					for _, isa := range isas {
+						useISA(t, isa)
 						got, gotResult := runGuarded(t, rng, in, op.run)
 						if !sameValue(gotResult, wantResult) {
-							t.Fatalf("%s, n=%d: result %v, want %v", class, n, gotResult, wantResult)
+							t.Fatalf("%s, n=%d: result %v, want %v", isa, n, gotResult, wantResult)
 						}
 						for v := range got {
 							if i := firstDifference(got[v], want[v]); i >= 0 {
 								t.Fatalf("%s, n=%d: vector %d[%d] = %x, want %x, from %x %x %x",
-									class, n, v, i, got[v][i], want[v][i], in[0][i], in[1][i], in[2][i])
+									isa, n, v, i, got[v][i], want[v][i], in[0][i], in[1][i], in[2][i])
 							}
 						}
 					}
@@ -139,22 +139,22 @@ func TestClassesAgree(t *testing.T) {
 func runGuarded(t *testing.T, rng *rand.Rand, in [3][]float32, f func(x, y, z []float32) float32) ([3][]float32, float32) {
 	t.Helper()
 	const guard, margin = 12345.5, 32
-	var whole, out [3][]float32
+	var padded, out [3][]float32
 	for v := range in {
-		begin := margin + rng.IntN(16)
-		whole[v] = make([]float32, begin+len(in[v])+margin)
-		for i := range whole[v] {
-			whole[v][i] = guard
+		start := margin + rng.IntN(16)
+		padded[v] = make([]float32, start+len(in[v])+margin)
+		for i := range padded[v] {
+			padded[v][i] = guard
 		}
-		out[v] = whole[v][begin : begin+len(in[v])]
+		out[v] = padded[v][start : start+len(in[v])]
 		copy(out[v], in[v])
 	}
 	result := f(out[0], out[1], out[2])
-	for v := range whole {
-		begin := len(whole[v]) - margin - len(in[v])
-		for i, x := range whole[v] {
-			if (i < begin || i >= begin+len(in[v])) && x != guard {
-				t.Fatalf("n=%d: wrote %v at element %d of vector %d", len(in[v]), x, i-begin, v)
+	for v := range padded {
+		start := len(padded[v]) - margin - len(in[v])
+		for i, x := range padded[v] {
+			if (i < start || i >= start+len(in[v])) && x != guard {
+				t.Fatalf("n=%d: wrote %v at element %d of vector %d", len(in[v]), x, i-start, v)
 			}
 		}
 	}
@@ -194,22 +194,22 @@ func firstDifference(x, y []float32) int {
 	return -1
 }
 
-// TestMathClassesAgree compares the transcendental functions across classes on many more inputs.
-func TestMathClassesAgree(t *testing.T) {
+// TestMathISAsAgree compares the transcendental functions across instruction sets on many more inputs.
+func TestMathISAsAgree(t *testing.T) {
 	src, want, got := make([]float32, 4096), make([]float32, 4096), make([]float32, 4096)
 	for _, f := range []struct {
 		name string
 		run  func(dst, src []float32)
 	}{{"Exp", Exp}, {"Log", Log}, {"Tanh", Tanh}, {"Sigmoid", Sigmoid}} {
-		for _, class := range vectorClasses() {
-			t.Run(fmt.Sprintf("%s/%s", f.name, class), func(t *testing.T) {
+		for _, isa := range vectorISAs() {
+			t.Run(fmt.Sprintf("%s/%s", f.name, isa), func(t *testing.T) {
 				for block := range 40 {
 					for i := range src { // spread over all bit patterns
 						src[i] = math.Float32frombits(uint32(block*len(src)+i) * 26215)
 					}
-					useClass(t, "portable")
+					useISA(t, "portable")
 					f.run(want, src)
-					useClass(t, class)
+					useISA(t, isa)
 					f.run(got, src)
 					if i := firstDifference(got, want); i >= 0 {
 						t.Fatalf("%s(%x) = %x, want %x", f.name, src[i], got[i], want[i])

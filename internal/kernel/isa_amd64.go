@@ -10,26 +10,26 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// class is an instruction set level. Each level includes the previous ones.
-type class int32
+// instructionSet is an instruction set level. Each level includes the previous ones.
+type instructionSet int32
 
 const (
-	portable class = iota
-	avx2           // AVX2, FMA, BMI2, and F16C, which every CPU with AVX2 has
-	avx512         // adds AVX-512F and AVX-512DQ
+	portable instructionSet = iota
+	avx2                    // AVX2, FMA, BMI2, and F16C, which every CPU with AVX2 has
+	avx512                  // adds AVX-512F and AVX-512DQ
 )
 
-var classNames = [...]string{"portable", "avx2", "avx512"}
+var isaNames = [...]string{"portable", "avx2", "avx512"}
 
-// active is the class in use. It defaults to the best one that the CPU supports.
-var active = func() *atomic.Int32 {
+// activeISA is the instruction set in use. It defaults to the best one that the CPU supports.
+var activeISA = func() *atomic.Int32 {
 	var c atomic.Int32
-	c.Store(int32(bestClass()))
+	c.Store(int32(bestISA()))
 	return &c
 }()
 
-// bestClass returns the highest class that the CPU supports. It honors settings such as GODEBUG=cpu.fma=off.
-func bestClass() class {
+// bestISA returns the highest level that the CPU supports. It honors settings such as GODEBUG=cpu.fma=off.
+func bestISA() instructionSet {
 	switch x := cpu.X86; {
 	case !x.HasAVX2 || !x.HasFMA || !x.HasBMI2:
 		return portable
@@ -40,14 +40,14 @@ func bestClass() class {
 }
 
 // Class returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
-func Class() string { return classNames[active.Load()] }
+func Class() string { return isaNames[activeISA.Load()] }
 
 // SetClass selects the instruction set. It fails if the CPU or the build does not support it.
 func SetClass(name string) error {
-	available := classNames[:bestClass()+1]
+	available := isaNames[:bestISA()+1]
 	for c, known := range available {
 		if name == known {
-			active.Store(int32(c))
+			activeISA.Store(int32(c))
 			return nil
 		}
 	}
@@ -55,7 +55,7 @@ func SetClass(name string) error {
 }
 
 // useAVX2 reports whether the AVX2 kernels may be called.
-func useAVX2() bool { return class(active.Load()) >= avx2 }
+func useAVX2() bool { return instructionSet(activeISA.Load()) >= avx2 }
 
 func axpy(alpha float32, x, y []float32) {
 	if useAVX2() {
@@ -212,19 +212,19 @@ func adagrad(w, s, g []float32, rate, epsilon float32) {
 	}
 }
 
-func adam(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32) {
+func adam(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2 float32) {
 	if useAVX2() {
-		adamAVX2(w, m, v, g, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2)
+		adamAVX2(w, m, v, g, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2)
 	} else {
-		adamPortable(w, m, v, g, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2)
+		adamPortable(w, m, v, g, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2)
 	}
 }
 
-func ftrl(w, z, n, g []float32, inverse, beta, first, l1, l2 float32) {
+func ftrl(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
 	if useAVX2() {
-		ftrlAVX2(w, z, n, g, inverse, beta, first, l1, l2)
+		ftrlAVX2(w, z, n, g, invRate, beta, initScale, l1, l2)
 	} else {
-		ftrlPortable(w, z, n, g, inverse, beta, first, l1, l2)
+		ftrlPortable(w, z, n, g, invRate, beta, initScale, l1, l2)
 	}
 }
 
@@ -276,13 +276,13 @@ func fromBFloat16(dst []float32, src []uint16) {
 	fromBFloat16Portable(dst[n:], src[n:])
 }
 
-func toInt8(dst []uint8, src, draws []float32, scale float32) {
+func toInt8(dst []uint8, src, noise []float32, scale float32) {
 	n := 0
 	if useAVX2() {
 		n = len(src) &^ 7
-		toInt8AVX2(dst[:n], src[:n], draws[:n], scale)
+		toInt8AVX2(dst[:n], src[:n], noise[:n], scale)
 	}
-	toInt8Portable(dst[n:], src[n:], draws[n:], scale)
+	toInt8Portable(dst[n:], src[n:], noise[n:], scale)
 }
 
 func fromInt8(dst []float32, src []uint8, scale float32) {
