@@ -281,10 +281,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.watchHealth()()
 
 	// The stream outlives ctx, because it must carry the exits of the tasks that the shutdown stops.
-	connected, disconnect := context.WithCancel(context.WithoutCancel(ctx))
+	connCtx, disconnect := context.WithCancel(context.WithoutCancel(ctx))
 	defer disconnect()
-	var connection sync.WaitGroup
-	connection.Go(func() { a.maintainStream(connected) })
+	var connWG sync.WaitGroup
+	connWG.Go(func() { a.maintainStream(connCtx) })
 
 	<-ctx.Done()
 	if a.cfg.StopServingOnExit { // drain the gateway while the serving processes are still running
@@ -296,7 +296,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	close(a.drained)
 	timeout := time.AfterFunc(finalReportTimeout, disconnect)
 	defer timeout.Stop()
-	connection.Wait()
+	connWG.Wait()
 	return nil
 }
 
@@ -320,7 +320,7 @@ func (a *Agent) stopTasks() {
 	defer a.mu.Unlock()
 	a.closing = true
 	wait.Notify(a.reportPending)
-	for _, id := range a.survivors() {
+	for _, id := range a.survivingTasks() {
 		a.tasks[id].cancel(process.ErrDetach)
 	}
 	for _, t := range a.tasks {
@@ -377,7 +377,7 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	status.Saved = t.saved
+	status.Saved = t.checkpoint
 	t.status = status
 	t.ended = status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 	a.unreported[status.GetTaskId()] = true
@@ -391,7 +391,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	defer a.mu.Unlock()
 	clear(a.unreported)
 	a.fileReplies, a.diagnostics = nil, nil
-	a.goodbyeSent = a.closing && len(a.survivors()) == 0 // otherwise a goodbye must still list the tasks that keep running
+	a.goodbyeSent = a.closing && len(a.survivingTasks()) == 0 // otherwise a goodbye must still list the tasks that keep running
 	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, Resizes: a.serving != nil, Node: &weirv1.Node{
 		Name:     a.cfg.Node,
 		Host:     a.cfg.Host,
@@ -436,7 +436,7 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	if a.closing && !a.goodbyeSent {
 		a.goodbyeSent = true
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Goodbye{
-			Goodbye: &weirv1.NodeGoodbye{Staying: slices.Sorted(slices.Values(a.survivors()))},
+			Goodbye: &weirv1.NodeGoodbye{Staying: slices.Sorted(slices.Values(a.survivingTasks()))},
 		}})
 	}
 	for _, id := range slices.Sorted(maps.Keys(a.unreported)) {
@@ -446,8 +446,8 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	}
 	clear(a.unreported)
 	for _, id := range slices.Sorted(maps.Keys(a.unreportedWaits)) {
-		waiting := &weirv1.TaskWaits{TaskId: id, Reason: a.waitReasons[id]}
-		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Waits{Waits: waiting}})
+		waitReport := &weirv1.TaskWaits{TaskId: id, Reason: a.waitReasons[id]}
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Waits{Waits: waitReport}})
 	}
 	clear(a.unreportedWaits)
 	for _, seen := range a.fileReplies {

@@ -68,12 +68,12 @@ func sleepUntilTerminated() {
 }
 
 // startAgent runs an agent with real processes. stop shuts it down and waits; the test's cleanup does so too.
-func startAgent(t *testing.T, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
+func startAgent(t *testing.T, configure func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
-	return startAgentWith(t, process.Local{}, change)
+	return startAgentWith(t, process.Local{}, configure)
 }
 
-func startAgentWith(t *testing.T, launcher process.Launcher, change func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
+func startAgentWith(t *testing.T, launcher process.Launcher, configure func(*Config)) (l *fakeLeader, store *fakeStore, stop func()) {
 	t.Helper()
 	cfg := Config{
 		Node: "n1", Host: "127.0.0.1", Resources: &weirv1.Resources{CpuMillis: 2000, MemoryBytes: 1 << 30},
@@ -81,8 +81,8 @@ func startAgentWith(t *testing.T, launcher process.Launcher, change func(*Config
 		Environment: []string{"PATH=" + os.Getenv("PATH"), "HOME=/h", "CREDENTIAL=x", "WEIR_TOKEN=admin", "WEIR_CPU=portable", "WEIR_PYTHON=python3.12"},
 		Directory:   filepath.Join(t.TempDir(), "tasks"),
 	}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
 	l, store = newFakeLeader(), newFakeStore()
 	a, err := New(cfg, l, store, launcher)
@@ -117,7 +117,7 @@ func TestCommandProducesOutputsAndLog(t *testing.T) {
 	spec := commandTask(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
 	spec.Directory = t.TempDir()
 	spec.Environment = map[string]string{"COLOUR": "red"}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if status := s.status(t); status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || status.GetPid() == 0 {
 		t.Errorf("first status = %v", status)
 	}
@@ -143,7 +143,7 @@ func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
 	l, store, _ := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/train/1/worker/0/1"
-	s.order(t, nil, &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_WORKER, Token: "t", Fault: "version=3"})
+	s.sendOrder(t, nil, &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_WORKER, Token: "t", Fault: "version=3"})
 	if exit := s.exit(t, id); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
@@ -189,7 +189,7 @@ func TestExitDetailsAreReported(t *testing.T) {
 			if test.want.GetOutOfMemory() {
 				spec.Resources = &weirv1.Resources{MemoryBytes: 16 << 20}
 			}
-			s.order(t, nil, spec)
+			s.sendOrder(t, nil, spec)
 			status := s.exit(t, id)
 			got := status.GetExit()
 			if status.GetState() != weirv1.TaskState_TASK_STATE_LOST {
@@ -233,12 +233,12 @@ func newPipeWatcher(t *testing.T) *pipeWatcher {
 	return w
 }
 
-func awaitClosed(t *testing.T, event <-chan struct{}, what string) {
+func awaitClosed(t *testing.T, event <-chan struct{}, description string) {
 	t.Helper()
 	select {
 	case <-event:
 	case <-time.After(deadline):
-		t.Fatal(what)
+		t.Fatal(description)
 	}
 }
 
@@ -250,23 +250,23 @@ func TestChildProcessesAreKilledWithTheirTask(t *testing.T) {
 	const child = `sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; `
 
 	w := newPipeWatcher(t)
-	s.order(t, nil, commandTask("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
+	s.sendOrder(t, nil, commandTask("r/a/1/command/0/1", "sh", "-c", child, "sh", w.path))
 	if exit := s.exit(t, "r/a/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
 	awaitClosed(t, w.closed, "the child of an exited command is still running")
 
 	w = newPipeWatcher(t)
-	s.order(t, nil, commandTask("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	s.sendOrder(t, nil, commandTask("r/b/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
 	awaitClosed(t, w.opened, "the command did not start")
-	s.order(t, nil)
+	s.sendOrder(t, nil)
 	if exit := s.exit(t, "r/b/1/command/0/1"); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetExit().GetSignal() != "SIGTERM" {
 		t.Errorf("exit of a task that is no longer desired = %v", exit)
 	}
 	awaitClosed(t, w.closed, "the child of a stopped command is still running")
 
 	w = newPipeWatcher(t)
-	s.order(t, nil, commandTask("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
+	s.sendOrder(t, nil, commandTask("r/c/1/command/0/1", "sh", "-c", child+"wait", "sh", w.path))
 	awaitClosed(t, w.opened, "the command did not start")
 	stop()
 	awaitClosed(t, w.closed, "the child of a command outlives the agent")
@@ -282,7 +282,7 @@ func TestShutdownIsReportedBeforeExits(t *testing.T) {
 	l, _, stop := startAgent(t, nil)
 	s, _ := l.accept(t)
 	const id = "r/show/1/command/0/1"
-	s.order(t, nil, commandTask(id, "sleep", "1000"))
+	s.sendOrder(t, nil, commandTask(id, "sleep", "1000"))
 	s.status(t)
 	stop()
 	for gotGoodbye := false; !gotGoodbye; {
@@ -303,7 +303,7 @@ func TestTasksKeepRunningWithoutLeader(t *testing.T) {
 	s, _ := l.accept(t)
 	ps := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}
 	show := commandTask("r/show/1/command/0/1", "sleep", "1000")
-	s.order(t, nil, ps, show)
+	s.sendOrder(t, nil, ps, show)
 	pid := map[string]uint32{}
 	for range 2 {
 		status := s.status(t)
@@ -326,14 +326,14 @@ func TestTasksKeepRunningWithoutLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.exit(t, show.GetTaskId())
-	s.order(t, nil, ps, show)
+	s.sendOrder(t, nil, ps, show)
 	close(s.broken)
 	s, hello = l.accept(t)
 	if status := hello.GetTasks()[0]; status.GetTaskId() != show.GetTaskId() || status.GetExit().GetSignal() != "SIGKILL" {
 		t.Errorf("unconfirmed exit in the hello = %v", status)
 	}
-	s.order(t, []string{show.GetTaskId()}, ps, show) // a confirmation may arrive with a stale desired state
-	s.order(t, nil, ps)
+	s.sendOrder(t, []string{show.GetTaskId()}, ps, show) // a confirmation may arrive with a stale desired state
+	s.sendOrder(t, nil, ps)
 	close(s.broken)
 	_, hello = l.accept(t)
 	if len(hello.GetTasks()) != 1 || hello.GetTasks()[0].GetTaskId() != ps.GetTaskId() {
@@ -342,9 +342,9 @@ func TestTasksKeepRunningWithoutLeader(t *testing.T) {
 }
 
 func TestConfigValidation(t *testing.T) {
-	good := Config{Node: "n", Host: "h", Resources: &weirv1.Resources{CpuMillis: 1, MemoryBytes: 1}}
+	valid := Config{Node: "n", Host: "h", Resources: &weirv1.Resources{CpuMillis: 1, MemoryBytes: 1}}
 	tests := []struct {
-		change func(*Config)
+		mutate func(*Config)
 		want   string
 	}{
 		{func(*Config) {}, ""},
@@ -354,8 +354,8 @@ func TestConfigValidation(t *testing.T) {
 		{func(c *Config) { c.ServePorts = PortRange{First: 9, Last: 8} }, "9-8"},
 	}
 	for _, test := range tests {
-		cfg := good
-		test.change(&cfg)
+		cfg := valid
+		test.mutate(&cfg)
 		_, err := New(cfg, nil, nil, nil)
 		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
 			t.Errorf("New(%+v) = %v, want an error with %q", cfg, err, test.want)

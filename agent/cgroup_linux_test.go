@@ -15,9 +15,9 @@ import (
 )
 
 // openGroups creates real cgroups, and checks at the end of the test that none are left.
-func openGroups(t *testing.T, quota bool) *cgroup.Manager {
+func openGroups(t *testing.T, enforceQuota bool) *cgroup.Manager {
 	t.Helper()
-	groups, err := cgroup.Open(quota)
+	groups, err := cgroup.Open(enforceQuota)
 	if err != nil {
 		t.Skipf("cgroups are unavailable: %v", err)
 	}
@@ -61,7 +61,7 @@ func TestCgroupKillsTaskOverMemoryLimit(t *testing.T) {
 	} {
 		spec := commandTask(id, arguments...)
 		spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 32 << 20}
-		s.order(t, nil, spec)
+		s.sendOrder(t, nil, spec)
 		status := s.exit(t, id)
 		if exit := status.GetExit(); status.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetOutOfMemory() || !strings.Contains(exit.GetMessage(), "memory limit of 32 MiB") {
 			t.Errorf("exit of %s = %v", id, status)
@@ -79,14 +79,14 @@ func TestNoProcessEscapesItsCgroup(t *testing.T) {
 	// The child has its own session, so signals to the process group miss it. It also keeps the output pipe open.
 	spec := commandTask(id, "sh", "-c", `setsid sleep 1000 3> "$1" & exec 3> "$1"; echo >&3; exit 0`, "sh", w.path)
 	spec.Resources = &weirv1.Resources{CpuMillis: 500, MemoryBytes: 64 << 20}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if status := s.exit(t, id); status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", status)
 	}
 	awaitClosed(t, w.closed, "a child of the command is still running")
 	stop()
-	if left, _ := filepath.Glob(filepath.Join(groups.String(), "*:*")); len(left) > 0 {
-		t.Errorf("groups of ended tasks are left over: %v", left)
+	if leftover, _ := filepath.Glob(filepath.Join(groups.String(), "*:*")); len(leftover) > 0 {
+		t.Errorf("groups of ended tasks are left over: %v", leftover)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestServingProcessIsResizedWithoutRestart(t *testing.T) {
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	spec.Resources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 64 << 20}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	pid := s.awaitRunning(t, spec.TaskId)
 	size := &weirv1.TaskSize{TaskId: spec.TaskId, Resources: &weirv1.Resources{CpuMillis: 250, MemoryBytes: 128 << 20}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true, Sizes: []*weirv1.TaskSize{size}}

@@ -37,29 +37,29 @@ const (
 // concurrent use.
 type checkpointUploader struct {
 	store        blob.Store
-	place        command.Location // identifies the next checkpoint
+	location     command.Location // identifies the next checkpoint
 	dir          string
 	user         *uid.User // files are read with this user's permissions
 	log          io.Writer
 	onCheckpoint func(*weirv1.Checkpoint)
-	stored       checkpointEntry // the last entry that was uploaded
+	lastUploaded checkpointEntry // the last entry that was uploaded
 	last         checkpointEntry // the newest entry in the previous scan
 	lastError    string
-	// arrivalOf reports how an entry was created. It is valid until unwatch is called.
-	arrivalOf func(name string) arrival
-	unwatch   func()
-	gang      bool // other ranks may write parts of a checkpoint
-	prunes    bool // older entries are deleted, however the newest one was written
+	// creationOf reports how an entry was created. It is valid until unwatch is called.
+	creationOf  func(name string) creationKind
+	unwatch     func()
+	gang        bool // other ranks may write parts of a checkpoint
+	alwaysPrune bool // older entries are deleted, however the newest one was written
 }
 
-// arrival is the way in which an entry came into the checkpoint directory.
-type arrival int
+// creationKind describes how an entry was created in the checkpoint directory.
+type creationKind int
 
 const (
-	inPlace    arrival = iota // written under its final name
-	moved                     // renamed from another name or directory
-	committed                 // renamed from a name that starts with a dot, as docs/guides/plugins.md specifies
-	unobserved                // the system does not report renames
+	createdInPlace  creationKind = iota // written under its final name
+	createdByRename                     // renamed from another name or directory
+	createdByCommit                     // renamed from a name that starts with a dot, as docs/guides/plugins.md specifies
+	creationUnknown                     // the system does not report renames
 )
 
 // partialWarning is reported when a command resumes from a checkpoint that lacks some of its files.
@@ -67,9 +67,9 @@ const partialWarning = "only %s was restored, so the result may differ from an u
 
 // checkpointEntry is a file or directory in the checkpoint directory.
 type checkpointEntry struct {
-	name              string
-	changed, modified int64 // ctime and mtime in nanoseconds; a rename updates only ctime
-	inode             uint64
+	name         string
+	ctime, mtime int64 // ctime and mtime in nanoseconds; a rename updates only ctime
+	inode        uint64
 }
 
 // openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. It returns nil
@@ -79,20 +79,20 @@ func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w 
 		return nil, nil
 	}
 	s := &checkpointUploader{store: r.store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
-	s.gang, s.prunes = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
+	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
 	parts := strings.Split(launch.Spec.GetTaskId(), "/") // run, step, attempt, role, index, incarnation
 	if len(parts) == 6 {
-		s.place.Step = parts[0] + "/" + parts[1]
-		_, _ = fmt.Sscan(parts[2], &s.place.Try) // the leader generates valid ids
-		_, _ = fmt.Sscan(parts[5], &s.place.Started)
+		s.location.Step = parts[0] + "/" + parts[1]
+		_, _ = fmt.Sscan(parts[2], &s.location.Try) // the leader generates valid ids
+		_, _ = fmt.Sscan(parts[5], &s.location.Started)
 	}
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the command's checkpoint directory: %w", err)
 	}
 	launch.Environment = append(launch.Environment, "WEIR_CHECKPOINTS="+s.dir)
-	s.place.Version = 1
+	s.location.Version = 1
 	if known := launch.Spec.GetSaved(); len(known) > 0 {
-		s.place.Version = known[0].GetVersion() + 1
+		s.location.Version = known[0].GetVersion() + 1
 		found, _, err := command.Fetch(ctx, r.store, known, s.dir)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -110,42 +110,42 @@ func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w 
 			fmt.Fprintf(launch.Stdout, "weir: warning: %s\n", w.Warning) // The last line of stderr would be reported as the cause of a failure.
 		}
 	}
-	s.stored = s.newest()
-	s.arrivalOf, s.unwatch = watchRenames(s.dir)
+	s.lastUploaded = s.newest()
+	s.creationOf, s.unwatch = watchRenames(s.dir)
 	return s, nil
 }
 
-func (s *checkpointUploader) close() {
-	if s != nil {
-		s.unwatch()
+func (u *checkpointUploader) close() {
+	if u != nil {
+		u.unwatch()
 	}
 }
 
 // start uploads checkpoints in the background. The caller calls stop after the command has exited. If the command
 // succeeded, nothing will resume from its last checkpoint, so the final upload is skipped.
-func (s *checkpointUploader) start() (end func(succeeded bool)) {
-	if s == nil {
+func (u *checkpointUploader) start() (end func(succeeded bool)) {
+	if u == nil {
 		return func(bool) {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var saving sync.WaitGroup
-	saving.Go(func() {
-		for pause := saveInterval; ; {
-			if !wait.Sleep(ctx, pause) {
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for interval := saveInterval; ; {
+			if !wait.Sleep(ctx, interval) {
 				return
 			}
-			began := time.Now()
-			s.scan(ctx, false)
-			pause = max(saveInterval, saveFactor*time.Since(began))
+			startTime := time.Now()
+			u.scan(ctx, false)
+			interval = max(saveInterval, saveFactor*time.Since(startTime))
 		}
 	})
 	return func(succeeded bool) {
 		cancel()
-		saving.Wait()
+		wg.Wait()
 		if !succeeded {
 			ctx, cancel := context.WithTimeout(context.Background(), lastSaveTimeout)
 			defer cancel()
-			s.scan(ctx, true)
+			u.scan(ctx, true)
 		}
 	}
 }
@@ -153,75 +153,75 @@ func (s *checkpointUploader) start() (end func(succeeded bool)) {
 // scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must
 // be unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Any other
 // manages its own files, and may return to an older one, as frameworks do for the best model.
-func (s *checkpointUploader) scan(ctx context.Context, ended bool) {
-	found := s.newest()
-	how, renamed := s.arrivalOf(found.name), found.changed > found.modified
-	stable := found == s.last || renamed || ended && (how == moved || how == committed)
-	if s.last = found; found == s.stored || found.name == "" || !stable {
+func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
+	found := u.newest()
+	creation, renamed := u.creationOf(found.name), found.ctime > found.mtime
+	stable := found == u.last || renamed || exited && (creation == createdByRename || creation == createdByCommit)
+	if u.last = found; found == u.lastUploaded || found.name == "" || !stable {
 		return
 	}
-	commits := how == committed || how == unobserved && renamed
-	c, err := s.put(ctx, found, !commits)
-	if now := s.newest(); err == nil && now.inode == found.inode && now != found {
+	isCommitted := creation == createdByCommit || creation == creationUnknown && renamed
+	c, err := u.put(ctx, found, !isCommitted)
+	if now := u.newest(); err == nil && now.inode == found.inode && now != found {
 		return // it was modified during the upload
 	}
 	if err != nil {
-		if reason := err.Error(); reason != s.lastError && (ended || ctx.Err() == nil) {
-			s.lastError = reason
-			fmt.Fprintf(s.log, "weir: checkpoint %s was not stored: %v\n", found.name, err)
+		if reason := err.Error(); reason != u.lastError && (exited || ctx.Err() == nil) {
+			u.lastError = reason
+			fmt.Fprintf(u.log, "weir: checkpoint %s was not stored: %v\n", found.name, err)
 		}
 		return
 	}
-	s.stored = found
-	s.place.Version++
-	s.onCheckpoint(c)
-	if !commits && !s.prunes {
+	u.lastUploaded = found
+	u.location.Version++
+	u.onCheckpoint(c)
+	if !isCommitted && !u.alwaysPrune {
 		return
 	}
-	s.each(func(other checkpointEntry) {
-		if other.before(found) {
-			_ = s.user.Do(func() error { return os.RemoveAll(filepath.Join(s.dir, other.name)) }) // leftovers are deleted with the work directory
+	u.forEachEntry(func(other checkpointEntry) {
+		if other.isOlderThan(found) {
+			_ = u.user.Do(func() error { return os.RemoveAll(filepath.Join(u.dir, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})
 }
 
 // put stores an entry. unmanaged means that the command did not commit it, so its state may extend beyond this entry.
-func (s *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
+func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
 	entries := 0
-	s.each(func(checkpointEntry) { entries++ })
-	if unmanaged && (s.gang || entries > 1) {
-		if err := command.MarkPartial(ctx, s.store, s.place); err != nil {
+	u.forEachEntry(func(checkpointEntry) { entries++ })
+	if unmanaged && (u.gang || entries > 1) {
+		if err := command.MarkPartial(ctx, u.store, u.location); err != nil {
 			return nil, err
 		}
 	}
-	return command.PutAs(ctx, s.store, s.place, filepath.Join(s.dir, e.name), s.user.Do)
+	return command.PutAs(ctx, u.store, u.location, filepath.Join(u.dir, e.name), u.user.Do)
 }
 
-func (s *checkpointUploader) newest() (newest checkpointEntry) {
-	s.each(func(e checkpointEntry) {
-		if newest.before(e) {
+func (u *checkpointUploader) newest() (newest checkpointEntry) {
+	u.forEachEntry(func(e checkpointEntry) {
+		if newest.isOlderThan(e) {
 			newest = e
 		}
 	})
 	return newest
 }
 
-func (e checkpointEntry) before(other checkpointEntry) bool {
-	return e.changed < other.changed || e.changed == other.changed && e.name < other.name
+func (e checkpointEntry) isOlderThan(other checkpointEntry) bool {
+	return e.ctime < other.ctime || e.ctime == other.ctime && e.name < other.name
 }
 
-// each calls visit for every entry. It skips names that start with a dot, which are unfinished.
-func (s *checkpointUploader) each(visit func(checkpointEntry)) {
-	listed, err := os.ReadDir(s.dir)
+// forEachEntry calls visit for every entry. It skips names that start with a dot, which are unfinished.
+func (u *checkpointUploader) forEachEntry(visit func(checkpointEntry)) {
+	entries, err := os.ReadDir(u.dir)
 	if err != nil {
 		return // the command has deleted the directory
 	}
-	for _, item := range listed {
+	for _, item := range entries {
 		var found unix.Stat_t
-		if strings.HasPrefix(item.Name(), ".") || unix.Stat(filepath.Join(s.dir, item.Name()), &found) != nil {
+		if strings.HasPrefix(item.Name(), ".") || unix.Stat(filepath.Join(u.dir, item.Name()), &found) != nil {
 			continue
 		}
-		visit(checkpointEntry{name: item.Name(), changed: found.Ctim.Nano(), modified: found.Mtim.Nano(), inode: found.Ino})
+		visit(checkpointEntry{name: item.Name(), ctime: found.Ctim.Nano(), mtime: found.Mtim.Nano(), inode: found.Ino})
 	}
 }
 
@@ -229,7 +229,7 @@ func (s *checkpointUploader) each(visit func(checkpointEntry)) {
 func (a *Agent) setCheckpoint(t *task, c *weirv1.Checkpoint) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	t.saved = c
+	t.checkpoint = c
 	if t.status != nil {
 		t.status = proto.CloneOf(t.status) // the old status may be being sent
 		t.status.Saved = c

@@ -26,17 +26,17 @@ func TestUncommittedCheckpointsAreKeptAndPartialRestoreWarns(t *testing.T) {
 			first := commandTask("r/train/1/command/0/1", "sh", "-c", `cd "$WEIR_CHECKPOINTS"; trap 'test -e best; exit $((10 + $?))' TERM
 				echo 1 > best; `+test.save+`; while :; do sleep 0.05; done`)
 			first.Edition, first.GraceMs = uint32(edition.Newest), 60_000
-			s.order(t, nil, first)
-			s.until(t, "the checkpoint", func(r *weirv1.NodeReport) bool { return r.GetStatus().GetSaved().GetFile() == "last" })
-			s.order(t, nil)
+			s.sendOrder(t, nil, first)
+			s.awaitReport(t, "the checkpoint", func(r *weirv1.NodeReport) bool { return r.GetStatus().GetSaved().GetFile() == "last" })
+			s.sendOrder(t, nil)
 			exit := s.exit(t, first.TaskId)
-			if kept := exit.GetExit().GetCode() == 10; test.partial && !kept {
+			if wasKept := exit.GetExit().GetCode() == 10; test.partial && !wasKept {
 				t.Errorf("the older entry was deleted: %v", exit)
 			}
 
 			next := commandTask("r/train/1/command/0/2", "true")
 			next.Edition, next.Saved = first.Edition, []*weirv1.Checkpoint{exit.Saved}
-			s.order(t, nil, next)
+			s.sendOrder(t, nil, next)
 			if notes := s.exit(t, next.TaskId).GetOutputs()["notes"]; strings.Contains(notes, "only last was restored") != test.partial {
 				t.Errorf("notes: %s", notes)
 			}

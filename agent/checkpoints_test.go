@@ -50,14 +50,14 @@ func TestCommandResumesFromLatestCheckpoint(t *testing.T) {
 		echo 3 > "$WEIR_CHECKPOINTS/.three" && touch -t 202001010000 "$WEIR_CHECKPOINTS/.three" && mv "$WEIR_CHECKPOINTS/.three" "$WEIR_CHECKPOINTS/three"
 		echo half > "$WEIR_CHECKPOINTS/.four"
 		kill -9 $$`)
-	s.order(t, nil, first)
+	s.sendOrder(t, nil, first)
 	exit := s.exit(t, first.TaskId)
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || exit.GetSaved().GetFile() != "three" {
 		t.Fatalf("exit = %v", exit)
 	}
 	next := commandTask("r/count/1/command/0/2", "sh", "-c", `echo "{\"found\": \"$(ls -A "$WEIR_CHECKPOINTS") $(cat "$WEIR_CHECKPOINTS/three")\"}" > "$WEIR_OUTPUTS"`)
 	next.Saved = []*weirv1.Checkpoint{exit.Saved}
-	s.order(t, nil, next)
+	s.sendOrder(t, nil, next)
 	exit = s.exit(t, next.TaskId)
 	if found := exit.GetOutputs()["found"]; found != `"three 3"` || exit.GetSaved() != nil {
 		t.Errorf("the next process found %s, and saved %v", found, exit.GetSaved())
@@ -72,8 +72,8 @@ func TestInPlaceCheckpointIsUploadedOnceStable(t *testing.T) {
 	}
 	var stored []string
 	s := &checkpointUploader{store: store, dir: dir, log: os.Stderr, onCheckpoint: func(c *weirv1.Checkpoint) { stored = append(stored, c.File) }}
-	s.place.Step, s.place.Version = "r/s", 1
-	s.arrivalOf = func(string) arrival { return unobserved }
+	s.location.Step, s.location.Version = "r/s", 1
+	s.creationOf = func(string) creationKind { return creationUnknown }
 	writeInput(t, filepath.Join(dir, "model.pt"), "half")
 	s.scan(t.Context(), false)
 	writeInput(t, filepath.Join(dir, "model.pt"), "half and the rest")

@@ -17,7 +17,7 @@ func TestGangsGetTheVariablesOfTorchrun(t *testing.T) {
 	spec := commandTask("7/train/1/command/0/3", "sh", "-c", `echo "{\"got\": \"$ROLE_RANK $ROLE_WORLD_SIZE $TORCHELASTIC_RUN_ID `+
 		`$TORCHELASTIC_RESTART_COUNT $GLOO_SOCKET_IFNAME\"}" > "$WEIR_OUTPUTS"`)
 	spec.Gang, spec.Environment = &weirv1.GangPlace{Size: 4, LocalSize: 1, Nodes: 4}, map[string]string{"GLOO_SOCKET_IFNAME": "ib0"}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId); exit.GetOutputs()["got"] != `"0 4 7-train-1 2 ib0"` {
 		t.Errorf("the command ended with %v", exit)
 	}

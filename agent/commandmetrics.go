@@ -56,11 +56,11 @@ func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
 	c.user = launch.User
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
 	ctx, cancel := context.WithCancel(context.Background())
-	var collecting sync.WaitGroup
-	collecting.Go(func() { c.run(ctx) })
+	var wg sync.WaitGroup
+	wg.Go(func() { c.run(ctx) })
 	return func() {
 		cancel()
-		collecting.Wait()
+		wg.Wait()
 		c.finish(context.Background())
 		_ = os.RemoveAll(dir) // best effort
 	}
@@ -76,7 +76,7 @@ type collector struct {
 
 	lineage     uint32 // increases with each restart, whose points supersede earlier ones
 	started     bool   // a point has been read
-	after       uint64
+	afterStep   uint64
 	offset      int64  // of the first unread line
 	last        uint64 // training step of the last point
 	numPoints   int
@@ -100,8 +100,8 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 
 // run periodically uploads new points until ctx is canceled.
 func (c *collector) run(ctx context.Context) {
-	for began := time.Now(); ; {
-		if !wait.Sleep(ctx, max(metricsInterval, time.Since(began)/metricsDivisor)) {
+	for start := time.Now(); ; {
+		if !wait.Sleep(ctx, max(metricsInterval, time.Since(start)/metricsDivisor)) {
 			return
 		}
 		c.read(false)
@@ -133,7 +133,7 @@ func (c *collector) warnf(format string, args ...any) {
 
 // read parses the lines that were appended. It leaves an unterminated last line for later, unless the command has
 // exited.
-func (c *collector) read(ended bool) {
+func (c *collector) read(final bool) {
 	file, err := c.user.Open(c.path)
 	if err != nil {
 		if !errors.Is(err, os.ErrNotExist) {
@@ -146,18 +146,18 @@ func (c *collector) read(ended bool) {
 	for {
 		n, err := file.ReadAt(buffer, c.offset)
 		chunk := buffer[:n]
-		whole := bytes.LastIndexByte(chunk, '\n') + 1
+		completeBytes := bytes.LastIndexByte(chunk, '\n') + 1
 		switch {
-		case ended && err != nil:
-			whole = n
-		case whole == 0 && n > maxMetricLine:
+		case final && err != nil:
+			completeBytes = n
+		case completeBytes == 0 && n > maxMetricLine:
 			c.warnf("a line of $WEIR_METRICS is longer than %d bytes", maxMetricLine)
-			whole = n
+			completeBytes = n
 		}
-		for line := range bytes.Lines(chunk[:whole]) {
+		for line := range bytes.Lines(chunk[:completeBytes]) {
 			c.parseLine(bytes.TrimSpace(line))
 		}
-		if c.offset += int64(whole); err != nil || whole == 0 {
+		if c.offset += int64(completeBytes); err != nil || completeBytes == 0 {
 			return
 		}
 	}
@@ -185,7 +185,7 @@ func (c *collector) parseLine(line []byte) {
 		p.Time = time.Now()
 	}
 	if !c.started {
-		c.started, c.after = true, max(p.Step, 1)-1
+		c.started, c.afterStep = true, max(p.Step, 1)-1
 	}
 	c.last = p.Step
 	c.numPoints++
@@ -194,7 +194,7 @@ func (c *collector) parseLine(line []byte) {
 
 func (c *collector) write(ctx context.Context) error {
 	slices.SortStableFunc(c.pending, func(a, b series.Point) int { return cmp.Compare(a.Step, b.Step) })
-	if err := series.Write(ctx, c.store, c.runID, c.step, series.Chunk{Lineage: c.lineage, After: c.after, Points: c.pending}); err != nil {
+	if err := series.Write(ctx, c.store, c.runID, c.step, series.Chunk{Lineage: c.lineage, After: c.afterStep, Points: c.pending}); err != nil {
 		return err
 	}
 	c.pending = nil

@@ -61,7 +61,7 @@ const rejectionLogInterval = time.Minute
 
 // connectLogger rate-limits the logging of connection errors. An outage is logged once, a rejection periodically.
 type connectLogger struct {
-	warned        bool
+	hasWarned     bool
 	lastRejection time.Time
 }
 
@@ -77,8 +77,8 @@ func (c *connectLogger) log(logger *slog.Logger, err error) {
 	case advice != "" && time.Since(c.lastRejection) >= rejectionLogInterval:
 		c.lastRejection = time.Now()
 		logger.Error("the coordinators rejected this agent; "+advice, "error", err)
-	case advice == "" && !c.warned:
-		c.warned = true
+	case advice == "" && !c.hasWarned:
+		c.hasWarned = true
 		logger.Warn("no leader; tasks keep running", "error", err)
 	default:
 		logger.Debug("still no leader", "error", err)
@@ -155,7 +155,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 	defer heartbeat.Stop()
 	for {
 		var reports []*weirv1.NodeReport
-		leaving := false
+		shuttingDown := false
 		select {
 		case <-ctx.Done():
 			return nil
@@ -166,7 +166,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 				return err
 			}
 		case <-a.drained:
-			leaving = true
+			shuttingDown = true
 		}
 		if applied := a.routes.Report(); applied != nil {
 			reports = append(reports, applied)
@@ -181,7 +181,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 				a.cfg.Faults.At(fault.StatusReported, fault.LatestVersion)
 			}
 		}
-		if leaving {
+		if shuttingDown {
 			return stream.CloseSend() // the leader closes the stream once it has read everything
 		}
 	}
@@ -203,7 +203,7 @@ func (a *Agent) heartbeat() *weirv1.NodeReport {
 // leader. It does not open them.
 func (a *Agent) checkFiles(request *weirv1.FilesSought) {
 	response := &weirv1.FilesSeen{Number: request.GetNumber()}
-	private := a.cfg.private()
+	private := a.cfg.privateDirs()
 	for i, file := range request.GetFiles() {
 		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A per-run user can read only world-readable files.
 			response.Absent = append(response.Absent, uint32(i))
@@ -240,9 +240,9 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
 			response.Findings = append(response.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
-			door := enroll.StartProbeServer(listener)
-			time.AfterFunc(probeListenTime, door.Close)
-			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(door.Ports()[0]))), door.Nonce
+			server := enroll.StartProbeServer(listener)
+			time.AfterFunc(probeListenTime, server.Close)
+			response.Door, response.DoorNumber = net.JoinHostPort(a.cfg.Host, strconv.Itoa(int(server.Ports()[0]))), server.Nonce
 		}
 	}
 	a.mu.Lock()

@@ -31,7 +31,7 @@ func (a *Agent) setEngineStatus(status *weirv1.TaskStatus) {
 	a.mu.Lock()
 	t := a.tasks[status.GetTaskId()]
 	if t != nil && status.GetSaved() != nil {
-		t.saved = status.Saved
+		t.checkpoint = status.Saved
 	}
 	a.mu.Unlock()
 	if t != nil {
@@ -56,12 +56,12 @@ const capacityInterval = 30 * time.Second
 // runEngine implements Run for a node that represents an engine. It stops no task when it returns; the next agent
 // adopts them all.
 func (a *Agent) runEngine(ctx context.Context) error {
-	connected, disconnect := context.WithCancel(ctx)
+	connCtx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer disconnect()
-	work.Go(func() { a.dispatcher.Watch(connected) })
+	wg.Go(func() { a.dispatcher.Watch(connCtx) })
 	found, err := a.dispatcher.Discover(ctx)
 	if ctx.Err() != nil {
 		return nil
@@ -76,8 +76,8 @@ func (a *Agent) runEngine(ctx context.Context) error {
 	if !a.refreshCapacity(ctx) {
 		return nil
 	}
-	work.Go(func() { a.dispatcher.Run(connected) })
-	work.Go(func() { a.maintainStream(connected) })
+	wg.Go(func() { a.dispatcher.Run(connCtx) })
+	wg.Go(func() { a.maintainStream(connCtx) })
 	for a.refreshCapacity(ctx) {
 		wait.Sleep(ctx, capacityInterval)
 	}

@@ -20,8 +20,8 @@ import (
 
 // fakeEngine is an engine that runs tasks in the test process.
 type fakeEngine struct {
-	store blob.Store
-	place Allocation
+	store      blob.Store
+	allocation Allocation
 	// rejections has the error that Submit returns for each gang name.
 	rejections map[string]error
 
@@ -44,7 +44,7 @@ func newMemStore(t *testing.T) blob.Store {
 
 func newFakeEngine(t *testing.T, store blob.Store) *fakeEngine {
 	l := &fakeEngine{
-		store: store, place: Allocation{Host: "127.0.0.1", Cache: t.TempDir(), Environment: []string{"PATH=" + os.Getenv("PATH")}, Logger: slog.New(slog.DiscardHandler)},
+		store: store, allocation: Allocation{Host: "127.0.0.1", Cache: t.TempDir(), Environment: []string{"PATH=" + os.Getenv("PATH")}, Logger: slog.New(slog.DiscardHandler)},
 		rejections: make(map[string]error), tasks: make(map[string]engine.TaskInfo), cancels: make(map[string]context.CancelFunc), changed: make(chan struct{}, 1),
 	}
 	t.Cleanup(func() {
@@ -56,74 +56,74 @@ func newFakeEngine(t *testing.T, store blob.Store) *fakeEngine {
 	return l
 }
 
-func (l *fakeEngine) Name() string { return "lender" }
+func (e *fakeEngine) Name() string { return "lender" }
 
-func (l *fakeEngine) Capacity(context.Context) (engine.Capacity, error) {
+func (e *fakeEngine) Capacity(context.Context) (engine.Capacity, error) {
 	return engine.Capacity{Total: &weirv1.Resources{CpuMillis: 64000, MemoryBytes: 1 << 36}, Largest: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 1 << 33}}, nil
 }
 
-func (l *fakeEngine) Submit(_ context.Context, gang engine.Gang) error {
-	if err := l.rejections[gang.Name]; err != nil {
+func (e *fakeEngine) Submit(_ context.Context, gang engine.Gang) error {
+	if err := e.rejections[gang.Name]; err != nil {
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	var ids []string
 	for _, task := range gang.Tasks {
 		id := task.Spec.GetTaskId()
 		ids = append(ids, id)
-		l.tasks[id] = engine.TaskInfo{TaskID: id, State: engine.Waiting, Reason: "the queue is long"}
+		e.tasks[id] = engine.TaskInfo{TaskID: id, State: engine.Waiting, Reason: "the queue is long"}
 		if strings.Contains(id, "/waits/") {
 			continue
 		}
 		ctx, end := context.WithCancel(context.Background())
-		l.cancels[id] = end
-		l.running.Go(func() {
+		e.cancels[id] = end
+		e.running.Go(func() {
 			values, err := ReadOrders(strings.NewReader(string(task.Order)))
 			if err == nil {
-				if _, err = RunOrders(ctx, values[0], l.store, l.place); err != nil {
-					RejectOrders(values[0], l.store, err, l.place.Logger)
+				if _, err = RunOrders(ctx, values[0], e.store, e.allocation); err != nil {
+					RejectOrders(values[0], e.store, err, e.allocation.Logger)
 				}
 			}
-			l.setTask(engine.TaskInfo{TaskID: id, State: engine.Gone, Exit: &weirv1.Exit{Message: fmt.Sprint("was taken: ", err), WithNode: true}})
+			e.setTask(engine.TaskInfo{TaskID: id, State: engine.Gone, Exit: &weirv1.Exit{Message: fmt.Sprint("was taken: ", err), WithNode: true}})
 		})
 	}
-	l.gangs = append(l.gangs, strings.Join(ids, " "))
-	wait.Notify(l.changed)
+	e.gangs = append(e.gangs, strings.Join(ids, " "))
+	wait.Notify(e.changed)
 	return nil
 }
 
-func (l *fakeEngine) setTask(seen engine.TaskInfo) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.tasks[seen.TaskID] = seen
-	wait.Notify(l.changed)
+func (e *fakeEngine) setTask(seen engine.TaskInfo) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.tasks[seen.TaskID] = seen
+	wait.Notify(e.changed)
 }
 
-func (l *fakeEngine) Remove(_ context.Context, taskIDs ...string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (e *fakeEngine) Remove(_ context.Context, taskIDs ...string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	for _, id := range taskIDs {
-		if end := l.cancels[id]; end != nil {
+		if end := e.cancels[id]; end != nil {
 			end()
 		} else {
-			delete(l.tasks, id)
+			delete(e.tasks, id)
 		}
 	}
-	wait.Notify(l.changed)
+	wait.Notify(e.changed)
 	return nil
 }
 
-func (l *fakeEngine) Watch(ctx context.Context, onStatus func([]engine.TaskInfo)) error {
+func (e *fakeEngine) Watch(ctx context.Context, onStatus func([]engine.TaskInfo)) error {
 	for {
-		l.mu.Lock()
-		all := slices.Collect(maps.Values(l.tasks))
-		l.mu.Unlock()
+		e.mu.Lock()
+		all := slices.Collect(maps.Values(e.tasks))
+		e.mu.Unlock()
 		onStatus(all)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-l.changed:
+		case <-e.changed:
 		}
 	}
 }
@@ -149,12 +149,12 @@ func startEngineAgent(t *testing.T, e engine.Engine, store blob.Store) (l *fakeL
 	return l, stop
 }
 
-// exits waits for the exits of several tasks, in any order.
-func (s *stream) exits(t *testing.T, ids ...string) map[string]*weirv1.TaskStatus {
+// awaitExits waits for the exits of several tasks, in any order.
+func (s *stream) awaitExits(t *testing.T, ids ...string) map[string]*weirv1.TaskStatus {
 	t.Helper()
 	found := make(map[string]*weirv1.TaskStatus)
 	for len(found) < len(ids) {
-		status := s.until(t, "exits", func(r *weirv1.NodeReport) bool { return r.GetStatus().GetExit() != nil }).GetStatus()
+		status := s.awaitReport(t, "exits", func(r *weirv1.NodeReport) bool { return r.GetStatus().GetExit() != nil }).GetStatus()
 		if slices.Contains(ids, status.GetTaskId()) {
 			found[status.GetTaskId()] = status
 		}
@@ -172,9 +172,9 @@ func TestEngineRunsTasks(t *testing.T) {
 		t.Errorf("hello = %v", hello)
 	}
 	const first, second = "r/pair/1/command/0/1", "r/pair/1/command/1/1"
-	s.order(t, nil, commandTask(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
-	s.order(t, nil, commandTask(first), commandTask(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
-	exits := s.exits(t, first, second)
+	s.sendOrder(t, nil, commandTask(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
+	s.sendOrder(t, nil, commandTask(first), commandTask(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
+	exits := s.awaitExits(t, first, second)
 	if exit := exits[first]; exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" {
 		t.Errorf("exit of the first task = %v", exit)
 	}
@@ -198,23 +198,23 @@ func TestEngineReasonsAreReported(t *testing.T) {
 	e.rejections["account"] = fmt.Errorf("it has %w the account", engine.ErrRefused)
 	l, _ := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
-	const waiting, refused, taken = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
-	s.order(t, nil, commandTask(refused, "true"))
-	if exit := s.exit(t, refused).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
+	const waiting, rejected, reclaimed = "r/waits/1/command/0/1", "r/account/1/command/0/1", "r/taken/1/command/0/1"
+	s.sendOrder(t, nil, commandTask(rejected, "true"))
+	if exit := s.exit(t, rejected).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "refused the account") {
 		t.Errorf("exit of the rejected task = %v", exit)
 	}
-	s.order(t, nil, commandTask(waiting, "true"))
-	report := s.until(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waiting })
+	s.sendOrder(t, nil, commandTask(waiting, "true"))
+	report := s.awaitReport(t, "a reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == waiting })
 	if report.GetWaits().GetReason() != "the queue is long" {
 		t.Errorf("wait reason = %q", report.GetWaits().GetReason())
 	}
-	s.order(t, nil, commandTask(waiting, "true"), commandTask(taken, "sleep", "1000"))
-	s.awaitRunning(t, taken)
+	s.sendOrder(t, nil, commandTask(waiting, "true"), commandTask(reclaimed, "sleep", "1000"))
+	s.awaitRunning(t, reclaimed)
 	e.mu.Lock()
-	end := e.cancels[taken]
+	end := e.cancels[reclaimed]
 	e.mu.Unlock()
 	end()
-	if exit := s.exit(t, taken).GetExit(); !exit.GetWithNode() || !strings.HasPrefix(exit.GetMessage(), "was taken") {
+	if exit := s.exit(t, reclaimed).GetExit(); !exit.GetWithNode() || !strings.HasPrefix(exit.GetMessage(), "was taken") {
 		t.Errorf("exit of the task whose machine was reclaimed = %v", exit)
 	}
 }
@@ -226,7 +226,7 @@ func TestNextAgentAdoptsEngineTasks(t *testing.T) {
 	l, stop := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/long/1/command/0/1"
-	s.order(t, nil, commandTask(id, "sleep", "1000"))
+	s.sendOrder(t, nil, commandTask(id, "sleep", "1000"))
 	s.awaitRunning(t, id)
 	stop()
 
@@ -235,7 +235,7 @@ func TestNextAgentAdoptsEngineTasks(t *testing.T) {
 	if tasks := hello.GetTasks(); len(tasks) != 1 || tasks[0].GetTaskId() != id {
 		t.Fatalf("tasks in the next agent's hello = %v", tasks)
 	}
-	s.order(t, nil) // the task is no longer desired
+	s.sendOrder(t, nil) // the task is no longer desired
 	if exit := s.exit(t, id); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("exit = %v", exit)
 	}
@@ -245,11 +245,11 @@ func TestUnusableTaskDirectoryIsReported(t *testing.T) {
 	t.Parallel()
 	store := newMemStore(t)
 	e := newFakeEngine(t, store)
-	e.place.Directory = "/dev/null/full"
+	e.allocation.Directory = "/dev/null/full"
 	l, _ := startEngineAgent(t, e, store)
 	s, _ := l.accept(t)
 	const id = "r/work/1/command/0/1"
-	s.order(t, nil, commandTask(id, "true"))
+	s.sendOrder(t, nil, commandTask(id, "true"))
 	if exit := s.exit(t, id).GetExit(); exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "create the task directory") {
 		t.Errorf("exit = %v", exit)
 	}

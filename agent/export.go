@@ -34,8 +34,8 @@ const (
 	DefaultLogLimitBytes, MinLogLimitBytes = tasklog.DefaultLimitBytes, tasklog.MinLimitBytes
 )
 
-// OpenCgroups sets up cgroups for an agent's tasks. With quota, a task's CPU request is a hard limit.
-func OpenCgroups(quota bool) (*Cgroups, error) { return cgroup.Open(quota) }
+// OpenCgroups sets up cgroups for an agent's tasks. With enforceQuota, a task's CPU request is a hard limit.
+func OpenCgroups(enforceQuota bool) (*Cgroups, error) { return cgroup.Open(enforceQuota) }
 
 // KillAbandoned kills the tasks that crashed agents left on this machine.
 func KillAbandoned() { cgroup.KillAbandoned() }
@@ -44,8 +44,8 @@ func KillAbandoned() { cgroup.KillAbandoned() }
 func DetectResources() (*weirv1.Resources, error) { return cgroup.Available() }
 
 // FindGPUs discovers the machine's GPUs; see device.FindGPUs.
-func FindGPUs(root fs.FS, list func() (string, error), visible string, limited bool) ([]Device, []string) {
-	return device.FindGPUs(root, list, visible, limited)
+func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSet bool) ([]Device, []string) {
+	return device.FindGPUs(root, list, visible, visibleSet)
 }
 
 // ListNVIDIA returns the output of "nvidia-smi -L".
@@ -58,6 +58,6 @@ func NumberedDevices(kind string, count int) []Device { return device.Numbered(k
 func ParseDevices(text string) ([]Device, error) { return device.Parse(text) }
 
 // NodeLabels returns a machine's automatic labels: its OS, architecture and GPU model.
-func NodeLabels(goos, arch string, all []Device) map[string]string {
-	return device.NodeLabels(goos, arch, all)
+func NodeLabels(goos, arch string, devices []Device) map[string]string {
+	return device.NodeLabels(goos, arch, devices)
 }

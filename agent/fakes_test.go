@@ -100,8 +100,8 @@ func (s *stream) CloseSend() error {
 	return nil
 }
 
-// order sends the confirmed exits and the desired tasks.
-func (s *stream) order(t *testing.T, confirmed []string, tasks ...*weirv1.TaskSpec) {
+// sendOrder sends the confirmed exits and the desired tasks.
+func (s *stream) sendOrder(t *testing.T, confirmed []string, tasks ...*weirv1.TaskSpec) {
 	t.Helper()
 	select {
 	case s.orders <- &weirv1.NodeOrder{Tasks: tasks, Confirmed: confirmed}:
@@ -112,14 +112,14 @@ func (s *stream) order(t *testing.T, confirmed []string, tasks ...*weirv1.TaskSp
 
 func (s *stream) report(t *testing.T) *weirv1.NodeReport {
 	t.Helper()
-	return s.until(t, "a report", func(*weirv1.NodeReport) bool { return true })
+	return s.awaitReport(t, "a report", func(*weirv1.NodeReport) bool { return true })
 }
 
-// until returns the next report that matches. The deadline covers the whole wait, since heartbeats never stop.
-func (s *stream) until(t *testing.T, description string, match func(*weirv1.NodeReport) bool) *weirv1.NodeReport {
+// awaitReport returns the next report that matches. The deadline covers the whole wait, since heartbeats never stop.
+func (s *stream) awaitReport(t *testing.T, description string, match func(*weirv1.NodeReport) bool) *weirv1.NodeReport {
 	t.Helper()
 	timeout := time.After(deadline)
-	var others []string
+	var skipped []string
 	for {
 		select {
 		case r := <-s.reports:
@@ -127,10 +127,10 @@ func (s *stream) until(t *testing.T, description string, match func(*weirv1.Node
 				return r
 			}
 			if r.GetHeartbeat() == nil {
-				others = append(others, r.String())
+				skipped = append(skipped, r.String())
 			}
 		case <-timeout:
-			t.Fatalf("the agent did not send %s; it sent:\n%s", description, strings.Join(others, "\n"))
+			t.Fatalf("the agent did not send %s; it sent:\n%s", description, strings.Join(skipped, "\n"))
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (s *stream) until(t *testing.T, description string, match func(*weirv1.Node
 // status returns the next status that the agent reports.
 func (s *stream) status(t *testing.T) *weirv1.TaskStatus {
 	t.Helper()
-	return s.until(t, "a status", func(r *weirv1.NodeReport) bool { return r.GetStatus() != nil }).GetStatus()
+	return s.awaitReport(t, "a status", func(r *weirv1.NodeReport) bool { return r.GetStatus() != nil }).GetStatus()
 }
 
 // exit waits for the final status of a task.
@@ -161,19 +161,19 @@ func (s *stream) awaitState(t *testing.T, id, description string, match func(wei
 	if i := slices.IndexFunc(s.known, matches); i >= 0 {
 		return s.known[i]
 	}
-	return s.until(t, description+" of "+id, func(r *weirv1.NodeReport) bool { return matches(r.GetStatus()) }).GetStatus()
+	return s.awaitReport(t, description+" of "+id, func(r *weirv1.NodeReport) bool { return matches(r.GetStatus()) }).GetStatus()
 }
 
-// goodbye waits for the agent's shutdown announcement.
-func (s *stream) goodbye(t *testing.T) *weirv1.NodeGoodbye {
+// awaitGoodbye waits for the agent's shutdown announcement.
+func (s *stream) awaitGoodbye(t *testing.T) *weirv1.NodeGoodbye {
 	t.Helper()
-	return s.until(t, "a goodbye", func(r *weirv1.NodeReport) bool { return r.GetGoodbye() != nil }).GetGoodbye()
+	return s.awaitReport(t, "a goodbye", func(r *weirv1.NodeReport) bool { return r.GetGoodbye() != nil }).GetGoodbye()
 }
 
 // load waits for the next load report of the gateway.
 func (s *stream) load(t *testing.T) *weirv1.ServingLoad {
 	t.Helper()
-	return s.until(t, "the load of its gateway", func(r *weirv1.NodeReport) bool { return r.GetServingLoad() != nil }).GetServingLoad()
+	return s.awaitReport(t, "the load of its gateway", func(r *weirv1.NodeReport) bool { return r.GetServingLoad() != nil }).GetServingLoad()
 }
 
 // fakeStore is an in-memory blob store that records task logs.
@@ -190,23 +190,23 @@ func newFakeStore() *fakeStore {
 }
 
 // Touch reports that every object exists, so that none is stored.
-func (m *fakeStore) Touch(context.Context, string) (bool, error) { return true, nil }
+func (s *fakeStore) Touch(context.Context, string) (bool, error) { return true, nil }
 
-func (m *fakeStore) Put(_ context.Context, key string, content []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	wait.Notify(m.attempted)
-	m.objects[key] = append([]byte(nil), content...)
+func (s *fakeStore) Put(_ context.Context, key string, content []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	wait.Notify(s.attempted)
+	s.objects[key] = append([]byte(nil), content...)
 	return nil
 }
 
-// await blocks until a task's log contains a line.
-func (m *fakeStore) await(t *testing.T, id, line string) {
+// awaitLogLine blocks until a task's log contains a line.
+func (s *fakeStore) awaitLogLine(t *testing.T, id, line string) {
 	t.Helper()
 	timeout := time.After(deadline)
-	for !slices.Contains(m.logLines(id), line) {
+	for !slices.Contains(s.logLines(id), line) {
 		select {
-		case <-m.attempted:
+		case <-s.attempted:
 		case <-timeout:
 			t.Fatalf("the log of %s has no line %q", id, line)
 		}
@@ -214,15 +214,15 @@ func (m *fakeStore) await(t *testing.T, id, line string) {
 }
 
 // logLines returns a task's log, with each line as "stream: text".
-func (m *fakeStore) logLines(id string) []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (s *fakeStore) logLines(id string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var lines []string
-	for _, key := range slices.Sorted(maps.Keys(m.objects)) {
+	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
 		if !strings.HasPrefix(key, "logs/"+id+"/") {
 			continue
 		}
-		for line := range strings.Lines(string(m.objects[key])) {
+		for line := range strings.Lines(string(s.objects[key])) {
 			var l struct {
 				T    time.Time
 				S, M string

@@ -42,15 +42,15 @@ func (a *Agent) startServing() (stop func(), err error) {
 	a.telemetry.Begin(filepath.Join(a.serving.path, discovery.MetricsFile), "gateway")
 	outdated := a.adoptServing()
 	ctx, cancel := context.WithCancel(context.Background())
-	var background sync.WaitGroup
-	background.Go(func() { a.gateway.Run(ctx, a.setLoad) })
-	background.Go(func() { a.routes.Run(ctx) })
-	background.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
-	background.Go(func() { a.uploadFeedback(ctx) })
-	background.Go(func() { a.upgradeServing(ctx, outdated) })
+	var wg sync.WaitGroup
+	wg.Go(func() { a.gateway.Run(ctx, a.setLoad) })
+	wg.Go(func() { a.routes.Run(ctx) })
+	wg.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
+	wg.Go(func() { a.uploadFeedback(ctx) })
+	wg.Go(func() { a.upgradeServing(ctx, outdated) })
 	return sync.OnceFunc(func() {
 		cancel()
-		background.Wait()
+		wg.Wait()
 		if a.cfg.StopServingOnExit || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
 			a.gateway.Stop()
 		} else {
@@ -64,13 +64,13 @@ func (a *Agent) startServing() (stop func(), err error) {
 func (a *Agent) uploadFeedback(ctx context.Context) {
 	const finalTimeout = 3 * time.Second
 	dir, level := filepath.Join(a.serving.path, feedback.DirName), slog.LevelWarn
-	for ended := false; !ended; {
-		pass, cancel := ctx, context.CancelFunc(func() {})
+	for final := false; !final; {
+		uploadCtx, cancel := ctx, context.CancelFunc(func() {})
 		if !wait.Sleep(ctx, feedback.UploadInterval) {
-			ended = true
-			pass, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
+			final = true
+			uploadCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
 		}
-		err := feedback.Upload(pass, dir, a.store, a.cfg.Node)
+		err := feedback.Upload(uploadCtx, dir, a.store, a.cfg.Node)
 		cancel()
 		if err == nil {
 			level = slog.LevelWarn

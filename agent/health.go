@@ -85,8 +85,8 @@ func (a *Agent) watchHealth() (stop func()) {
 	a.health.SetProbes(a.probes()...)
 	a.health.Check()
 	done := make(chan struct{})
-	var watching sync.WaitGroup
-	watching.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		ticks := time.Tick(probeInterval)
 		for notFull := time.Now(); ; {
 			select {
@@ -107,7 +107,7 @@ func (a *Agent) watchHealth() (stop func()) {
 	})
 	return func() {
 		close(done)
-		watching.Wait()
+		wg.Wait()
 	}
 }
 
@@ -203,7 +203,7 @@ func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch
 	spec := launch.Spec
 	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}
 	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
-		task.Home, task.RunTmp = w.User.Home, backingOf(w.User)
+		task.Home, task.RunTmp = w.User.Home, backingDirOf(w.User)
 	}
 	if task.LimitBytes == 0 || spec.GetEnvironment()["TMPDIR"] != "" {
 		return task, nil

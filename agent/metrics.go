@@ -53,37 +53,37 @@ var (
 // nodeCollector exports the agent's state as Prometheus metrics at scrape time.
 type nodeCollector struct{ *Agent }
 
-func (a nodeCollector) Describe(descriptions chan<- *prometheus.Desc) {
+func (c nodeCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{tasksSeries, connectedSeries, healthySeries, cpuSeries, memorySeries} {
-		descriptions <- d
+		ch <- d
 	}
 }
 
-func (a nodeCollector) Collect(series chan<- prometheus.Metric) {
+func (c nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
-		series <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
 	tasks := make(map[weirv1.Role]int)
-	a.mu.Lock()
-	for _, t := range a.tasks {
+	c.mu.Lock()
+	for _, t := range c.tasks {
 		if !t.ended {
 			tasks[t.spec.GetRole()]++
 		}
 	}
-	a.mu.Unlock()
+	c.mu.Unlock()
 	for _, role := range []weirv1.Role{
 		weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_SERVE, weirv1.Role_ROLE_COMMAND,
 	} {
 		gauge(tasksSeries, float64(tasks[role]), roleName(role))
 	}
 	connected := 0.0
-	if a.connected.Load() {
+	if c.connected.Load() {
 		connected = 1
 	}
-	capacity := a.capacity()
+	capacity := c.capacity()
 	gauge(connectedSeries, connected)
 	healthy := 1.0
-	if a.health.Fault() != nil {
+	if c.health.Fault() != nil {
 		healthy = 0
 	}
 	gauge(healthySeries, healthy)

@@ -45,13 +45,13 @@ type Settings struct {
 var credentialPrefixes = []string{"AWS_", "AZURE_", "GOOGLE_"}
 
 // encodeOrder returns the JSON Order for a task.
-func (r *runner) encodeOrder(spec *weirv1.TaskSpec, reports string) ([]byte, error) {
+func (r *runner) encodeOrder(spec *weirv1.TaskSpec, statusPrefix string) ([]byte, error) {
 	text, err := protojson.Marshal(spec)
 	if err != nil {
 		return nil, err
 	}
 	settings := Settings{
-		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage, LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: reports, TaskPorts: r.cfg.TaskPorts,
+		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage, LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusPrefix, TaskPorts: r.cfg.TaskPorts,
 		LogLimitBytes: r.cfg.LogLimitBytes,
 	}
 	for _, variable := range r.cfg.Environment {
@@ -73,11 +73,11 @@ func ReadOrders(from io.Reader) (values [][]Order, err error) {
 			return nil, fmt.Errorf("read task specs: %w", err)
 		}
 		orders := make([]Order, 1)
-		into := any(&orders[0])
+		dst := any(&orders[0])
 		if bytes.HasPrefix(bytes.TrimSpace(raw), []byte("[")) {
-			into = &orders
+			dst = &orders
 		}
-		if err := json.Unmarshal(raw, into); err != nil {
+		if err := json.Unmarshal(raw, dst); err != nil {
 			return nil, fmt.Errorf("read task specs: %w", err)
 		}
 		values = append(values, orders)

@@ -44,8 +44,8 @@ type portLease struct {
 
 // newPortTable loads the table that an earlier agent saved in dir. If that fails, it returns an empty table along with
 // the error.
-func newPortTable(limit PortRange, dir string, free func(port int) bool) (*portTable, error) {
-	p := &portTable{portRange: limit, dir: dir, isFree: free, leases: make(map[int]portLease)}
+func newPortTable(limit PortRange, dir string, isFree func(port int) bool) (*portTable, error) {
+	p := &portTable{portRange: limit, dir: dir, isFree: isFree, leases: make(map[int]portLease)}
 	if dir == "" {
 		return p, nil
 	}

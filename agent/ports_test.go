@@ -10,10 +10,10 @@ import (
 )
 
 func TestReplicaKeepsItsPort(t *testing.T) {
-	elsewhere := map[int]bool{8000: true} // ports that other programs use
+	occupied := map[int]bool{8000: true} // ports that other programs use
 	dir := t.TempDir() + "/cache"
 	start := func() *portTable {
-		p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, func(port int) bool { return !elsewhere[port] })
+		p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, func(port int) bool { return !occupied[port] })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -21,25 +21,25 @@ func TestReplicaKeepsItsPort(t *testing.T) {
 	}
 	p := start()
 	steps := []struct {
-		what, place string
-		change      func()
-		want        int
+		name, slot string
+		setup      func()
+		want       int
 	}{
 		{"lowest free port", "a", nil, 8001},
 		{"next one", "b", nil, 8002},
 		{"same slot, replacement process", "a", nil, 8001},
 		{"same slot after an agent restart", "b", func() { p = start() }, 8002},
-		{"port released by another program", "c", func() { elsewhere[8000] = false }, 8000},
-		{"previous port taken by another program", "b", func() { elsewhere[8000], elsewhere[8002] = true, true }, 8001},
-		{"nothing left", "d", func() { elsewhere[8001] = true }, 0},
-		{"least recently assigned port", "d", func() { clear(elsewhere) }, 8002},
+		{"port released by another program", "c", func() { occupied[8000] = false }, 8000},
+		{"previous port taken by another program", "b", func() { occupied[8000], occupied[8002] = true, true }, 8001},
+		{"nothing left", "d", func() { occupied[8001] = true }, 0},
+		{"least recently assigned port", "d", func() { clear(occupied) }, 8002},
 	}
 	for _, step := range steps {
-		if step.change != nil {
-			step.change()
+		if step.setup != nil {
+			step.setup()
 		}
-		if got, err := p.acquire(step.place, 0, false); got != step.want || err != nil {
-			t.Errorf("%s: port %d, want %d: %v", step.what, got, step.want, err)
+		if got, err := p.acquire(step.slot, 0, false); got != step.want || err != nil {
+			t.Errorf("%s: port %d, want %d: %v", step.name, got, step.want, err)
 		}
 	}
 	if p, err := newPortTable(PortRange{}, "", nil); err != nil {
@@ -87,15 +87,15 @@ func TestCorruptPortsFileIsReplaced(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, portsFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	free := func(int) bool { return true }
-	p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, free)
+	isFree := func(int) bool { return true }
+	p, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, isFree)
 	if err == nil {
 		t.Error("no error for a corrupt file")
 	}
 	if port, err := p.acquire("a", 0, false); port != 8000 || err != nil {
 		t.Errorf("port %d, %v", port, err)
 	}
-	if _, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, free); err != nil {
+	if _, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, isFree); err != nil {
 		t.Error(err)
 	}
 }

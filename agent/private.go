@@ -23,8 +23,8 @@ const (
 
 // privatePath is a file or directory with data of several teams, and the permissions that runs must not have on it.
 type privatePath struct {
-	path   string
-	denied fs.FileMode
+	path       string
+	deniedPerm fs.FileMode
 }
 
 // privatePaths returns what runs must not read on this node. Earlier releases and operators create some of it with wider
@@ -55,12 +55,12 @@ func (r *runner) privatePaths() []privatePath {
 
 // isWithin reports whether path is dir or below it.
 func isWithin(path, dir string) bool {
-	outer, err := os.Stat(dir)
+	dirInfo, err := os.Stat(dir)
 	if err != nil {
 		return false
 	}
 	for path, _ = filepath.EvalSymlinks(path); filepath.IsAbs(path); path = filepath.Dir(path) {
-		if info, err := os.Stat(path); err == nil && os.SameFile(info, outer) {
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, dirInfo) {
 			return true
 		}
 		if path == filepath.Dir(path) {
@@ -76,12 +76,12 @@ func (p privatePath) restrict() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil // Weir creates it without them.
-	case err != nil || info.Mode()&p.denied == 0:
+	case err != nil || info.Mode()&p.deniedPerm == 0:
 		return err
 	case info.Mode()&fs.ModeSticky != 0:
 		return fmt.Errorf("%s is shared by all users of the machine; use a subdirectory", p.path)
 	}
-	if err := os.Chmod(p.path, info.Mode()&^p.denied); err != nil {
+	if err := os.Chmod(p.path, info.Mode()&^p.deniedPerm); err != nil {
 		return fmt.Errorf("%w; restrict the path's permissions so that other users cannot access it", err)
 	}
 	return nil
@@ -125,8 +125,8 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 	return findings
 }
 
-// private returns the directories of this node that steps must not read as data.
-func (c *Config) private() scope.Private {
+// privateDirs returns the directories of this node that steps must not read as data.
+func (c *Config) privateDirs() scope.Private {
 	directories := append([]string{c.Directory, c.Serving}, c.Private...)
 	if c.Cache != "" { // The cache directory itself can be a disk that also holds input data.
 		directories = append(directories, filepath.Join(c.Cache, "files"))
@@ -136,6 +136,6 @@ func (c *Config) private() scope.Private {
 
 // privateVariable passes the private directories to a worker.
 func (c *Config) privateVariable() string {
-	encoded, _ := json.Marshal(c.private()) // A list of strings always encodes.
+	encoded, _ := json.Marshal(c.privateDirs()) // A list of strings always encodes.
 	return scope.PrivateVariable + "=" + string(encoded)
 }

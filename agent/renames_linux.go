@@ -13,10 +13,10 @@ import (
 // rename in the same clock tick as the last write. The process shares one watcher, because a user may have only about a
 // hundred inotify instances.
 type renameWatcher struct {
-	mu     sync.Mutex
-	events int                          // the inotify descriptor; negative if unavailable
-	names  map[int32]map[string]arrival // by watch; only names that have not been written to since their rename
-	hidden map[int32]uint32             // by watch: the cookie of the last rename from a name that starts with a dot
+	mu               sync.Mutex
+	events           int                               // the inotify descriptor; negative if unavailable
+	names            map[int32]map[string]creationKind // by watch; only names that have not been written to since their rename
+	dotRenameCookies map[int32]uint32                  // by watch: the cookie of the last rename from a name that starts with a dot
 }
 
 var sharedWatcher = sync.OnceValue(func() *renameWatcher {
@@ -24,30 +24,30 @@ var sharedWatcher = sync.OnceValue(func() *renameWatcher {
 	if err != nil {
 		events = -1
 	}
-	return &renameWatcher{events: events, names: make(map[int32]map[string]arrival), hidden: make(map[int32]uint32)}
+	return &renameWatcher{events: events, names: make(map[int32]map[string]creationKind), dotRenameCookies: make(map[int32]uint32)}
 })
 
-// watchRenames tracks the renames into dir until stop is called. arrivalOf reports how an entry was created.
-func watchRenames(dir string) (arrivalOf func(name string) arrival, stop func()) {
+// watchRenames tracks the renames into dir until stop is called. creationOf reports how an entry was created.
+func watchRenames(dir string) (creationOf func(name string) creationKind, stop func()) {
 	r := sharedWatcher()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	watch, err := unix.InotifyAddWatch(r.events, dir, unix.IN_MOVED_FROM|unix.IN_MOVED_TO|unix.IN_CREATE|unix.IN_CLOSE_WRITE)
 	if err != nil {
-		return func(string) arrival { return unobserved }, func() {}
+		return func(string) creationKind { return creationUnknown }, func() {}
 	}
-	r.names[int32(watch)] = make(map[string]arrival)
-	arrivalOf = func(name string) arrival {
+	r.names[int32(watch)] = make(map[string]creationKind)
+	creationOf = func(name string) creationKind {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.drain()
 		return r.names[int32(watch)][name]
 	}
-	return arrivalOf, func() {
+	return creationOf, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.names, int32(watch))
-		delete(r.hidden, int32(watch))
+		delete(r.dotRenameCookies, int32(watch))
 		_, _ = unix.InotifyRmWatch(r.events, uint32(watch)) // fails if the directory has been deleted
 		r.drain()
 	}
@@ -72,12 +72,12 @@ func (r *renameWatcher) drain() {
 					clear(names)
 				}
 			case names != nil && event.Mask&unix.IN_MOVED_TO != 0:
-				names[name] = moved
-				if event.Cookie == r.hidden[event.Wd] {
-					names[name] = committed
+				names[name] = createdByRename
+				if event.Cookie == r.dotRenameCookies[event.Wd] {
+					names[name] = createdByCommit
 				}
 			case names != nil && event.Mask&unix.IN_MOVED_FROM != 0 && strings.HasPrefix(name, "."):
-				r.hidden[event.Wd] = event.Cookie
+				r.dotRenameCookies[event.Wd] = event.Cookie
 			default:
 				delete(names, name)
 			}

@@ -3,6 +3,6 @@
 package agent
 
 // watchRenames cannot observe renames on this system, so only timestamps reveal them.
-func watchRenames(string) (arrivalOf func(name string) arrival, stop func()) {
-	return func(string) arrival { return unobserved }, func() {}
+func watchRenames(string) (creationOf func(name string) creationKind, stop func()) {
+	return func(string) creationKind { return creationUnknown }, func() {}
 }

@@ -140,11 +140,11 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	var proc process.Process
 	var software *weirv1.Software
 	if err == nil {
-		var hit bool
-		if software, hit = r.checkSoftware(ctx, launch, w); software != nil {
+		var cacheHit bool
+		if software, cacheHit = r.checkSoftware(ctx, launch, w); software != nil {
 			software.Problem = taskSecrets.Text(software.Problem)
 		}
-		if hit {
+		if cacheHit {
 			flushMetrics()
 			shipper.Close()
 			onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_ENDED, Software: software, CacheHit: true})
@@ -239,5 +239,5 @@ func (r *runner) rendezvous() rendezvous.Node {
 // openWorkdirs sets r.workdirs. The cache of files from the blob store is below cacheDir.
 func (r *runner) openWorkdirs(cacheDir string) {
 	cache := &workdir.Cache{Dir: filepath.Join(cacheDir, "files"), MaxBytes: int64(r.cfg.CacheBytes), Objects: cas.New(r.store)}
-	r.workdirs = &workdir.Manager{Root: r.cfg.Directory, Store: r.store, Cache: cache, Private: r.cfg.private}
+	r.workdirs = &workdir.Manager{Root: r.cfg.Directory, Store: r.store, Cache: cache, Private: r.cfg.privateDirs}
 }

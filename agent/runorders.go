@@ -96,15 +96,15 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 	}
 	defer r.startForkServer()()
 
-	ending, end := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer end(nil)
-	defer context.AfterFunc(ctx, func() { end(errReclaimed) })()
+	runCtx, cancelRun := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelRun(nil)
+	defer context.AfterFunc(ctx, func() { cancelRun(errReclaimed) })()
 	var tasks sync.WaitGroup
 	exits, failures := make([]*weirv1.Exit, len(orders)), make([]error, len(orders))
 	for i, order := range orders {
 		tasks.Go(func() {
 			for next := &order; next != nil && failures[i] == nil; {
-				exits[i], next, failures[i] = r.runSlot(ending, *next, allocation.Messages)
+				exits[i], next, failures[i] = r.runSlot(runCtx, *next, allocation.Messages)
 			}
 		})
 	}
@@ -142,38 +142,38 @@ const (
 )
 
 // runSlot runs one task in a slot. It returns the task's exit if it failed, or the order of the task that replaces it.
-func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lost *weirv1.Exit, next *Order, err error) {
+func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lostExit *weirv1.Exit, next *Order, err error) {
 	spec := new(weirv1.TaskSpec)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
 		return nil, nil, fmt.Errorf("read the task spec: %w", err)
 	}
-	statuses := dispatch.NewStatusWriter(r.store, order.Settings.Reports, spec.GetTaskId(), r.logger)
+	statusWriter := dispatch.NewStatusWriter(r.store, order.Settings.Reports, spec.GetTaskId(), r.logger)
 	onStatus := func(status *weirv1.TaskStatus) {
 		if status.GetState() == weirv1.TaskState_TASK_STATE_LOST {
-			lost = status.GetExit()
+			lostExit = status.GetExit()
 		}
-		statuses.SetStatus(status)
+		statusWriter.SetStatus(status)
 	}
 	if messages == nil {
-		r.run(ctx, spec, onStatus, statuses.SetCheckpoint)
-		return lost, nil, nil
+		r.run(ctx, spec, onStatus, statusWriter.SetCheckpoint)
+		return lostExit, nil, nil
 	}
-	running, end := context.WithCancelCause(ctx)
+	taskCtx, end := context.WithCancelCause(ctx)
 	inbox := messages.Inbox(spec.GetTaskId())
 	var replacement []byte
-	var reading sync.WaitGroup
-	reading.Go(func() { replacement = r.awaitReplacement(running, inbox, messageInterval, func() { end(errReplaced) }) })
-	r.run(running, spec, onStatus, statuses.SetCheckpoint)
-	replaced := context.Cause(running) == errReplaced
+	var wg sync.WaitGroup
+	wg.Go(func() { replacement = r.awaitReplacement(taskCtx, inbox, messageInterval, func() { end(errReplaced) }) })
+	r.run(taskCtx, spec, onStatus, statusWriter.SetCheckpoint)
+	replaced := context.Cause(taskCtx) == errReplaced
 	end(nil)
-	reading.Wait()
-	if replacement == nil && (lost != nil || replaced) {
-		waiting, stop := context.WithTimeout(ctx, replacementTimeout)
+	wg.Wait()
+	if replacement == nil && (lostExit != nil || replaced) {
+		waitCtx, stop := context.WithTimeout(ctx, replacementTimeout)
 		defer stop()
-		replacement = r.awaitReplacement(waiting, inbox, replacementInterval, func() {})
+		replacement = r.awaitReplacement(waitCtx, inbox, replacementInterval, func() {})
 	}
 	if ctx.Err() != nil {
-		return lost, nil, nil
+		return lostExit, nil, nil
 	}
 	if replacement == nil {
 		if replacement, err = inbox.Close(ctx); err != nil {
@@ -181,14 +181,14 @@ func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Mess
 		}
 	}
 	if replacement == nil {
-		return lost, nil, nil
+		return lostExit, nil, nil
 	}
 	values, err := ReadOrders(bytes.NewReader(replacement))
 	if err == nil && (len(values) != 1 || len(values[0]) != 1) {
 		err = errors.New("expected exactly one task spec")
 	}
 	if err != nil {
-		return lost, nil, fmt.Errorf("read the spec of the task that replaces task %s: %w", spec.GetTaskId(), err)
+		return lostExit, nil, fmt.Errorf("read the spec of the task that replaces task %s: %w", spec.GetTaskId(), err)
 	}
 	return nil, &values[0][0], nil
 }

@@ -52,24 +52,24 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 
 // runSandbox is the sandbox that the tasks of one run share on this node. It is created on first use.
 type runSandbox struct {
-	mu      sync.Mutex // guards the fields below
-	backing string     // directory for its /tmp and /var/tmp
+	mu         sync.Mutex // guards the fields below
+	backingDir string     // directory for its /tmp and /var/tmp
 	// created lists the run's sandboxes; the last is the current one. One whose init was killed stays open, so that the
 	// PID by which workers refer to it is not reused.
 	created []*sandbox.Sandbox
 }
 
-func (s *runSandbox) get(backing string) (*sandbox.Sandbox, error) {
+func (s *runSandbox) get(backingDir string) (*sandbox.Sandbox, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := len(s.created); n > 0 && s.created[n-1].Alive() {
 		return s.created[n-1], nil
 	}
-	s.backing = backing
-	if err := os.MkdirAll(backing, 0o700); err != nil {
+	s.backingDir = backingDir
+	if err := os.MkdirAll(backingDir, 0o700); err != nil {
 		return nil, err
 	}
-	box, err := sandbox.New(backing)
+	box, err := sandbox.New(backingDir)
 	if err == nil {
 		s.created = append(s.created, box)
 	}
@@ -82,12 +82,12 @@ func (s *runSandbox) close() {
 	for _, box := range s.created {
 		box.Close()
 	}
-	_ = os.RemoveAll(s.backing) // the next agent removes what is left
+	_ = os.RemoveAll(s.backingDir) // the next agent removes what is left
 }
 
-// backingOf returns the directory that stores a run's /tmp and /var/tmp. It is beside the home rather than in it, where
-// the run could replace it with a link.
-func backingOf(user *uid.User) string { return user.Home + ".tmp" }
+// backingDirOf returns the directory that stores a run's /tmp and /var/tmp. It is beside the home rather than in it,
+// where the run could replace it with a link.
+func backingDirOf(user *uid.User) string { return user.Home + ".tmp" }
 
 // sandboxOf returns the sandbox of a run that has acquired a user, or nil if sandboxes are disabled.
 func (u *userPool) sandboxOf(run string) (*sandbox.Sandbox, error) {
@@ -95,9 +95,9 @@ func (u *userPool) sandboxOf(run string) (*sandbox.Sandbox, error) {
 		return nil, nil
 	}
 	u.mu.Lock()
-	t := u.byRun[run]
+	lease := u.byRun[run]
 	u.mu.Unlock()
-	box, err := t.sandbox.get(backingOf(t.user))
+	box, err := lease.sandbox.get(backingDirOf(lease.user))
 	if err != nil {
 		return nil, fmt.Errorf("create the run's sandbox: %w", err)
 	}

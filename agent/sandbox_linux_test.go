@@ -45,25 +45,25 @@ func writePublic(t *testing.T, root, name string) string {
 }
 
 // startSandboxed starts an agent below /tmp whose runs have their own user ids.
-func startSandboxed(t *testing.T, launcher process.Launcher, change func(*Config)) (*stream, *fakeStore) {
+func startSandboxed(t *testing.T, launcher process.Launcher, configure func(*Config)) (*stream, *fakeStore) {
 	t.Helper()
 	dir := publicDir(t)
 	l, store, _ := startAgentWith(t, launcher, func(cfg *Config) {
 		cfg.UserIDs, cfg.Directory, cfg.Storage = testIDs, filepath.Join(dir, "tasks"), "mem://"
 		cfg.Environment = []string{"PATH=/usr/bin:/bin"}
-		if change != nil {
-			change(cfg)
+		if configure != nil {
+			configure(cfg)
 		}
 	})
 	s, _ := l.accept(t)
 	return s, store
 }
 
-// succeeds runs a script as a new task of a run, beside other tasks, and reports whether it exits with code 0.
-func succeeds(t *testing.T, s *stream, run, script string, beside ...*weirv1.TaskSpec) bool {
+// scriptSucceeds runs a script as a new task of a run, beside other tasks, and reports whether it exits with code 0.
+func scriptSucceeds(t *testing.T, s *stream, run, script string, otherTasks ...*weirv1.TaskSpec) bool {
 	t.Helper()
 	spec := commandTask(fmt.Sprintf("%s/%x/1/command/0/1", run, script[max(len(script)-40, 0):]), "sh", "-c", script)
-	s.order(t, nil, append(beside, spec)...)
+	s.sendOrder(t, nil, append(otherTasks, spec)...)
 	exit := s.exit(t, spec.TaskId).GetExit()
 	if exit.GetCode() == 127 {
 		t.Fatalf("%s did not run: %v", script, exit)
@@ -77,19 +77,19 @@ func TestRunsHavePrivateTemporaryDirectoriesAndProcesses(t *testing.T) {
 	name := fmt.Sprint("weir-sandbox-test-", os.Getpid())
 	first := commandTask("a/first/1/command/0/1", "sh", "-c",
 		fmt.Sprintf("touch /tmp/%[1]s /var/tmp/%[1]s /dev/shm/%[1]s; echo ready; while sleep 1; do :; done", name))
-	s.order(t, nil, first)
+	s.sendOrder(t, nil, first)
 	pid := s.awaitRunning(t, first.TaskId)
-	store.await(t, first.TaskId, "stdout: ready")
+	store.awaitLogLine(t, first.TaskId, "stdout: ready")
 	if line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); !strings.Contains(string(line), name) {
 		t.Errorf("the reported PID is that of %q on the host", line)
 	}
 	for _, script := range []string{
 		"test -e /tmp/" + name, "test -e /var/tmp/" + name, "test -e /dev/shm/" + name, `grep -qs 'do :[;] done' /proc/[0-9]*/cmdline`,
 	} {
-		if !succeeds(t, s, "a", script, first) {
+		if !scriptSucceeds(t, s, "a", script, first) {
 			t.Errorf("%s fails in the same run", script)
 		}
-		if succeeds(t, s, "b", script, first) {
+		if scriptSucceeds(t, s, "b", script, first) {
 			t.Errorf("%s succeeds in another run", script)
 		}
 	}
@@ -100,15 +100,15 @@ func TestExitsAreReportedFromASandbox(t *testing.T) {
 	s, store := startSandboxed(t, process.Local{}, nil)
 	for script, want := range map[string]*weirv1.Exit{"exit 7": {Code: 7}, "kill -USR1 $$": {Code: 138, Signal: "SIGUSR1"}} {
 		spec := commandTask(fmt.Sprintf("r%d/s/1/command/0/1", want.Code), "sh", "-c", script)
-		s.order(t, nil, spec)
+		s.sendOrder(t, nil, spec)
 		if got := s.exit(t, spec.TaskId).GetExit(); got.GetCode() != want.Code || got.GetSignal() != want.Signal {
 			t.Errorf("%s ended with %v", script, got)
 		}
 	}
 	graceful := commandTask("g/s/1/command/0/1", "sh", "-c", "trap 'exit 3' TERM; echo ready; while sleep 0.05; do :; done")
-	s.order(t, nil, graceful)
-	store.await(t, graceful.TaskId, "stdout: ready")
-	s.order(t, nil)
+	s.sendOrder(t, nil, graceful)
+	store.awaitLogLine(t, graceful.TaskId, "stdout: ready")
+	s.sendOrder(t, nil)
 	if got := s.exit(t, graceful.TaskId).GetExit(); got.GetCode() != 3 {
 		t.Errorf("a command that handles SIGTERM ended with %v", got)
 	}
@@ -119,7 +119,7 @@ func TestOutOfMemoryIsReportedFromASandbox(t *testing.T) {
 	s, _ := startSandboxed(t, process.Local{Groups: openGroups(t, false)}, nil)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 500000000 /dev/zero | tail")
 	spec.Resources = &weirv1.Resources{MemoryBytes: 32 << 20}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !exit.GetOutOfMemory() {
 		t.Errorf("the command ended with %v", exit)
 	}
@@ -130,7 +130,7 @@ func TestPrivateTmpCountsTowardTheDiskLimit(t *testing.T) {
 	s, _ := startSandboxed(t, process.Local{}, nil)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", "head -c 4000000 /dev/zero >/tmp/large")
 	spec.Resources = &weirv1.Resources{DiskBytes: 2 << 20}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); !strings.Contains(exit.GetMessage(), "disk limit") {
 		t.Errorf("the command ended with %v", exit)
 	}
@@ -145,7 +145,7 @@ func TestSlurmJobsKeepTheHostsNamespaces(t *testing.T) {
 		Spec:   &weirv1.JobSpec{Kind: weirv1.JobKind_JOB_KIND_BATCH, Script: fmt.Appendf(nil, "#!/bin/sh\ntest -e %s && test -e /proc/%d && exit 42", file, os.Getpid())},
 		Layout: &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}},
 	}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId).GetExit(); exit.GetCode() != 42 {
 		t.Errorf("the job ended with %v", exit)
 	}
@@ -165,17 +165,17 @@ func TestFilesPassThroughThePrivateTmp(t *testing.T) {
 		"files":   map[string]string{"exact": "/tmp/weir-result.csv", "pattern": "/tmp/weir-result.*"},
 	})
 	spec.TaskId, spec.Files, spec.InputPaths = "r/s/1/command/0/1", []*weirv1.InputFile{input}, []string{input.Path}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId); len(exit.GetOutputs()) != 2 || exit.Outputs["exact"] != exit.Outputs["pattern"] {
 		t.Errorf("the command ended with %v", exit)
 	}
 }
 
 func TestRunGetsANewSandboxWhenItsInitIsKilled(t *testing.T) {
-	backing := filepath.Join(publicDir(t), "backing")
+	backingDir := filepath.Join(publicDir(t), "backing")
 	var run runSandbox
 	defer run.close()
-	first, err := run.get(backing)
+	first, err := run.get(backingDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestRunGetsANewSandboxWhenItsInitIsKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	process.AwaitChild(first.PID())
-	if second, err := run.get(backing); err != nil || !second.Alive() {
+	if second, err := run.get(backingDir); err != nil || !second.Alive() {
 		t.Errorf("no new sandbox: %v", err)
 	}
 }
@@ -191,10 +191,10 @@ func TestRunGetsANewSandboxWhenItsInitIsKilled(t *testing.T) {
 func TestSandboxCanBeTurnedOff(t *testing.T) {
 	t.Parallel()
 	file := writePublic(t, publicDir(t), "file")
-	for _, off := range []bool{false, true} {
-		s, _ := startSandboxed(t, process.Local{}, func(cfg *Config) { cfg.NoSandbox = off })
-		if visible := succeeds(t, s, "r", "cat "+file); visible != off {
-			t.Errorf("NoSandbox is %t, and the host's /tmp is visible: %t", off, visible)
+	for _, disabled := range []bool{false, true} {
+		s, _ := startSandboxed(t, process.Local{}, func(cfg *Config) { cfg.NoSandbox = disabled })
+		if visible := scriptSucceeds(t, s, "r", "cat "+file); visible != disabled {
+			t.Errorf("NoSandbox is %t, and the host's /tmp is visible: %t", disabled, visible)
 		}
 	}
 }
@@ -230,11 +230,11 @@ func TestRunsCannotReadTheDataOfTheNode(t *testing.T) {
 		cfg.NoSandbox, cfg.Cache, cfg.Storage = true, root+"/cache", "file://"+root+"/store"
 		cfg.Serving, cfg.ExternalGateway, cfg.StopServingOnExit = root+"/serving", true, true
 	})
-	if !succeeds(t, s, "r", "ls "+root) {
+	if !scriptSucceeds(t, s, "r", "ls "+root) {
 		t.Fatal("the parent directory is not readable")
 	}
 	for _, script := range slices.Compact(scripts) {
-		if succeeds(t, s, "r", script) {
+		if scriptSucceeds(t, s, "r", script) {
 			t.Errorf("%s succeeds", script)
 		}
 	}

@@ -39,11 +39,11 @@ func (a *Agent) adoptServing() (outdated []*task) {
 		if r.Version != a.cfg.Version {
 			outdated = append(outdated, t)
 		}
-		owned, err := a.serving.processDir(id).loadDevices()
+		devices, err := a.serving.processDir(id).loadDevices()
 		if err != nil {
 			a.logger.Warn("cannot reserve a serving process's devices; other tasks may get them", "task", id, "error", err)
 		}
-		release := a.devices.Claim(id, owned)
+		release := a.devices.Claim(id, devices)
 		a.supervisors.Go(func() {
 			defer close(t.done)
 			defer cancel(nil)
@@ -173,8 +173,8 @@ func (a *Agent) reportServingExit(ctx context.Context, t *task, pid int, exit *w
 	a.setStatus(t, status)
 }
 
-// survivors returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
-func (a *Agent) survivors() (ids []string) {
+// survivingTasks returns the ids of the tasks that keep running after this agent exits. The caller holds a.mu.
+func (a *Agent) survivingTasks() (ids []string) {
 	if a.cfg.StopServingOnExit {
 		return nil
 	}
@@ -222,10 +222,10 @@ func (a *Agent) upgradeServing(ctx context.Context, outdated []*task) {
 
 // pollUntil returns true when the condition holds, or false if ctx is canceled first. It evaluates the condition with
 // a.mu held.
-func (a *Agent) pollUntil(ctx context.Context, holds func() bool) bool {
+func (a *Agent) pollUntil(ctx context.Context, condition func() bool) bool {
 	for {
 		a.mu.Lock()
-		ok := holds()
+		ok := condition()
 		a.mu.Unlock()
 		if ok {
 			return true

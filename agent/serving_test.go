@@ -54,19 +54,19 @@ func serveTask(index int) *weirv1.TaskSpec {
 func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	served := func(c *Config) { c.Serving, c.ExternalGateway = dir, true }
-	l, store, stop := startAgent(t, served)
+	withServing := func(c *Config) { c.Serving, c.ExternalGateway = dir, true }
+	l, store, stop := startAgent(t, withServing)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	training := &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS}
-	s.order(t, nil, spec, training)
+	s.sendOrder(t, nil, spec, training)
 	pids := make(map[string]uint32)
 	for range 2 {
 		status := s.status(t)
 		pids[status.GetTaskId()] = status.GetPid()
 	}
 	pid := pids[spec.TaskId]
-	store.await(t, spec.TaskId, "stderr: ready")
+	store.awaitLogLine(t, spec.TaskId, "stderr: ready")
 	stop()
 	if !isAlive(pid) {
 		t.Fatal("the serving process exited with its agent")
@@ -74,17 +74,17 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	if isAlive(pids[training.TaskId]) {
 		t.Error("a parameter server outlived its agent")
 	}
-	goodbye := s.goodbye(t)
+	goodbye := s.awaitGoodbye(t)
 	if !slices.Equal(goodbye.GetStaying(), []string{spec.TaskId}) {
 		t.Errorf("goodbye = %v", goodbye)
 	}
 
-	l, second, _ := startAgent(t, served)
+	l, second, _ := startAgent(t, withServing)
 	s, hello := l.accept(t)
 	if tasks := hello.GetTasks(); len(tasks) != 1 || tasks[0].GetTaskId() != spec.TaskId || tasks[0].GetPid() != pid {
 		t.Fatalf("hello of the next agent = %v, want process %d", hello, pid)
 	}
-	s.order(t, nil)
+	s.sendOrder(t, nil)
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetPid() != pid {
 		t.Errorf("exit = %v", exit)
 	}
@@ -94,8 +94,8 @@ func TestServingProcessOutlivesItsAgent(t *testing.T) {
 	if log := second.logLines(spec.TaskId); !slices.Equal(log, []string{"stderr: bye"}) {
 		t.Errorf("log after adoption = %q", log)
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, "tasks", "*")); len(left) > 0 {
-		t.Errorf("left over: %v", left)
+	if leftover, _ := filepath.Glob(filepath.Join(dir, "tasks", "*")); len(leftover) > 0 {
+		t.Errorf("left over: %v", leftover)
 	}
 }
 
@@ -106,9 +106,9 @@ func TestNextAgentReportsExitOfServingProcess(t *testing.T) {
 	l, store, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	pid := s.awaitRunning(t, spec.TaskId)
-	store.await(t, spec.TaskId, "stderr: ready")
+	store.awaitLogLine(t, spec.TaskId, "stderr: ready")
 	stop()
 	if err := syscall.Kill(int(pid), syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -137,13 +137,13 @@ func TestServingProcessOfAnotherReleaseIsReplaced(t *testing.T) {
 	l, _, stop := startAgent(t, served)
 	s, _ := l.accept(t)
 	spec := serveTask(0)
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	s.awaitRunning(t, spec.TaskId)
 	stop()
 
 	l, _, _ = startAgent(t, func(c *Config) { served(c); c.Version, c.StopServingOnExit = "v2", true })
 	s, _ = l.accept(t)
-	s.order(t, nil, spec) // it is replaced only once a leader lists it
+	s.sendOrder(t, nil, spec) // it is replaced only once a leader lists it
 	if exit := s.exit(t, spec.TaskId); exit.GetState() != weirv1.TaskState_TASK_STATE_LOST || !exit.GetExit().GetWithNode() {
 		t.Errorf("exit = %v, want one that is not the task's fault", exit)
 	}
@@ -168,7 +168,7 @@ func TestReusedPIDIsNotAdopted(t *testing.T) {
 	}
 	l, _, _ := startAgent(t, func(c *Config) { c.Serving, c.ExternalGateway = dir, true })
 	s, _ := l.accept(t)
-	s.order(t, nil)
+	s.sendOrder(t, nil)
 	s.exit(t, spec.TaskId)
 	if !isAlive(uint32(other)) {
 		t.Error("an unrelated process was killed")
@@ -204,28 +204,28 @@ func TestGatewayOutlivesItsAgentAndIsReplaced(t *testing.T) {
 	if host, _, err := net.SplitHostPort(address); err != nil || host != "127.0.0.1" {
 		t.Fatalf("hello = %v, want the address of the gateway", hello)
 	}
-	first := s.load(t).GetDeployments()[0].GetWaiting() // its pid
+	firstPID := s.load(t).GetDeployments()[0].GetWaiting() // its pid
 	writeRoutes(t, dir)
 	stop()
-	if !isAlive(first) {
+	if !isAlive(firstPID) {
 		t.Fatal("the gateway exited with the agent")
 	}
 
 	l, _, stop = startAgent(t, func(c *Config) { served(c); c.StopServingOnExit = true })
 	s, hello = l.accept(t)
-	if again := s.load(t).GetDeployments()[0].GetWaiting(); again != first || hello.GetGateway() != address {
-		t.Errorf("after the agent restart, process %d serves at %s; want %d at %s", again, hello.GetGateway(), first, address)
+	if pid := s.load(t).GetDeployments()[0].GetWaiting(); pid != firstPID || hello.GetGateway() != address {
+		t.Errorf("after the agent restart, process %d serves at %s; want %d at %s", pid, hello.GetGateway(), firstPID, address)
 	}
-	if err := syscall.Kill(int(first), syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(int(firstPID), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	second := first
-	for second == first {
-		second = s.load(t).GetDeployments()[0].GetWaiting()
+	secondPID := firstPID
+	for secondPID == firstPID {
+		secondPID = s.load(t).GetDeployments()[0].GetWaiting()
 	}
 	stop()
-	if isAlive(second) {
-		t.Errorf("gateway %d outlived an agent with StopServingOnExit", second)
+	if isAlive(secondPID) {
+		t.Errorf("gateway %d outlived an agent with StopServingOnExit", secondPID)
 	}
 }
 
@@ -235,7 +235,7 @@ func TestGatewayMovesToConfiguredAddress(t *testing.T) {
 	dir := t.TempDir()
 	l, _, stop := startAgent(t, func(c *Config) { c.Serving, c.Version = dir, "v1" })
 	s, hello := l.accept(t)
-	before, first := hello.GetGateway(), s.load(t).GetDeployments()[0].GetWaiting()
+	oldAddress, oldPID := hello.GetGateway(), s.load(t).GetDeployments()[0].GetWaiting()
 	writeRoutes(t, dir)
 	stop()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -249,16 +249,16 @@ func TestGatewayMovesToConfiguredAddress(t *testing.T) {
 	})
 	defer stop()
 	s, hello = l.accept(t)
-	if hello.GetGateway() == before {
-		t.Fatalf("the node still serves at %s", before)
+	if hello.GetGateway() == oldAddress {
+		t.Fatalf("the node still serves at %s", oldAddress)
 	}
-	next := first
-	for next == first {
+	next := oldPID
+	for next == oldPID {
 		next = s.load(t).GetDeployments()[0].GetWaiting()
 	}
 	stored, err := discovery.Find(dir)
 	if err != nil || stored.Address != hello.GetGateway() {
 		t.Errorf("the gateway listens at %+v (%v), but the hello has %s", stored, err, hello.GetGateway())
 	}
-	process.Identify(int(first)).AwaitExit(t.Context().Done())
+	process.Identify(int(oldPID)).AwaitExit(t.Context().Done())
 }

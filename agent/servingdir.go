@@ -65,9 +65,9 @@ func (s *servingDir) processDir(taskID string) processDir {
 	return processDir{filepath.Join(s.path, "tasks", strings.ReplaceAll(taskID, "/", ":"))}
 }
 
-func (r processDir) output() string  { return filepath.Join(r.path, "output") }
-func (r processDir) devices() string { return filepath.Join(r.path, "devices.json") }
-func (r processDir) metrics() string { return filepath.Join(r.path, "task.prom") }
+func (d processDir) output() string  { return filepath.Join(d.path, "output") }
+func (d processDir) devices() string { return filepath.Join(d.path, "devices.json") }
+func (d processDir) metrics() string { return filepath.Join(d.path, "task.prom") }
 
 // processRecord is what the next agent needs to adopt a serving process.
 type processRecord struct {
@@ -80,7 +80,7 @@ type processRecord struct {
 	spec *weirv1.TaskSpec
 }
 
-func (r processDir) write(spec *weirv1.TaskSpec, identity process.Identity, version string) error {
+func (d processDir) write(spec *weirv1.TaskSpec, identity process.Identity, version string) error {
 	text, err := protojson.Marshal(spec)
 	if err != nil {
 		return err
@@ -89,15 +89,15 @@ func (r processDir) write(spec *weirv1.TaskSpec, identity process.Identity, vers
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(r.path, "record.json")
+	path := filepath.Join(d.path, "record.json")
 	if err := os.WriteFile(path+".new", content, 0o600); err != nil { // no fsync: the process does not survive a reboot either
 		return err
 	}
 	return os.Rename(path+".new", path)
 }
 
-func (r processDir) read() (*processRecord, error) {
-	content, err := os.ReadFile(filepath.Join(r.path, "record.json"))
+func (d processDir) read() (*processRecord, error) {
+	content, err := os.ReadFile(filepath.Join(d.path, "record.json"))
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (r processDir) read() (*processRecord, error) {
 }
 
 // remove deletes the directory. The process must have exited.
-func (r processDir) remove() { _ = os.RemoveAll(r.path) } // leftovers are small
+func (d processDir) remove() { _ = os.RemoveAll(d.path) } // leftovers are small
 
 // records returns the records of the processes that earlier agents left running. It deletes unreadable ones; the
 // coordinators stop such a process (Q3).
@@ -131,20 +131,20 @@ func (s *servingDir) records() (known []*processRecord, err error) {
 }
 
 // saveDevices records the devices of a serving process for the next agent. It is called before the process starts.
-func (r processDir) saveDevices(owned []device.Device) error {
-	if len(owned) == 0 {
+func (d processDir) saveDevices(devices []device.Device) error {
+	if len(devices) == 0 {
 		return nil
 	}
-	content, err := json.Marshal(owned)
+	content, err := json.Marshal(devices)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(r.devices(), content, 0o600)
+	return os.WriteFile(d.devices(), content, 0o600)
 }
 
 // loadDevices returns the devices that saveDevices recorded, if any.
-func (r processDir) loadDevices() (owned []device.Device, err error) {
-	content, err := os.ReadFile(r.devices())
+func (d processDir) loadDevices() (owned []device.Device, err error) {
+	content, err := os.ReadFile(d.devices())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -39,7 +39,7 @@ const (
 // checkSoftware returns the software with which a task is about to start, and whether the step has a cached result for
 // it. It returns nil if there is nothing to record. It runs a program that the user has chosen, so the work directory
 // must already belong to the user.
-func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *workdir.Dir) (found *weirv1.Software, hit bool) {
+func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *workdir.Dir) (found *weirv1.Software, cacheHit bool) {
 	check := launch.Spec.GetSoftwareCheck()
 	if check == nil {
 		return nil, false
@@ -77,12 +77,12 @@ func (r *runner) inspect(ctx context.Context, launch process.Launch, w *workdir.
 	view := programView{launch.User, launch.Spec.GetDirectory(), launch.Environment}
 	program := view.program(launch.Arguments[0])
 	var candidates []string
-	if script := view.head(program); strings.HasPrefix(script, "#!") {
+	if script := view.readHead(program); strings.HasPrefix(script, "#!") {
 		candidates = software.Candidates(script)
 	}
 	for _, argument := range launch.Arguments[1:] {
 		if strings.HasSuffix(argument, ".sh") {
-			candidates = append(candidates, software.Candidates(view.head(argument))...)
+			candidates = append(candidates, software.Candidates(view.readHead(argument))...)
 		}
 		candidates = append(candidates, software.Candidates(argument)...)
 	}
@@ -193,13 +193,13 @@ func (v programView) find(name string) string {
 	for _, path := range paths {
 		executable := false
 		if v.read(path, func(_ io.Reader, info os.FileInfo) { executable = info.Mode()&0o111 != 0 }); executable {
-			return v.absolute(path)
+			return v.absPath(path)
 		}
 	}
 	return ""
 }
 
-func (v programView) absolute(path string) string {
+func (v programView) absPath(path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}
@@ -209,11 +209,11 @@ func (v programView) absolute(path string) string {
 // read calls f if the path is a regular file that the task can read.
 func (v programView) read(path string, f func(io.Reader, os.FileInfo)) {
 	_ = v.user.Do(func() error { // A file that cannot be read is treated as absent.
-		info, err := os.Stat(v.absolute(path))
+		info, err := os.Stat(v.absPath(path))
 		if err != nil || !info.Mode().IsRegular() {
 			return err
 		}
-		file, err := os.Open(v.absolute(path))
+		file, err := os.Open(v.absPath(path))
 		if err != nil {
 			return err
 		}
@@ -222,8 +222,8 @@ func (v programView) read(path string, f func(io.Reader, os.FileInfo)) {
 	})
 }
 
-// head returns the beginning of a file.
-func (v programView) head(path string) (text string) {
+// readHead returns the beginning of a file.
+func (v programView) readHead(path string) (text string) {
 	v.read(path, func(file io.Reader, _ os.FileInfo) {
 		content, _ := io.ReadAll(io.LimitReader(file, maxScriptBytes)) // What was read is searched.
 		text = string(content)

@@ -29,7 +29,7 @@ printf 'weir-software\tpython\tfake\troot=%%d,agent=%%d\t/x\nweir-software\tend\
 	finish := func(spec *weirv1.TaskSpec, cached ...string) *weirv1.TaskStatus {
 		t.Helper()
 		spec.SoftwareCheck = &weirv1.SoftwareCheck{Cacheable: true, Cached: cached}
-		s.order(t, nil, spec)
+		s.sendOrder(t, nil, spec)
 		return s.exit(t, spec.TaskId)
 	}
 

@@ -13,8 +13,8 @@ const sysmonSetting = "schedtrace=2147483647"
 func ThrottleSysmon(environment []string) []string {
 	value := "GODEBUG=" + sysmonSetting
 	for _, variable := range environment {
-		if given, ok := strings.CutPrefix(variable, "GODEBUG="); ok && given != "" {
-			value = "GODEBUG=" + sysmonSetting + "," + given // later settings take precedence
+		if existing, ok := strings.CutPrefix(variable, "GODEBUG="); ok && existing != "" {
+			value = "GODEBUG=" + sysmonSetting + "," + existing // later settings take precedence
 		}
 	}
 	return append(environment, value)

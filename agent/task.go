@@ -24,12 +24,12 @@ type task struct {
 	version string
 
 	// Guarded by Agent.mu.
-	process   process.Detached   // set while a detached process runs
-	size      *weirv1.Resources  // overrides the resources in spec
-	status    *weirv1.TaskStatus // nil until the process has started
-	saved     *weirv1.Checkpoint // a command's latest checkpoint
-	ended     bool
-	confirmed bool
+	process    process.Detached   // set while a detached process runs
+	size       *weirv1.Resources  // overrides the resources in spec
+	status     *weirv1.TaskStatus // nil until the process has started
+	checkpoint *weirv1.Checkpoint // a command's latest checkpoint
+	ended      bool
+	confirmed  bool
 }
 
 // startTask starts a task asynchronously. The caller holds a.mu.

@@ -20,29 +20,29 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// stubbornLauncher starts fake processes that exit only on SIGKILL, and records the signals that they get.
-type stubbornLauncher struct {
+// termIgnoringLauncher starts fake processes that exit only on SIGKILL, and records the signals that they get.
+type termIgnoringLauncher struct {
 	mu      sync.Mutex // guards signals
 	signals []syscall.Signal
 }
 
-type stubbornProcess struct {
-	launcher *stubbornLauncher
+type termIgnoringProcess struct {
+	launcher *termIgnoringLauncher
 	killed   chan struct{}
 }
 
-func (s *stubbornLauncher) Start(process.Launch) (process.Process, error) {
-	return stubbornProcess{s, make(chan struct{})}, nil
+func (l *termIgnoringLauncher) Start(process.Launch) (process.Process, error) {
+	return termIgnoringProcess{l, make(chan struct{})}, nil
 }
 
-func (p stubbornProcess) PID() int { return 7 }
+func (p termIgnoringProcess) PID() int { return 7 }
 
-func (p stubbornProcess) Wait() *weirv1.Exit {
+func (p termIgnoringProcess) Wait() *weirv1.Exit {
 	<-p.killed
 	return &weirv1.Exit{Code: 137, Signal: "SIGKILL"}
 }
 
-func (p stubbornProcess) Signal(signal syscall.Signal) {
+func (p termIgnoringProcess) Signal(signal syscall.Signal) {
 	p.launcher.mu.Lock()
 	defer p.launcher.mu.Unlock()
 	p.launcher.signals = append(p.launcher.signals, signal)
@@ -74,16 +74,16 @@ func withVirtualTime(t *testing.T, launcher process.Launcher, test func(t *testi
 }
 
 func TestTaskIsKilledAfterGracePeriod(t *testing.T) {
-	launcher := &stubbornLauncher{}
+	launcher := &termIgnoringLauncher{}
 	withVirtualTime(t, launcher, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
-		s.order(t, nil, &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS})
+		s.sendOrder(t, nil, &weirv1.TaskSpec{TaskId: "r/train/1/ps/0/1", Role: weirv1.Role_ROLE_PS})
 		s.status(t)
 		requestedAt := time.Now()
-		s.order(t, nil)
+		s.sendOrder(t, nil)
 		s.exit(t, "r/train/1/ps/0/1")
-		if took := time.Since(requestedAt); took != workflow.DefaultGrace {
-			t.Errorf("the task was killed after %v, want %v", took, workflow.DefaultGrace)
+		if elapsed := time.Since(requestedAt); elapsed != workflow.DefaultGrace {
+			t.Errorf("the task was killed after %v, want %v", elapsed, workflow.DefaultGrace)
 		}
 		if want := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}; !slices.Equal(launcher.signals, want) {
 			t.Errorf("signals = %v, want %v", launcher.signals, want)
@@ -94,25 +94,25 @@ func TestTaskIsKilledAfterGracePeriod(t *testing.T) {
 func TestHeartbeatIsSentEverySecond(t *testing.T) {
 	withVirtualTime(t, nil, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
-		connected := time.Now()
+		connectedAt := time.Now()
 		for range 10 {
 			if r := s.report(t); r.GetHeartbeat() == nil {
 				t.Errorf("report of an idle agent = %v", r)
 			}
 		}
-		if took := time.Since(connected); took != 10*heartbeatInterval {
-			t.Errorf("10 heartbeats took %v, want %v", took, 10*heartbeatInterval)
+		if elapsed := time.Since(connectedAt); elapsed != 10*heartbeatInterval {
+			t.Errorf("10 heartbeats took %v, want %v", elapsed, 10*heartbeatInterval)
 		}
 	})
 }
 
 func TestReplicaWaitsForItsPort(t *testing.T) {
-	withVirtualTime(t, &stubbornLauncher{}, func(t *testing.T, l *fakeLeader) {
+	withVirtualTime(t, &termIgnoringLauncher{}, func(t *testing.T, l *fakeLeader) {
 		s, _ := l.accept(t)
 		const first, second = "deployment/d/1/serve/0/1", "deployment/d/1/serve/0/2"
-		s.order(t, nil, &weirv1.TaskSpec{TaskId: first, Role: weirv1.Role_ROLE_SERVE})
+		s.sendOrder(t, nil, &weirv1.TaskSpec{TaskId: first, Role: weirv1.Role_ROLE_SERVE})
 		s.status(t)
-		s.order(t, nil, &weirv1.TaskSpec{TaskId: second, Role: weirv1.Role_ROLE_SERVE})
+		s.sendOrder(t, nil, &weirv1.TaskSpec{TaskId: second, Role: weirv1.Role_ROLE_SERVE})
 		if status := s.status(t); status.GetTaskId() != first || status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 			t.Errorf("status before the old replica is gone = %v", status)
 		}

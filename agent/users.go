@@ -27,8 +27,9 @@ type userPool struct {
 	ids uid.Range
 	// dir contains the home directories. All users can traverse it.
 	dir string
-	// locks is the directory through which the agents of one machine share the ids. Each locks one file per id in use.
-	locks string
+	// lockDir is the directory through which the agents of one machine share the ids. Each locks one file per id in
+	// use.
+	lockDir string
 	// noSandbox is why runs share the host's namespaces; nil if they get their own. See openSandboxes.
 	noSandbox error
 
@@ -57,10 +58,10 @@ func openUserPool(ids uid.Range, dir string) (*userPool, error) {
 	if !uid.CanSwitch() {
 		return nil, errors.New("per-run user ids require an agent that runs as root; run it as root, or set --user-ids none")
 	}
-	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), locks: uid.LockDir, byRun: make(map[string]*userLease)}
+	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), lockDir: uid.LockDir, byRun: make(map[string]*userLease)}
 	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // a random start makes early reuse unlikely
 	// A coordinator on this machine looks up ids there, and need not be root.
-	if err := errors.Join(os.MkdirAll(u.locks, 0o711), os.Chmod(u.locks, 0o711), os.Chmod(filepath.Dir(u.locks), 0o711)); err != nil { //nolint:gosec // other users must traverse them
+	if err := errors.Join(os.MkdirAll(u.lockDir, 0o711), os.Chmod(u.lockDir, 0o711), os.Chmod(filepath.Dir(u.lockDir), 0o711)); err != nil { //nolint:gosec // other users must traverse them
 		return nil, err
 	}
 	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil { //nolint:gosec // other users must traverse them
@@ -103,16 +104,16 @@ func (u *userPool) acquire(run string) (user *uid.User, release func(), err erro
 	if u == nil {
 		return nil, func() {}, nil
 	}
-	t, err := u.lease(run, u.dir+"/")
+	lease, err := u.lease(run, u.dir+"/")
 	if err != nil {
 		return nil, nil, fmt.Errorf("allocate a user id for the run: %w", err)
 	}
-	release = sync.OnceFunc(func() { u.release(run, t) })
-	if err := t.setUp(); err != nil {
+	release = sync.OnceFunc(func() { u.release(run, lease) })
+	if err := lease.setUp(); err != nil {
 		release()
 		return nil, nil, fmt.Errorf("create the run's home directory: %w", err)
 	}
-	return t.user, release, nil
+	return lease.user, release, nil
 }
 
 // lease counts one more task of a run, and allocates the next free id if the run has none. The home directory is homes
@@ -167,7 +168,7 @@ func userAt(homes string, id uint32) *uid.User {
 
 // lock locks a user id. It returns nil if this or another agent is using the id.
 func (u *userPool) lock(id uint32) (*os.File, error) {
-	lock, err := os.OpenFile(filepath.Join(u.locks, strconv.FormatUint(uint64(id), 10)), os.O_CREATE|os.O_RDWR, 0o600)
+	lock, err := os.OpenFile(filepath.Join(u.lockDir, strconv.FormatUint(uint64(id), 10)), os.O_CREATE|os.O_RDWR, 0o600)
 	if err == nil && unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return nil, lock.Close()
 	}
@@ -180,7 +181,7 @@ func (u *userPool) lock(id uint32) (*os.File, error) {
 // servingHomes returns the path prefix of those home directories.
 func servingHomes() string { return filepath.Join(os.TempDir(), "weir-serving-") }
 
-func (r processDir) user() string { return filepath.Join(r.path, "user") }
+func (d processDir) user() string { return filepath.Join(d.path, "user") }
 
 // acquireServing allocates a user for the programs of a serving process, and returns the variables that pass it to the
 // process.

@@ -73,7 +73,7 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 
 	// Another run has a file and a process.
 	other := commandTask("other/step/1/command/0/1", "sh", "-c", `echo mine > "$HOME/file"; exec sleep 1000`)
-	s.order(t, nil, other)
+	s.sendOrder(t, nil, other)
 	otherPID := s.awaitRunning(t, other.TaskId)
 
 	attempts := map[string]string{
@@ -90,11 +90,11 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 		"the end of the agent":        fmt.Sprintf("kill -0 %d && echo killed", os.Getpid()),
 		"the passwords of the system": "cat /etc/shadow",
 	}
-	for what, attempt := range attempts {
-		t.Run(what, func(t *testing.T) {
-			id := "thief/" + strings.ReplaceAll(strings.ReplaceAll(what, " ", "-"), "/", "") + "/1/command/0/1"
+	for name, attempt := range attempts {
+		t.Run(name, func(t *testing.T) {
+			id := "thief/" + strings.ReplaceAll(strings.ReplaceAll(name, " ", "-"), "/", "") + "/1/command/0/1"
 			script := fmt.Sprintf(`got=$(%s 2>/dev/null | tr -cd 'a-zA-Z0-9 ' | head -c 100); echo "{\"got\": \"$got\"}" > "$WEIR_OUTPUTS"`, attempt)
-			s.order(t, nil, other, commandTask(id, "sh", "-c", script))
+			s.sendOrder(t, nil, other, commandTask(id, "sh", "-c", script))
 			if exit := s.exit(t, id); exit.GetOutputs()["got"] != `""` {
 				t.Errorf("a command ended with %v", exit)
 			}
@@ -103,13 +103,13 @@ func TestCommandsAreIsolatedFromAgentAndOtherRuns(t *testing.T) {
 
 	// The agent reads outputs with the command's permissions, so symbolic links to its own files expose nothing (SB5).
 	links := commandTask("links/outputs/1/command/0/1", "sh", "-c", fmt.Sprintf(`ln -s %s "$WEIR_OUTPUTS"`, key))
-	s.order(t, nil, other, links)
+	s.sendOrder(t, nil, other, links)
 	if exit := s.exit(t, links.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("$WEIR_OUTPUTS linked to the node's key: %v", exit)
 	}
 	fileOutput := commandSpec(t, map[string]any{"command": []string{"ln", "-s", key, "handed"}, "files": map[string]string{"key": "handed"}})
 	fileOutput.TaskId, fileOutput.Folder = "links/files/1/command/0/1", &weirv1.TaskFolder{}
-	s.order(t, nil, other, fileOutput)
+	s.sendOrder(t, nil, other, fileOutput)
 	if exit := s.exit(t, fileOutput.TaskId); len(exit.GetOutputs()) > 0 || !strings.Contains(exit.GetExit().GetMessage(), "permission denied") {
 		t.Errorf("file output linked to the node's key: %v", exit)
 	}
@@ -126,26 +126,26 @@ func TestRunGetsPrivateUserAndHome(t *testing.T) {
 		touch "$HOME/seen" "$TMPDIR/x"
 		python3 -c 'import getpass, weir; getpass.getuser()' || exit 1
 		echo "{\"read\": \"$(cat "$HOME/shared")\", \"user\": $(id -u), \"groups\": \"$(id -G)\", \"key\": \"$STORE_KEY\"}" > "$WEIR_OUTPUTS"`)
-	s.order(t, nil, waiting, reader)
-	ended := map[string]*weirv1.TaskStatus{}
+	s.sendOrder(t, nil, waiting, reader)
+	exits := map[string]*weirv1.TaskStatus{}
 	for range 2 {
-		exit := s.until(t, "an exit", func(r *weirv1.NodeReport) bool {
+		exit := s.awaitReport(t, "an exit", func(r *weirv1.NodeReport) bool {
 			return r.GetStatus() != nil && r.GetStatus().GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 		}).GetStatus()
-		ended[exit.TaskId] = exit
+		exits[exit.TaskId] = exit
 	}
-	outputs := ended[reader.TaskId].GetOutputs()
+	outputs := exits[reader.TaskId].GetOutputs()
 	var user uint32
 	if err := json.Unmarshal([]byte(outputs["user"]), &user); err != nil || user < testIDs.First || user > testIDs.Last {
-		t.Fatalf("the second step ended with %v", ended[reader.TaskId])
+		t.Fatalf("the second step ended with %v", exits[reader.TaskId])
 	}
 	if outputs["read"] != `"from one"` || outputs["groups"] != fmt.Sprintf("%q", fmt.Sprint(user)) || outputs["key"] != `""` {
 		t.Errorf("outputs = %v", outputs)
 	}
 	stop()
-	left, err := filepath.Glob(filepath.Join(dir, "tasks", "users", fmt.Sprint(user)))
-	if _, inTemp := os.Stat(fmt.Sprintf("/tmp/weir-left-%d", user)); err != nil || len(left) > 0 || !os.IsNotExist(inTemp) {
-		t.Errorf("%v and files in /tmp are left (%v, %v)", left, err, inTemp)
+	leftover, err := filepath.Glob(filepath.Join(dir, "tasks", "users", fmt.Sprint(user)))
+	if _, inTemp := os.Stat(fmt.Sprintf("/tmp/weir-left-%d", user)); err != nil || len(leftover) > 0 || !os.IsNotExist(inTemp) {
+		t.Errorf("%v and files in /tmp are left (%v, %v)", leftover, err, inTemp)
 	}
 }
 
@@ -155,19 +155,19 @@ func TestSecretsAreRedacted(t *testing.T) {
 	s, _ := l.accept(t)
 	spec := commandTask("r/s/1/command/0/1", "sh", "-c", `echo "token $TOKEN"; echo "{\"token\": \"$TOKEN\", \"number\": $PIN}" > "$WEIR_OUTPUTS"`)
 	spec.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Value: []byte("hf_secret")}, {Variable: "PIN", Value: []byte("123456")}}
-	s.order(t, nil, spec)
+	s.sendOrder(t, nil, spec)
 	if outputs := s.exit(t, spec.TaskId).GetOutputs(); outputs["token"] != `"***"` || outputs["number"] != `"***"` {
 		t.Errorf("outputs = %v", outputs)
 	}
-	fails := commandTask("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
-	fails.Secrets = spec.Secrets
-	s.order(t, nil, fails)
-	if message := s.exit(t, fails.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
+	failing := commandTask("r/f/1/command/0/1", "sh", "-c", `printf "cannot log in with $TOKEN" >&2; exit 3`)
+	failing.Secrets = spec.Secrets
+	s.sendOrder(t, nil, failing)
+	if message := s.exit(t, failing.TaskId).GetExit().GetMessage(); message != "cannot log in with ***" {
 		t.Errorf("failure message = %q", message)
 	}
 	missingSecret := commandTask("r/l/1/command/0/1", "true")
 	missingSecret.Secrets = []*weirv1.TaskSecret{{Variable: "TOKEN", Problem: "there is no secret TOKEN"}}
-	s.order(t, nil, missingSecret)
+	s.sendOrder(t, nil, missingSecret)
 	if exit := s.exit(t, missingSecret.TaskId).GetExit(); !exit.GetPermanent() || !strings.Contains(exit.GetMessage(), "there is no secret TOKEN") {
 		t.Errorf("without its secret a task ends with %v", exit)
 	}
@@ -181,8 +181,8 @@ func TestProgramIsFoundWithTheUsersPermissions(t *testing.T) {
 	t.Setenv("PATH", private+":"+os.Getenv("PATH"))
 	l, _, _ := startWithUsers(t)
 	s, _ := l.accept(t)
-	s.order(t, nil, commandTask("run/one/1/command/0/1", "true"))
-	status := s.until(t, "an exit", func(r *weirv1.NodeReport) bool {
+	s.sendOrder(t, nil, commandTask("run/one/1/command/0/1", "true"))
+	status := s.awaitReport(t, "an exit", func(r *weirv1.NodeReport) bool {
 		return r.GetStatus() != nil && r.GetStatus().GetState() != weirv1.TaskState_TASK_STATE_RUNNING
 	}).GetStatus()
 	if status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {

@@ -29,14 +29,14 @@ func TestUnreadableBucketOnlyWarns(t *testing.T) {
 	options := "?use_path_style=true&region=any&endpoint=" + server.URL
 	for _, c := range []struct {
 		name, url, key string
-		fails          bool
+		wantErr        bool
 	}{
 		{name: "no region", url: "s3://scans/a.csv"},
 		{name: "no keys", url: "s3://scans/a.csv" + options},
 		{name: "no keys, glob", url: "s3://scans/*.csv" + options},
 		{name: "denied", url: "s3://scans/a.csv" + options, key: "x"},
 		{name: "denied, folder", url: "s3://scans/2024/" + options, key: "x"},
-		{name: "missing bucket", url: "s3://missing/a.csv" + options, key: "x", fails: true},
+		{name: "missing bucket", url: "s3://missing/a.csv" + options, key: "x", wantErr: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, variable := range os.Environ() {
@@ -52,10 +52,10 @@ func TestUnreadableBucketOnlyWarns(t *testing.T) {
 			t.Setenv("AWS_SECRET_ACCESS_KEY", c.key)
 			parameters := []string{"data=" + c.url}
 			s, err := Prepare(t.Context(), path, parameters)
-			if (err != nil) != c.fails {
-				t.Fatalf("error %v, want one: %v", err, c.fails)
+			if (err != nil) != c.wantErr {
+				t.Fatalf("error %v, want one: %v", err, c.wantErr)
 			}
-			if c.fails {
+			if c.wantErr {
 				return
 			}
 			if !strings.Contains(s.Request.Inputs["data"], "s3://scans/") || len(s.Request.Files) > 0 || !s.Request.Fresh {

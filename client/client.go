@@ -51,25 +51,25 @@ func PrepareOperator(ctx context.Context, path string) (*Submission, error) {
 	return prepare(ctx, path, nil, true, nil)
 }
 
-func prepare(ctx context.Context, path string, parameters []string, operator bool, like *weirv1.Run) (*Submission, error) {
+func prepare(ctx context.Context, path string, parameters []string, operator bool, baseRun *weirv1.Run) (*Submission, error) {
 	if !isPython(path) {
 		text, err := readSpec(path)
 		if err != nil {
 			return nil, err
 		}
-		return prepareText(ctx, path, text, parameters, operator, like)
+		return prepareText(ctx, path, text, parameters, operator, baseRun)
 	}
 	w, err := readPython(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	submission, err := prepareText(ctx, filepath.Join(filepath.Dir(path), w.Name), w.Text, parameters, operator, like)
+	submission, err := prepareText(ctx, filepath.Join(filepath.Dir(path), w.Name), w.Text, parameters, operator, baseRun)
 	return submission, w.mapError(err)
 }
 
 // prepareText is like prepare for a workflow that is already in memory. path need not exist; it is used in messages and
 // to resolve relative paths.
-func prepareText(ctx context.Context, path, text string, parameters []string, operator bool, like *weirv1.Run) (*Submission, error) {
+func prepareText(ctx context.Context, path, text string, parameters []string, operator bool, baseRun *weirv1.Run) (*Submission, error) {
 	declared, err := workflow.ParseInputs(path, text)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	}
 	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: path, Spec: text, Inputs: values, OwnFolders: true}
 	var found inputReport
-	if like != nil && inheritInputs(ctx, declared, values, like) {
+	if baseRun != nil && inheritInputs(ctx, declared, values, baseRun) {
 		operator = true // Allow unset inputs: the cluster fills them in.
 	}
 	for _, input := range declared {
@@ -88,8 +88,8 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 			continue
 		}
 		dir := filepath.Dir(path)
-		value, given := values[input.Name]
-		if given {
+		value, isSet := values[input.Name]
+		if isSet {
 			dir = "."
 		} else {
 			value = input.Default
@@ -113,8 +113,8 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err != nil {
 		return nil, err
 	}
-	if inner := w.DefaultFiles(); len(inner) > 0 {
-		for _, input := range inner {
+	if defaultFiles := w.DefaultFiles(); len(defaultFiles) > 0 {
+		for _, input := range defaultFiles {
 			file, _, _ := strings.Cut(input.Name, "#")
 			name, files, err := findFiles(ctx, filepath.Join(filepath.Dir(path), filepath.Dir(filepath.FromSlash(file))), input.Default, &found)
 			if err != nil {
@@ -143,8 +143,8 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err != nil {
 		return nil, err
 	}
-	found.warnings = append(found.warnings, revertedInputWarnings(w, parameters, like)...)
-	request.Fresh = found.unread // Without digests, a cached step could not notice that the objects have changed.
+	found.warnings = append(found.warnings, revertedInputWarnings(w, parameters, baseRun)...)
+	request.Fresh = found.hasUnreadable // Without digests, a cached step could not notice that the objects have changed.
 	return &Submission{Workflow: w, Request: request, code: code, warnings: found.warnings}, nil
 }
 
@@ -231,12 +231,12 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 	if err := json.Unmarshal([]byte(value), &name); err != nil {
 		return "", nil, err
 	}
-	if _, named := workflow.ParseName(name); named {
+	if _, isRegistryName := workflow.ParseName(name); isRegistryName {
 		return value, nil, nil // The cluster resolves registry names.
 	}
-	full, files, listing, err := listFiles(ctx, dir, name)
+	absPath, files, listing, err := listFiles(ctx, dir, name)
 	if bucket.IsAccessError(err) {
-		found.unread = true
+		found.hasUnreadable = true
 		found.warnings = append(found.warnings, name+": not readable with your own credentials, so the steps read it with the team's or "+
 			"the cluster's; its files and columns are not checked at submission, the run records no content digests for it, "+
 			"and the step cache does not apply to it")
@@ -250,10 +250,10 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 		if found.unsupported == nil {
 			found.unsupported = make(map[string]error)
 		}
-		found.unsupported[full] = listing.Unsupported
+		found.unsupported[absPath] = listing.Unsupported
 		found.warnings = append(found.warnings, "only command steps can use this input: "+listing.Unsupported.Error())
 	}
-	encoded, err := json.Marshal(full)
+	encoded, err := json.Marshal(absPath)
 	return string(encoded), files, err
 }
 
@@ -349,11 +349,11 @@ func (s *Submission) Warnings() []string {
 	}
 	for _, f := range s.code {
 		warnings = append(warnings, f.warnings...)
-		if len(f.large) > 0 {
-			const shown = 3
-			names := strings.Join(f.large[:min(len(f.large), shown)], ", ")
-			if more := len(f.large) - shown; more > 0 {
-				names += fmt.Sprintf(" and %d more", more)
+		if len(f.droppedFiles) > 0 {
+			const maxShown = 3
+			names := strings.Join(f.droppedFiles[:min(len(f.droppedFiles), maxShown)], ", ")
+			if omitted := len(f.droppedFiles) - maxShown; omitted > 0 {
+				names += fmt.Sprintf(" and %d more", omitted)
 			}
 			warnings = append(warnings, fmt.Sprintf("%s not uploaded for commands: the workflow's directory exceeds %d MiB; declare large files as inputs of type 'file', upload another directory with 'code: src', or upload nothing with 'code: none'",
 				names, maxCodeBytes>>20))
@@ -368,7 +368,7 @@ type Progress func(stored, total int64)
 // Store uploads the code and the input files that the cluster's nodes cannot access. Call it before sending s.Request.
 // If it fails, a second call resumes the upload.
 func (s *Submission) Store(ctx context.Context, control weirv1.ControlClient, progress Progress) error {
-	u := newUpload(control, progress)
+	u := newUploader(control, progress)
 	err := u.storeInputs(ctx, s.Request.Files)
 	if err == nil {
 		err = u.storeCode(ctx, s)
@@ -382,18 +382,18 @@ func (s *Submission) Store(ctx context.Context, control weirv1.ControlClient, pr
 // PrepareLike is like Prepare, but inputs that have neither a value nor a default inherit their values from an earlier
 // run. An inherited file that still exists on this machine is hashed again; otherwise the cluster uses its recorded
 // copy.
-func PrepareLike(ctx context.Context, path string, parameters []string, like *weirv1.Run) (*Submission, error) {
-	submission, err := prepare(ctx, path, parameters, false, like)
+func PrepareLike(ctx context.Context, path string, parameters []string, baseRun *weirv1.Run) (*Submission, error) {
+	submission, err := prepare(ctx, path, parameters, false, baseRun)
 	if err == nil {
-		submission.Request.Like = like.GetId()
+		submission.Request.Like = baseRun.GetId()
 	}
 	return submission, err
 }
 
 // inheritInputs adds the inherited values of an earlier run to values. It reports whether it skipped a file input that
 // the cluster has to resolve.
-func inheritInputs(ctx context.Context, declared []workflow.Input, values map[string]string, like *weirv1.Run) (skipped bool) {
-	for _, input := range workflow.InheritedInputs(declared, values, like) {
+func inheritInputs(ctx context.Context, declared []workflow.Input, values map[string]string, baseRun *weirv1.Run) (skipped bool) {
+	for _, input := range workflow.InheritedInputs(declared, values, baseRun) {
 		if input.Kind == workflow.File && !existsLocally(ctx, input.Value) {
 			skipped = true
 			continue
@@ -415,21 +415,21 @@ func existsLocally(ctx context.Context, value string) bool {
 
 // revertedInputWarnings returns a warning for each input that the earlier run overrode and that now reverts to its
 // unchanged default.
-func revertedInputWarnings(w *workflow.Workflow, parameters []string, like *weirv1.Run) (warnings []string) {
-	if like == nil {
+func revertedInputWarnings(w *workflow.Workflow, parameters []string, baseRun *weirv1.Run) (warnings []string) {
+	if baseRun == nil {
 		return nil
 	}
-	earlier, _ := workflow.ParseInputs("", like.GetSpec()) // A run without a valid spec has no inputs to compare.
+	baseInputs, _ := workflow.ParseInputs("", baseRun.GetSpec()) // A run without a valid spec has no inputs to compare.
 	for _, input := range w.Inputs() {
-		before := like.GetInputs()[input.Name]
-		_, named := workflow.ParseName(strings.Trim(input.Default, `"`)) // The run recorded the resolved version, not the name.
-		if input.Default == "" || before == "" || before == input.Value || named && input.Kind == workflow.File ||
+		oldValue := baseRun.GetInputs()[input.Name]
+		_, isRegistryName := workflow.ParseName(strings.Trim(input.Default, `"`)) // The run recorded the resolved version, not the name.
+		if input.Default == "" || oldValue == "" || oldValue == input.Value || isRegistryName && input.Kind == workflow.File ||
 			slices.ContainsFunc(parameters, func(p string) bool { return strings.HasPrefix(p, input.Name+"=") }) ||
-			!slices.ContainsFunc(earlier, func(e workflow.Input) bool { return e.Name == input.Name && e.Default == input.Default }) {
+			!slices.ContainsFunc(baseInputs, func(e workflow.Input) bool { return e.Name == input.Name && e.Default == input.Default }) {
 			continue
 		}
 		warnings = append(warnings, fmt.Sprintf("input %s: using the default %s, but run %d used %.200s; set it with -p to override the default",
-			input.Name, input.Value, like.GetNumber(), before))
+			input.Name, input.Value, baseRun.GetNumber(), oldValue))
 	}
 	return warnings
 }

@@ -30,10 +30,11 @@ type codeDir struct {
 	name  string // the value of the "code" setting; empty for the workflow's directory
 	path  string
 	files []string // relative to path
-	// large lists the files that were dropped to fit the default directory into maxCodeBytes.
-	large []string
-	// followed are the symbolic links among files that are uploaded as their targets; warnings are about the others.
-	followed, warnings []string
+	// droppedFiles lists the files that were dropped to fit the default directory into maxCodeBytes.
+	droppedFiles []string
+	// followedLinks are the symbolic links among files that are uploaded as their targets; warnings are about the
+	// others.
+	followedLinks, warnings []string
 }
 
 // findCode lists the code directories of a workflow's commands. base is the directory of the workflow file.
@@ -121,19 +122,19 @@ func isCompiled(file string) bool {
 
 // limitSize enforces maxCodeBytes. An explicitly chosen directory that is too large is an error. The default, the
 // workflow's own directory, often holds data too, so its largest files are dropped instead.
-func (f *codeDir) limitSize(path string) error {
+func (d *codeDir) limitSize(path string) error {
 	type file struct {
 		name  string
 		bytes int64
 	}
 	var all []file
 	total := int64(0)
-	for _, name := range f.files {
+	for _, name := range d.files {
 		stat := os.Lstat
-		if slices.Contains(f.followed, name) {
+		if slices.Contains(d.followedLinks, name) {
 			stat = os.Stat
 		}
-		if info, err := stat(filepath.Join(f.path, name)); err == nil && info.Mode().IsRegular() {
+		if info, err := stat(filepath.Join(d.path, name)); err == nil && info.Mode().IsRegular() {
 			all = append(all, file{name, info.Size()})
 			total += info.Size()
 		}
@@ -142,15 +143,15 @@ func (f *codeDir) limitSize(path string) error {
 		return nil
 	}
 	slices.SortStableFunc(all, func(a, b file) int { return cmp.Compare(b.bytes, a.bytes) })
-	if f.name == "" {
+	if d.name == "" {
 		for _, file := range all {
 			if total <= maxCodeBytes {
 				break
 			}
 			total -= file.bytes
-			f.large = append(f.large, file.name)
+			d.droppedFiles = append(d.droppedFiles, file.name)
 		}
-		f.files = slices.DeleteFunc(f.files, func(name string) bool { return slices.Contains(f.large, name) })
+		d.files = slices.DeleteFunc(d.files, func(name string) bool { return slices.Contains(d.droppedFiles, name) })
 		return nil
 	}
 	var largest []string
@@ -194,12 +195,12 @@ func listCode(ctx context.Context, path string) ([]string, error) {
 }
 
 func walkCode(root, subdir string) (names []string, err error) {
-	top := filepath.Join(root, subdir) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
-	err = filepath.WalkDir(top, func(path string, entry fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && path != top {
+	start := filepath.Join(root, subdir) + string(filepath.Separator) // WalkDir would not enter a directory that is itself a link.
+	err = filepath.WalkDir(start, func(path string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) && path != start {
 			return nil // deleted during the walk
 		}
-		if err != nil || path == top {
+		if err != nil || path == start {
 			return err
 		}
 		if strings.HasPrefix(entry.Name(), ".") {
@@ -224,37 +225,37 @@ var sourceExtensions = []string{".py", ".sh", ".R", ".jl", ".js", ".rb", ".pl", 
 // followLinks adds the content behind the symbolic links that leave the directory. A link stays a link, with a warning,
 // if its target does not fit, or if it is an absolute link to anything but source files: commands read data or write
 // results through such links.
-func (f *codeDir) followLinks() {
+func (d *codeDir) followLinks() {
 	budget := int64(maxCodeBytes)
-	for _, name := range f.files {
-		if info, err := os.Lstat(filepath.Join(f.path, name)); err == nil && info.Mode().IsRegular() && info.Size() <= largeInput {
+	for _, name := range d.files {
+		if info, err := os.Lstat(filepath.Join(d.path, name)); err == nil && info.Mode().IsRegular() && info.Size() <= largeInput {
 			budget -= info.Size() // Larger files are the first that limitSize drops.
 		}
 	}
-	hidden := func(base string) bool { return strings.HasPrefix(base, ".") || isCompiled(base) }
-	for _, name := range slices.Sorted(slices.Values(f.files)) {
-		link := filepath.Join(f.path, name)
+	isHidden := func(base string) bool { return strings.HasPrefix(base, ".") || isCompiled(base) }
+	for _, name := range slices.Sorted(slices.Values(d.files)) {
+		link := filepath.Join(d.path, name)
 		linkText, err := os.Readlink(link)
-		if err != nil || !cas.IsExternalLink(f.path, name) {
+		if err != nil || !cas.IsExternalLink(d.path, name) {
 			continue
 		}
-		target, err := cas.Follow(f.path, name, cas.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: hidden})
+		target, err := cas.Follow(d.path, name, cas.Limits{Entries: maxLinkedEntries, Bytes: budget, Skip: isHidden})
 		isSource := func(name string) bool { return slices.Contains(sourceExtensions, path.Ext(name)) }
-		if unreadable, ok := errors.AsType[*fs.PathError](err); ok {
-			err = unreadable.Err
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathErr.Err
 		} else if filepath.IsAbs(linkText) && !isSource(name) && !isSource(linkText) && !slices.ContainsFunc(target.Names, isSource) {
 			err = errors.New("the link target is an absolute path that contains no source code")
 		}
 		if err != nil {
-			f.warnings = append(f.warnings, fmt.Sprintf("%s: uploaded as a link, because %v; the link's target must exist on the nodes, and the step "+
-				"cache does not detect changes to it; if it is data, declare it as an input of type 'file'", path.Join(f.name, name), err))
+			d.warnings = append(d.warnings, fmt.Sprintf("%s: uploaded as a link, because %v; the link's target must exist on the nodes, and the step "+
+				"cache does not detect changes to it; if it is data, declare it as an input of type 'file'", path.Join(d.name, name), err))
 			continue
 		}
 		if filepath.IsAbs(linkText) && len(target.Names) > 0 {
-			f.warnings = append(f.warnings, fmt.Sprintf("%s: uploaded as a copy, so files that a step writes there do not reach %s; "+
-				"write to the absolute path directly", path.Join(f.name, name), linkText))
+			d.warnings = append(d.warnings, fmt.Sprintf("%s: uploaded as a copy, so files that a step writes there do not reach %s; "+
+				"write to the absolute path directly", path.Join(d.name, name), linkText))
 		}
 		budget -= target.Bytes
-		f.files, f.followed = append(f.files, target.Names...), append(f.followed, target.Links...)
+		d.files, d.followedLinks = append(d.files, target.Names...), append(d.followedLinks, target.Links...)
 	}
 }

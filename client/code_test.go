@@ -38,7 +38,7 @@ func uploadedCopy(t *testing.T, path string) (string, []string) {
 	f, err := readCodeDir(t.Context(), "", path, nil, nil)
 	var packed bytes.Buffer
 	copied := t.TempDir()
-	if err := errors.Join(err, cas.ArchiveRemaining(&packed, f.path, f.files, f.followed...), cas.Unpack(&packed, copied)); err != nil {
+	if err := errors.Join(err, cas.ArchiveRemaining(&packed, f.path, f.files, f.followedLinks...), cas.Unpack(&packed, copied)); err != nil {
 		t.Fatal(err)
 	}
 	return copied, f.warnings

@@ -35,12 +35,12 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 		if bucket.IsURL(name) {
 			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; declare the URL as a workflow input of type 'file'", name)
 		}
-		full, found, listing, err := listFiles(ctx, ".", name)
+		absPath, found, listing, err := listFiles(ctx, ".", name)
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
 			return nil, nil, err
 		}
 		root := found[0].GetPath() // The loop climbs to the top-level entry of the named directory.
-		for range len(source.Relative(full, root)) - 1 {
+		for range len(source.Relative(absPath, root)) - 1 {
 			root = filepath.Dir(root)
 		}
 		files, warnings, roots = append(files, found...), append(warnings, listing.Warnings...), append(roots, root)
@@ -59,7 +59,7 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, dir string, f
 		set.Digest, set.Bytes = files[0].GetSha256(), int64(files[0].GetBytes())
 	} else {
 		members := make([]string, len(files))
-		u := newUpload(control, progress)
+		u := newUploader(control, progress)
 		for i, file := range files {
 			members[i] = strings.Join(source.Relative(dir, file.GetPath()), "/")
 			u.total += int64(file.GetBytes())
@@ -86,7 +86,7 @@ func DataVersion(set File) (*weirv1.NamedVersion, error) {
 }
 
 // archive uploads the given members of dir as one archive.
-func (u *upload) archive(ctx context.Context, dir string, members []string) (cas.Ref, error) {
+func (u *uploader) archive(ctx context.Context, dir string, members []string) (cas.Ref, error) {
 	// Spool to disk: the archive is written faster than it is sent, and may not fit in memory.
 	packed, err := os.CreateTemp("", "weir-data-*")
 	if err != nil {

@@ -94,8 +94,8 @@ func TestDialSelectsClusterTokenAndTeam(t *testing.T) {
 			for name, value := range c.environment {
 				t.Setenv(name, value)
 			}
-			dialing, cancel := context.WithCancel(t.Context())
-			conn, err := client.Dial(dialing, c.cfg)
+			dialCtx, cancel := context.WithCancel(t.Context())
+			conn, err := client.Dial(dialCtx, c.cfg)
 			cancel() // The connection outlives this context.
 			if err != nil {
 				t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 // StoreOperator uploads a workflow's code and default input files, and returns the version that registers it as an
 // operator. The version is self-contained: it does not depend on the local directory.
 func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlClient, progress Progress) (*weirv1.NamedVersion, error) {
-	u := newUpload(control, progress)
+	u := newUploader(control, progress)
 	if err := u.storeCode(ctx, s); err != nil {
 		return nil, fmt.Errorf("upload the workflow's code: %w", err)
 	}

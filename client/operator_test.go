@@ -45,8 +45,8 @@ steps:
 	if err != nil {
 		t.Fatal(err)
 	}
-	if needed, err := cas.References(version.Value); err != nil || len(needed) != 3 {
-		t.Errorf("the version references %v, %v; want 3 objects", needed, err)
+	if refs, err := cas.References(version.Value); err != nil || len(refs) != 3 {
+		t.Errorf("the version references %v, %v; want 3 objects", refs, err)
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
@@ -79,11 +79,11 @@ steps:
 				continue
 			}
 			found = true
-			pos := filepath.Join(t.TempDir(), "code")
-			if err := c.objects.Fetch(t.Context(), cas.File{Folder: true, Digest: code.Content.Digest}, pos); err != nil {
+			dest := filepath.Join(t.TempDir(), "code")
+			if err := c.objects.Fetch(t.Context(), cas.File{Folder: true, Digest: code.Content.Digest}, dest); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := os.Stat(filepath.Join(pos, file)); err != nil {
+			if _, err := os.Stat(filepath.Join(dest, file)); err != nil {
 				t.Errorf("code %q: %v", setting, err)
 			}
 		}

@@ -118,19 +118,19 @@ func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 	for _, step := range steps {
 		module, class, isClass := strings.Cut(workflow.ClassOf(step), ":")
 		codeSetting, _ := workflow.CodeOf(step)
-		pos := slices.IndexFunc(code, func(f codeDir) bool { return f.name == workflow.CodeFolder("", codeSetting) })
-		if !isClass || pos < 0 {
+		index := slices.IndexFunc(code, func(f codeDir) bool { return f.name == workflow.CodeFolder("", codeSetting) })
+		if !isClass || index < 0 {
 			continue
 		}
-		f := code[pos]
-		wanted := strings.ReplaceAll(module, ".", "/")
+		f := code[index]
+		modulePath := strings.ReplaceAll(module, ".", "/")
 		var modules []string
 		for _, file := range f.files {
 			name, isModule := strings.CutSuffix(filepath.ToSlash(file), ".py")
 			if !isModule {
 				continue
 			}
-			if modules = append(modules, name); name != wanted && name != wanted+"/__init__" {
+			if modules = append(modules, name); name != modulePath && name != modulePath+"/__init__" {
 				continue
 			}
 			content, err := os.ReadFile(filepath.Join(f.path, file))
@@ -138,7 +138,7 @@ func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 				return err
 			}
 			if regexp.MustCompile(`\b` + regexp.QuoteMeta(class) + `\b`).Match(content) {
-				wanted = ""
+				modulePath = ""
 				break
 			}
 			var classes []string
@@ -147,8 +147,8 @@ func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 			}
 			return fmt.Errorf("step %s: model.class: %s has no class %s (available: %s)", step.GetName(), file, class, strings.Join(classes, ", "))
 		}
-		if similar := workflow.Closest(wanted, modules); wanted != "" && similar != "" {
-			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)", step.GetName(), wanted, strings.ReplaceAll(similar, "/", "."), class)
+		if similar := workflow.Closest(modulePath, modules); modulePath != "" && similar != "" {
+			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)", step.GetName(), modulePath, strings.ReplaceAll(similar, "/", "."), class)
 		}
 	}
 	return nil

@@ -26,17 +26,17 @@ func (l fakeLeader) FindObjects(context.Context, *weirv1.FindObjectsRequest, ...
 func TestRefusalExplainsOldLeader(t *testing.T) {
 	old, invalid := status.Error(codes.Unimplemented, ""), status.Error(codes.InvalidArgument, `unknown field "each"`)
 	for _, c := range []struct {
-		objects, refusal error
-		named            bool
+		findErr, submitErr error
+		wantHint           bool
 	}{
 		{old, invalid, true},
 		{nil, invalid, false},
 		{old, status.Error(codes.ResourceExhausted, "no node has 64 CPU"), false},
 	} {
-		got := Refusal(t.Context(), fakeLeader{findErr: c.objects}, c.refusal)
-		if status.Code(got) != status.Code(c.refusal) || !strings.Contains(got.Error(), status.Convert(c.refusal).Message()) ||
-			strings.Contains(got.Error(), "older release") != c.named {
-			t.Errorf("%v becomes %v", c.refusal, got)
+		got := Refusal(t.Context(), fakeLeader{findErr: c.findErr}, c.submitErr)
+		if status.Code(got) != status.Code(c.submitErr) || !strings.Contains(got.Error(), status.Convert(c.submitErr).Message()) ||
+			strings.Contains(got.Error(), "older release") != c.wantHint {
+			t.Errorf("%v becomes %v", c.submitErr, got)
 		}
 	}
 }

@@ -15,8 +15,8 @@ import (
 // inputReport collects the warnings and limitations found while resolving input files.
 type inputReport struct {
 	warnings []string
-	// unread is set if the client has no access to some input, so that the run records no digests for it.
-	unread bool
+	// hasUnreadable is set if the client has no access to some input, so that the run records no digests for it.
+	hasUnreadable bool
 	// unsupported maps an input's absolute name to the reason why it cannot be read as a table.
 	unsupported map[string]error
 }
@@ -45,10 +45,10 @@ func tablesOf(step *weirv1.Step) (names []string) {
 }
 
 // checkTables rejects steps that would read an unsupported table.
-func (f *inputReport) checkTables(steps []*weirv1.Step) error {
+func (r *inputReport) checkTables(steps []*weirv1.Step) error {
 	for _, step := range steps {
 		for _, name := range tablesOf(step) {
-			if err := f.unsupported[name]; err != nil {
+			if err := r.unsupported[name]; err != nil {
 				return fmt.Errorf("step %s: %w", step.GetName(), err)
 			}
 		}

@@ -33,15 +33,15 @@ const (
 	digestsPerRequest = 10_000
 )
 
-// upload stores content through the coordinators.
-type upload struct {
+// uploader stores content through the coordinators.
+type uploader struct {
 	control       weirv1.ControlClient
 	progress      Progress
 	stored, total int64
 }
 
-func newUpload(cluster weirv1.ControlClient, progress Progress) *upload {
-	return &upload{control: timeoutClient{cluster}, progress: progress}
+func newUploader(cluster weirv1.ControlClient, progress Progress) *uploader {
+	return &uploader{control: timeoutClient{cluster}, progress: progress}
 }
 
 // timeoutClient adds a deadline to blob store calls, so that an unresponsive store is reported to the user. Without
@@ -50,35 +50,35 @@ type timeoutClient struct{ weirv1.ControlClient }
 
 const storeTimeout = time.Minute
 
-func (p timeoutClient) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
+func (c timeoutClient) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout+control.TimeToSend(request))
 	defer cancel()
-	return p.ControlClient.StoreObjects(ctx, request, options...)
+	return c.ControlClient.StoreObjects(ctx, request, options...)
 }
 
-func (p timeoutClient) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest, options ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
+func (c timeoutClient) FindObjects(ctx context.Context, request *weirv1.FindObjectsRequest, options ...grpc.CallOption) (*weirv1.FindObjectsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	return p.ControlClient.FindObjects(ctx, request, options...)
+	return c.ControlClient.FindObjects(ctx, request, options...)
 }
 
 // Upload stores files under their digests and marks them as stored. It fails if a file has changed since it was hashed.
 func Upload(ctx context.Context, control weirv1.ControlClient, files []*weirv1.InputFile, progress Progress) error {
-	u := newUpload(control, progress)
+	u := newUploader(control, progress)
 	return u.store(ctx, files)
 }
 
 // storeInputs uploads the small input files, and the large ones that some node cannot access.
-func (u *upload) storeInputs(ctx context.Context, files []*weirv1.InputFile) error {
+func (u *uploader) storeInputs(ctx context.Context, files []*weirv1.InputFile) error {
 	files = slices.DeleteFunc(slices.Clone(files), func(f *weirv1.InputFile) bool { return bucket.IsURL(f.GetPath()) })
 	slices.SortStableFunc(files, func(a, b *weirv1.InputFile) int { return cmp.Compare(a.GetBytes(), b.GetBytes()) })
-	small, total := 0, uint64(0)
-	for small < min(len(files), smallFiles) && total+files[small].GetBytes() <= smallBytes {
-		total += files[small].GetBytes()
-		small++
+	numSmall, total := 0, uint64(0)
+	for numSmall < min(len(files), smallFiles) && total+files[numSmall].GetBytes() <= smallBytes {
+		total += files[numSmall].GetBytes()
+		numSmall++
 	}
-	wanted := files[:small:small]
-	if large := files[small:]; len(large) > 0 {
+	toUpload := files[:numSmall:numSmall]
+	if large := files[numSmall:]; len(large) > 0 {
 		located, err := u.control.LocateFiles(ctx, &weirv1.LocateFilesRequest{Files: large})
 		if isUnimplemented(err) {
 			return nil
@@ -88,11 +88,11 @@ func (u *upload) storeInputs(ctx context.Context, files []*weirv1.InputFile) err
 		}
 		for _, i := range located.GetAbsent() {
 			if int(i) < len(large) {
-				wanted = append(wanted, large[i])
+				toUpload = append(toUpload, large[i])
 			}
 		}
 	}
-	return u.store(ctx, wanted)
+	return u.store(ctx, toUpload)
 }
 
 // isUnimplemented reports whether err comes from a cluster of the first release, which has no upload API and reads
@@ -114,7 +114,7 @@ func Refusal(ctx context.Context, control weirv1.ControlClient, err error) error
 
 // store uploads the files that the blob store lacks. It uses many bounded requests, so that an interruption loses
 // little work.
-func (u *upload) store(ctx context.Context, files []*weirv1.InputFile) error {
+func (u *uploader) store(ctx context.Context, files []*weirv1.InputFile) error {
 	missing, err := u.missing(ctx, files)
 	if isUnimplemented(err) {
 		return nil
@@ -171,7 +171,7 @@ func changedError(path string) error {
 	return fmt.Errorf("%s changed during the upload; submit again when no process is writing to it", path)
 }
 
-func (u *upload) addProgress(stored int64) {
+func (u *uploader) addProgress(stored int64) {
 	u.stored += stored
 	if u.progress != nil {
 		u.progress(u.stored, u.total)
@@ -179,7 +179,7 @@ func (u *upload) addProgress(stored int64) {
 }
 
 // missing returns the files whose content is not stored, deduplicated by digest.
-func (u *upload) missing(ctx context.Context, files []*weirv1.InputFile) (missing []*weirv1.InputFile, err error) {
+func (u *uploader) missing(ctx context.Context, files []*weirv1.InputFile) (missing []*weirv1.InputFile, err error) {
 	byDigest := make(map[string]*weirv1.InputFile)
 	var digests []string
 	for _, file := range files {
@@ -202,7 +202,7 @@ func (u *upload) missing(ctx context.Context, files []*weirv1.InputFile) (missin
 	return missing, nil
 }
 
-func (u *upload) storeLarge(ctx context.Context, file *weirv1.InputFile) error {
+func (u *uploader) storeLarge(ctx context.Context, file *weirv1.InputFile) error {
 	content, err := os.Open(file.GetPath())
 	if err != nil {
 		return err
@@ -215,9 +215,9 @@ func (u *upload) storeLarge(ctx context.Context, file *weirv1.InputFile) error {
 	return err
 }
 
-// storeStream uploads content of any length in chunks, and then joins the chunks into one object. If expected is not
+// storeStream uploads content of any length in chunks, and then joins the chunks into one object. If wantDigest is not
 // empty and differs from the content's digest, the join is skipped; the caller must check the returned digest.
-func (u *upload) storeStream(ctx context.Context, content io.Reader, expected string) (cas.Ref, error) {
+func (u *uploader) storeStream(ctx context.Context, content io.Reader, wantDigest string) (cas.Ref, error) {
 	hash := sha256.New()
 	var digests []string
 	var ref cas.Ref
@@ -246,7 +246,7 @@ func (u *upload) storeStream(ctx context.Context, content io.Reader, expected st
 		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{{}}})
 		return ref, err
 	}
-	if len(digests) == 1 || expected != "" && ref.Digest != expected {
+	if len(digests) == 1 || wantDigest != "" && ref.Digest != wantDigest {
 		return ref, nil
 	}
 	_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Joined: []*weirv1.JoinedObject{{
@@ -256,7 +256,7 @@ func (u *upload) storeStream(ctx context.Context, content io.Reader, expected st
 }
 
 // storeChunks uploads the chunks that the blob store lacks.
-func (u *upload) storeChunks(ctx context.Context, chunks [][]byte, digests []string) error {
+func (u *uploader) storeChunks(ctx context.Context, chunks [][]byte, digests []string) error {
 	found, err := u.control.FindObjects(ctx, &weirv1.FindObjectsRequest{Digests: digests})
 	if err != nil {
 		return err
@@ -281,11 +281,11 @@ func (u *upload) storeChunks(ctx context.Context, chunks [][]byte, digests []str
 }
 
 // storeCode uploads the submission's code directories and adds them to its request.
-func (u *upload) storeCode(ctx context.Context, s *Submission) error {
+func (u *uploader) storeCode(ctx context.Context, s *Submission) error {
 	s.Request.Code = nil
 	for _, f := range s.code {
 		var packed bytes.Buffer
-		if err := cas.ArchiveRemaining(&packed, f.path, f.files, f.followed...); err != nil {
+		if err := cas.ArchiveRemaining(&packed, f.path, f.files, f.followedLinks...); err != nil {
 			return err
 		}
 		u.total += int64(packed.Len())

@@ -176,8 +176,8 @@ func TestCodeSizeLimit(t *testing.T) {
 	}
 	// The default directory may hold data, so large files are dropped instead of rejected.
 	f, err := readCodeDir(t.Context(), "", dir, nil, nil)
-	if err != nil || !slices.Equal(f.files, []string{"train.py"}) || !slices.Equal(f.large, []string{"model.bin"}) {
-		t.Errorf("by default: %q without %q, %v", f.files, f.large, err)
+	if err != nil || !slices.Equal(f.files, []string{"train.py"}) || !slices.Equal(f.droppedFiles, []string{"model.bin"}) {
+		t.Errorf("by default: %q without %q, %v", f.files, f.droppedFiles, err)
 	}
 	_, err = readCodeDir(t.Context(), "src", dir, nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "model.bin (64 MiB)") || !strings.Contains(err.Error(), "code: none") {

@@ -26,12 +26,12 @@ type batcher struct {
 	maxBodyBytes int
 	cache        *modelCache
 
-	mu      sync.Mutex // guards the fields below, and the cost estimates of all models
-	queue   *queue.Queue[flow, *job]
-	working int // slots in use
-	large   int // slots used by large requests
-	slow    int // slots used by large or slow requests
-	jobs    int // requests being computed
+	mu          sync.Mutex // guards the fields below, and the cost estimates of all models
+	queue       *queue.Queue[flow, *job]
+	activeSlots int // slots in use
+	largeSlots  int // slots used by large requests
+	slowSlots   int // slots used by large or slow requests
+	jobs        int // requests being computed
 }
 
 // flow is the unit of fair queuing. Each model has one for small requests and one for large requests.
@@ -86,11 +86,11 @@ func (j *job) release() {
 
 // timings records the phases of a job.
 type timings struct {
-	// began is when computation started. It equals arrived if the job was never computed.
-	arrived, began                 time.Time
-	decoding, predicting, encoding time.Duration
-	// computed is the job's share of its batch's computation time.
-	computed time.Duration
+	// startedAt is when computation started. It equals arrivedAt if the job was never computed.
+	arrivedAt, startedAt                time.Time
+	decodeTime, predictTime, encodeTime time.Duration
+	// computeTime is the job's share of its batch's computation time.
+	computeTime time.Duration
 }
 
 const (
@@ -116,32 +116,32 @@ func newBatcher(slots, maxBodyBytes int, cache *modelCache) *batcher {
 }
 
 // do runs a job, after queuing it if no slot is free, and returns its error.
-func (d *batcher) do(j *job) error {
-	bytes := uncompressedSize(j.request, d.maxBodyBytes)
+func (b *batcher) do(j *job) error {
+	bytes := uncompressedSize(j.request, b.maxBodyBytes)
 	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes}
 	if j.Flow.isLarge {
 		j.memory = memoryPerByte * bytes
 	}
-	d.mu.Lock()
+	b.mu.Lock()
 	j.Cost = time.Duration(float64(bytes+1) * j.model.costPerByte(j.Flow.isLarge))
 	j.isSlow = j.Flow.isLarge || j.Cost > fastThreshold
 	// A fast request may bypass the queue: if a slot is free, every queued request is either slow or waiting for a
 	// serial model.
-	if (d.queue.Len() == 0 || !j.isSlow) && d.hasSlot(j) {
-		d.queue.Begin(j.Flow, j.Cost)
-		d.acquire(j, 1)
-		d.mu.Unlock()
-		var alone [1]*item
-		alone[0] = &j.item
-		d.runBatch(alone[:])
+	if (b.queue.Len() == 0 || !j.isSlow) && b.hasSlot(j) {
+		b.queue.Begin(j.Flow, j.Cost)
+		b.acquire(j, 1)
+		b.mu.Unlock()
+		var single [1]*item
+		single[0] = &j.item
+		b.runBatch(single[:])
 		return j.err
 	}
-	if deadline, ok := j.ctx.Deadline(); ok && time.Until(deadline) < d.queue.Time()/time.Duration(d.slots) {
-		d.mu.Unlock()
+	if deadline, ok := j.ctx.Deadline(); ok && time.Until(deadline) < b.queue.Time()/time.Duration(b.slots) {
+		b.mu.Unlock()
 		return errBusy
 	}
-	removed, ok := d.queue.Add(&j.item)
-	d.mu.Unlock()
+	removed, ok := b.queue.Add(&j.item)
+	b.mu.Unlock()
 	for _, other := range removed {
 		other.Value.err = errBusy
 		other.Value.ready <- nil
@@ -151,16 +151,16 @@ func (d *batcher) do(j *job) error {
 	}
 	select {
 	case batch := <-j.ready:
-		return d.runIfLeader(j, batch)
+		return b.runIfLeader(j, batch)
 	case <-j.ctx.Done():
 	}
-	d.mu.Lock()
-	dequeued := d.queue.Remove(&j.item)
-	d.mu.Unlock()
+	b.mu.Lock()
+	dequeued := b.queue.Remove(&j.item)
+	b.mu.Unlock()
 	if dequeued {
 		return j.ctx.Err()
 	}
-	return d.runIfLeader(j, <-j.ready) // The job is already part of a batch.
+	return b.runIfLeader(j, <-j.ready) // The job is already part of a batch.
 }
 
 // uncompressedSize estimates the decompressed size of a request's body, capped at limit. A gzip stream ends with that
@@ -184,86 +184,86 @@ const assumedCompressionRatio = 10
 var errBusy = protocol.Errorf(http.StatusTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
 
 // runIfLeader computes the batch, if j was handed one, and returns j's error.
-func (d *batcher) runIfLeader(j *job, batch []*item) error {
+func (b *batcher) runIfLeader(j *job, batch []*item) error {
 	if batch != nil {
-		d.runBatch(batch)
+		b.runBatch(batch)
 	}
 	return j.err
 }
 
 // hasSlot reports whether j can start now. The caller holds mu.
-func (d *batcher) hasSlot(j *job) bool {
-	if d.working > d.slots || j.isSlow && d.slow >= d.slots || j.model.isSerial && j.model.working > 0 {
+func (b *batcher) hasSlot(j *job) bool {
+	if b.activeSlots > b.slots || j.isSlow && b.slowSlots >= b.slots || j.model.isSerial && j.model.activeSlots > 0 {
 		return false
 	}
 	// One large request is always admitted. Otherwise it would starve if models used all the memory.
-	return !j.Flow.isLarge || d.large == 0 || d.cache.fits(j.memory)
+	return !j.Flow.isLarge || b.largeSlots == 0 || b.cache.fits(j.memory)
 }
 
 // acquire takes one slot for a batch of count jobs like j. The caller holds mu.
-func (d *batcher) acquire(j *job, count int) {
-	d.working++
-	j.model.working++
-	d.jobs += count
+func (b *batcher) acquire(j *job, count int) {
+	b.activeSlots++
+	j.model.activeSlots++
+	b.jobs += count
 	if j.isSlow {
-		d.slow++
+		b.slowSlots++
 	}
 	if j.Flow.isLarge {
-		d.large++
-		d.cache.claim(j.memory)
+		b.largeSlots++
+		b.cache.claim(j.memory)
 	}
 }
 
 // runBatch computes a batch, releases its slot and starts the next batches. It runs on the goroutine of the batch's
 // first job, and wakes the others when it is done.
-func (d *batcher) runBatch(batch []*item) {
+func (b *batcher) runBatch(batch []*item) {
 	first := batch[0].Value
-	began := time.Now()
-	compute(batch, d.maxBodyBytes)
-	took := time.Since(began)
+	start := time.Now()
+	compute(batch, b.maxBodyBytes)
+	elapsed := time.Since(start)
 	for _, item := range batch {
-		item.Value.times.computed = took / time.Duration(len(batch))
+		item.Value.times.computeTime = elapsed / time.Duration(len(batch))
 	}
 
-	d.mu.Lock()
+	b.mu.Lock()
 	var expected time.Duration
 	var bytes int64
 	for _, item := range batch {
 		expected += item.Cost
 		bytes += item.Bytes
 	}
-	d.queue.Done(first.Flow, expected, took)
-	first.model.updateCost(first.Flow.isLarge, float64(took)/float64(bytes+int64(len(batch))))
-	d.working--
-	first.model.working--
-	d.jobs -= len(batch)
+	b.queue.Done(first.Flow, expected, elapsed)
+	first.model.updateCost(first.Flow.isLarge, float64(elapsed)/float64(bytes+int64(len(batch))))
+	b.activeSlots--
+	first.model.activeSlots--
+	b.jobs -= len(batch)
 	if first.isSlow {
-		d.slow--
+		b.slowSlots--
 	}
 	if first.Flow.isLarge {
-		d.large--
-		d.cache.unclaim(first.memory)
+		b.largeSlots--
+		b.cache.releaseClaim(first.memory)
 	}
 	var next [][]*item
-	for d.queue.Len() > 0 {
-		batch := d.queue.Next(nil, func(first *item, waiting int) int {
+	for b.queue.Len() > 0 {
+		batch := b.queue.Next(nil, func(first *item, waiting int) int {
 			switch {
-			case !d.hasSlot(first.Value):
+			case !b.hasSlot(first.Value):
 				return 0
 			case first.Flow.isLarge:
 				return 1
 			case first.Value.model.isSerial:
 				return min(waiting, maxBatchSize)
 			}
-			return min((waiting+d.slots-1)/d.slots, maxBatchSize)
+			return min((waiting+b.slots-1)/b.slots, maxBatchSize)
 		})
 		if batch == nil {
 			break
 		}
-		d.acquire(batch[0].Value, len(batch))
+		b.acquire(batch[0].Value, len(batch))
 		next = append(next, batch)
 	}
-	d.mu.Unlock()
+	b.mu.Unlock()
 	for _, batch := range next {
 		batch[0].Value.ready <- batch
 	}
@@ -273,17 +273,17 @@ func (d *batcher) runBatch(batch []*item) {
 }
 
 // isIdle reports whether a CPU is free for low-priority work, such as shadow requests.
-func (d *batcher) isIdle() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.queue.Len() == 0 && d.working < d.slots
+func (b *batcher) isIdle() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.queue.Len() == 0 && b.activeSlots < b.slots
 }
 
 // load returns the number of running and queued requests.
-func (d *batcher) load() (working, waiting int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.jobs, d.queue.Len()
+func (b *batcher) load() (running, waiting int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.jobs, b.queue.Len()
 }
 
 // costPerByte returns the estimated nanoseconds per byte of a request.
@@ -303,17 +303,17 @@ func sizeClass(isLarge bool) int {
 // costEstimate is an exponential moving average of nanoseconds per request byte.
 type costEstimate float64
 
-func (p costEstimate) value() float64 {
-	if p == 0 {
+func (e costEstimate) value() float64 {
+	if e == 0 {
 		return initialCostPerByte
 	}
-	return float64(p)
+	return float64(e)
 }
 
-func (p *costEstimate) update(measured float64) {
-	const share = 0.1
-	if *p == 0 {
-		*p = costEstimate(measured)
+func (e *costEstimate) update(measured float64) {
+	const weight = 0.1
+	if *e == 0 {
+		*e = costEstimate(measured)
 	}
-	*p = costEstimate(math.FMA(share, measured-float64(*p), float64(*p)))
+	*e = costEstimate(math.FMA(weight, measured-float64(*e), float64(*e)))
 }

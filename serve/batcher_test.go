@@ -45,17 +45,17 @@ func newSlowModel(t *testing.T) servable {
 }
 
 // request returns a job with the given body size and computation time.
-func (c *batcherFixture) request(ctx context.Context, s servable, size int, duration time.Duration) *job {
-	j := newV1Job(c.t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":"2001-01-14","tags":"red"}`, duration.Milliseconds()))
+func (f *batcherFixture) request(ctx context.Context, s servable, size int, duration time.Duration) *job {
+	j := newV1Job(f.t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":"2001-01-14","tags":"red"}`, duration.Milliseconds()))
 	j.ctx, j.ready = ctx, make(chan []*item, 1) // synctest needs a channel created in its bubble.
 	j.request.Body = append(j.request.Body, bytes.Repeat([]byte(" "), max(size-len(j.request.Body), 0))...)
 	return j
 }
 
-// submit starts a request in the background. Its err is valid after c.all.Wait.
-func (c *batcherFixture) submit(ctx context.Context, s servable, size int, duration time.Duration) *job {
-	j := c.request(ctx, s, size, duration)
-	c.all.Go(func() { j.err = c.batcher.do(j) })
+// submit starts a request in the background. Its err is valid after f.all.Wait.
+func (f *batcherFixture) submit(ctx context.Context, s servable, size int, duration time.Duration) *job {
+	j := f.request(ctx, s, size, duration)
+	f.all.Go(func() { j.err = f.batcher.do(j) })
 	synctest.Wait()
 	return j
 }
@@ -66,14 +66,14 @@ func TestFullQueueRejectsImmediately(t *testing.T) {
 		c.submit(t.Context(), c.model, 1<<20, time.Second) // Train the cost estimate.
 		c.all.Wait()
 		var jobs []*job
-		began := time.Now()
+		start := time.Now()
 		for range 10 {
 			jobs = append(jobs, c.submit(t.Context(), c.model, 1<<20, time.Second))
 		}
-		if working, waiting := c.batcher.load(); working != 1 || waiting != minWaiting {
-			t.Errorf("got %d running and %d queued requests", working, waiting)
+		if running, waiting := c.batcher.load(); running != 1 || waiting != minWaiting {
+			t.Errorf("got %d running and %d queued requests", running, waiting)
 		}
-		if time.Since(began) != 0 {
+		if time.Since(start) != 0 {
 			t.Error("rejections were not immediate")
 		}
 		c.all.Wait()
@@ -82,8 +82,8 @@ func TestFullQueueRejectsImmediately(t *testing.T) {
 				t.Errorf("request %d: %v", i, j.err)
 			}
 		}
-		if took := time.Since(began); took != (1+minWaiting)*time.Second {
-			t.Errorf("total time is %v", took)
+		if elapsed := time.Since(start); elapsed != (1+minWaiting)*time.Second {
+			t.Errorf("total time is %v", elapsed)
 		}
 	})
 }
@@ -93,11 +93,11 @@ func TestCanceledRequestIsNotComputed(t *testing.T) {
 		c := newBatcherFixture(t, 1, 1<<30)
 		first := c.submit(t.Context(), c.model, 1<<20, time.Second)
 		ctx, cancel := context.WithCancel(t.Context())
-		gone := c.submit(ctx, c.model, 1<<20, time.Hour)
+		canceled := c.submit(ctx, c.model, 1<<20, time.Hour)
 		cancel()
 		c.all.Wait()
-		if first.err != nil || !errors.Is(gone.err, context.Canceled) {
-			t.Errorf("%v, %v", first.err, gone.err)
+		if first.err != nil || !errors.Is(canceled.err, context.Canceled) {
+			t.Errorf("%v, %v", first.err, canceled.err)
 		}
 	})
 }
@@ -108,9 +108,9 @@ func TestLargeRequestsDoNotBlockSmallOnes(t *testing.T) {
 		for range 4 {
 			c.submit(t.Context(), c.model, 1<<20, time.Minute)
 		}
-		began := time.Now()
-		if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
-			t.Errorf("a small request took %v: %v", time.Since(began), err)
+		start := time.Now()
+		if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(start) != 0 {
+			t.Errorf("a small request took %v: %v", time.Since(start), err)
 		}
 		c.all.Wait()
 	})
@@ -129,9 +129,9 @@ func TestSlowModelsDoNotBlockFastOnes(t *testing.T) {
 				for range 4 {
 					c.submit(t.Context(), heavy, 100, 200*time.Millisecond)
 				}
-				began := time.Now()
-				if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(began) != 0 {
-					t.Errorf("fast request took %v: %v", time.Since(began), err)
+				start := time.Now()
+				if err := c.batcher.do(c.request(t.Context(), c.model, 100, 0)); err != nil || time.Since(start) != 0 {
+					t.Errorf("fast request took %v: %v", time.Since(start), err)
 				}
 				c.all.Wait()
 			})
@@ -148,19 +148,19 @@ func TestSerialModelUsesOneSlot(t *testing.T) {
 			c.submit(t.Context(), c.model, 100, 0)
 		}
 		c.all.Wait()
-		began := time.Now()
+		start := time.Now()
 		c.submit(t.Context(), c.model, 100, time.Second)
 		for range 20 {
 			c.submit(t.Context(), c.model, 100, 0)
 		}
 		c.batcher.mu.Lock()
-		if c.batcher.working != 1 || c.batcher.queue.Len() != 20 {
-			t.Errorf("got %d running batches and %d queued requests, want 1 and 20", c.batcher.working, c.batcher.queue.Len())
+		if c.batcher.activeSlots != 1 || c.batcher.queue.Len() != 20 {
+			t.Errorf("got %d running batches and %d queued requests, want 1 and 20", c.batcher.activeSlots, c.batcher.queue.Len())
 		}
 		c.batcher.mu.Unlock()
 		c.all.Wait()
-		if took := time.Since(began); took != time.Second {
-			t.Errorf("total time is %v", took)
+		if elapsed := time.Since(start); elapsed != time.Second {
+			t.Errorf("total time is %v", elapsed)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestSerialModelUsesOneSlot(t *testing.T) {
 func TestQueuedSmallRequestsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newBatcherFixture(t, 1, 1<<30)
-		began := time.Now()
+		start := time.Now()
 		for range 2 { // Occupy both slots.
 			c.submit(t.Context(), c.model, 100, time.Second)
 		}
@@ -179,8 +179,8 @@ func TestQueuedSmallRequestsAreBatched(t *testing.T) {
 			t.Errorf("got %d queued requests, want 20", waiting)
 		}
 		c.all.Wait()
-		if took := time.Since(began); took != time.Second {
-			t.Errorf("total time is %v", took)
+		if elapsed := time.Since(start); elapsed != time.Second {
+			t.Errorf("total time is %v", elapsed)
 		}
 	})
 }
@@ -190,16 +190,16 @@ func TestLargeRequestsWaitForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		c := newBatcherFixture(t, 4, 2*memoryPerByte*size)
-		began := time.Now()
+		start := time.Now()
 		for range 3 {
 			c.submit(t.Context(), c.model, size, time.Second)
 		}
-		if working, waiting := c.batcher.load(); working != 2 || waiting != 1 {
-			t.Errorf("got %d running and %d queued requests, want 2 and 1", working, waiting)
+		if running, waiting := c.batcher.load(); running != 2 || waiting != 1 {
+			t.Errorf("got %d running and %d queued requests, want 2 and 1", running, waiting)
 		}
 		c.all.Wait()
-		if took := time.Since(began); took != 2*time.Second {
-			t.Errorf("total time is %v", took)
+		if elapsed := time.Since(start); elapsed != 2*time.Second {
+			t.Errorf("total time is %v", elapsed)
 		}
 		// A request that needs more than the total memory runs alone instead of starving.
 		if err := c.batcher.do(c.request(t.Context(), c.model, 10*size, 0)); err != nil {
@@ -224,7 +224,7 @@ func TestAFloodDoesNotStarveOtherModels(t *testing.T) {
 			})
 		}
 		time.Sleep(time.Second)
-		began := time.Now()
+		start := time.Now()
 		const count = 100
 		for range count {
 			if err := c.batcher.do(c.request(ctx, other, 2*smallBytes, 10*time.Millisecond)); err != nil {
@@ -232,8 +232,8 @@ func TestAFloodDoesNotStarveOtherModels(t *testing.T) {
 			}
 		}
 		// Each request takes 10 ms and may wait for one request of the flood.
-		if took := time.Since(began); took > count*21*time.Millisecond {
-			t.Errorf("%d requests of 10 ms took %v", count, took)
+		if elapsed := time.Since(start); elapsed > count*21*time.Millisecond {
+			t.Errorf("%d requests of 10 ms took %v", count, elapsed)
 		}
 		cancel()
 		c.all.Wait()

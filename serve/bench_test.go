@@ -40,7 +40,7 @@ func BenchmarkAnswer(b *testing.B) {
 		text := strings.ReplaceAll(strings.Trim(fmt.Sprint(values), "[]"), " ", ",")
 		asJSON := fmt.Appendf(nil, `{"inputs":[{"name":"features","shape":[1,%d],"datatype":"FP32","data":[%s]}]}`, c.features, text)
 		head := fmt.Appendf(nil, `{"inputs":[{"name":"features","shape":[1,%d],"datatype":"FP32","parameters":{"binary_data_size":%d}}]}`, c.features, 4*c.features)
-		for form, r := range map[string]mux.Request{
+		for encoding, r := range map[string]mux.Request{
 			"json":   {Body: asJSON, Header: mux.Header{JSONBytes: -1}},
 			"binary": {Body: append(head, raw.Bytes(values)...), Header: mux.Header{JSONBytes: len(head)}},
 		} {
@@ -52,13 +52,13 @@ func BenchmarkAnswer(b *testing.B) {
 					b.Errorf("%d %s", a.Code, a.Body)
 				}
 			}
-			b.Run(fmt.Sprintf("%s/%s/callers=1", name, form), func(b *testing.B) {
+			b.Run(fmt.Sprintf("%s/%s/callers=1", name, encoding), func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					send()
 				}
 			})
-			b.Run(fmt.Sprintf("%s/%s/callers=32", name, form), func(b *testing.B) {
+			b.Run(fmt.Sprintf("%s/%s/callers=32", name, encoding), func(b *testing.B) {
 				b.ReportAllocs()
 				b.SetParallelism(32 / 2)
 				b.RunParallel(func(pb *testing.PB) {

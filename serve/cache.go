@@ -23,10 +23,10 @@ import (
 type modelCache struct {
 	store    blob.Store
 	runtimes runtime.Config
-	// reserve is the part of limit that is set aside for requests.
-	reserve int64
-	tasks   sync.WaitGroup // loads in progress, and evicted models that are closing
-	loads   chan struct{}  // semaphore that bounds concurrent loads
+	// reservedBytes is the part of limit that is set aside for requests.
+	reservedBytes int64
+	tasks         sync.WaitGroup // loads in progress, and evicted models that are closing
+	loadSem       chan struct{}  // semaphore that bounds concurrent loads
 
 	mu        sync.Mutex // guards the fields below
 	limit     int64      // bytes for models and requests together
@@ -78,130 +78,130 @@ const (
 
 func newModelCache(store blob.Store, limit int64, runtimes runtime.Config) *modelCache {
 	return &modelCache{
-		store: store, runtimes: runtimes, limit: limit, reserve: min(limit/4, 64<<20),
-		loads: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]*reader.Table),
+		store: store, runtimes: runtimes, limit: limit, reservedBytes: min(limit/4, 64<<20),
+		loadSem: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]*reader.Table),
 	}
 }
 
 // acquire returns a version, loading it if necessary. The entry cannot be evicted until release. isRequest is true for
 // a client request and false for a preload.
-func (s *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion, isRequest bool) (*cacheEntry, error) {
+func (c *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion, isRequest bool) (*cacheEntry, error) {
 	key := keyOf(version)
-	s.mu.Lock()
-	v := s.entries[key]
-	if v != nil && isRequest && !v.isRequested && v.isOutOfMemory() {
-		s.remove(v) // Retry: unlike the failed preload, a request may evict pinned versions.
-		v = nil
+	c.mu.Lock()
+	entry := c.entries[key]
+	if entry != nil && isRequest && !entry.isRequested && entry.isOutOfMemory() {
+		c.remove(entry) // Retry: unlike the failed preload, a request may evict pinned versions.
+		entry = nil
 	}
-	if v == nil {
-		if s.closed {
-			s.mu.Unlock()
+	if entry == nil {
+		if c.closed {
+			c.mu.Unlock()
 			return nil, errShuttingDown
 		}
 		// The load continues if this caller cancels, because other requests may be waiting for it or follow soon.
-		loading, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		v = &cacheEntry{key: key, done: make(chan struct{}), cancel: cancel, users: 1}
-		s.entries[key] = v
-		v.element = s.lru[0].PushBack(v)
-		s.tasks.Go(func() { s.load(loading, version, v) })
+		loadCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		entry = &cacheEntry{key: key, done: make(chan struct{}), cancel: cancel, users: 1}
+		c.entries[key] = entry
+		entry.element = c.lru[0].PushBack(entry)
+		c.tasks.Go(func() { c.load(loadCtx, version, entry) })
 	}
-	v.isRequested = v.isRequested || isRequest
-	s.adjust(v, 1, 0)
-	s.mu.Unlock()
+	entry.isRequested = entry.isRequested || isRequest
+	c.adjust(entry, 1, 0)
+	c.mu.Unlock()
 	select {
-	case <-v.done:
+	case <-entry.done:
 	case <-ctx.Done():
-		s.release(v)
+		c.release(entry)
 		return nil, ctx.Err()
 	}
-	if v.err != nil {
-		s.release(v)
-		return nil, v.err
+	if entry.err != nil {
+		c.release(entry)
+		return nil, entry.err
 	}
-	return v, nil
+	return entry, nil
 }
 
 // isOutOfMemory reports whether the load failed for lack of memory.
-func (v *cacheEntry) isOutOfMemory() bool {
+func (e *cacheEntry) isOutOfMemory() bool {
 	select {
-	case <-v.done:
-		return errors.As(v.err, new(*memoryError))
+	case <-e.done:
+		return errors.As(e.err, new(*memoryError))
 	default:
 		return false
 	}
 }
 
-// listIndex returns the index of the LRU list to which v belongs.
-func (v *cacheEntry) listIndex() int { return min(v.pins, 1) }
+// listIndex returns the index of the LRU list to which e belongs.
+func (e *cacheEntry) listIndex() int { return min(e.pins, 1) }
 
 // release drops a reference obtained from acquire.
-func (s *modelCache) release(v *cacheEntry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.adjust(v, -1, 0)
+func (c *modelCache) release(v *cacheEntry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.adjust(v, -1, 0)
 }
 
-// pin adds change, which is 1 or -1, to the number of deployments that keep v in memory.
-func (s *modelCache) pin(v *cacheEntry, change int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.adjust(v, 0, change)
+// pin adds delta, which is 1 or -1, to the number of deployments that keep v in memory.
+func (c *modelCache) pin(v *cacheEntry, delta int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.adjust(v, 0, delta)
 }
 
 // adjust changes v's reference and pin counts and moves it to the back of the matching LRU list. The caller holds mu.
-func (s *modelCache) adjust(v *cacheEntry, users, held int) {
+func (c *modelCache) adjust(v *cacheEntry, users, pins int) {
 	if v.element == nil {
-		v.users, v.pins = v.users+users, v.pins+held
+		v.users, v.pins = v.users+users, v.pins+pins
 		return
 	}
-	before := v.listIndex()
+	oldIndex := v.listIndex()
 	if v.users == 0 {
-		s.idleBytes[before] -= v.bytes
+		c.idleBytes[oldIndex] -= v.bytes
 	}
-	v.users, v.pins = v.users+users, v.pins+held
+	v.users, v.pins = v.users+users, v.pins+pins
 	if users != 0 {
 		v.lastUsed = time.Now()
 	}
-	if row := v.listIndex(); row != before {
-		s.lru[before].Remove(v.element)
-		v.element = s.lru[row].PushBack(v)
+	if row := v.listIndex(); row != oldIndex {
+		c.lru[oldIndex].Remove(v.element)
+		v.element = c.lru[row].PushBack(v)
 	} else {
-		s.lru[row].MoveToBack(v.element)
+		c.lru[row].MoveToBack(v.element)
 	}
 	if v.users == 0 {
-		s.idleBytes[v.listIndex()] += v.bytes
+		c.idleBytes[v.listIndex()] += v.bytes
 	}
 }
 
-// statsFor returns v's statistics under a deployment name, creating them if necessary.
-func (v *cacheEntry) statsFor(m *metrics, name string, version uint64) *versionStats {
+// statsFor returns e's statistics under a deployment name, creating them if necessary.
+func (e *cacheEntry) statsFor(m *metrics, name string, version uint64) *versionStats {
 	key := seriesKey{name, version}
-	v.statsMu.Lock()
-	a := v.stats[key]
-	v.statsMu.Unlock()
-	if a != nil {
-		return a
+	e.statsMu.Lock()
+	stats := e.stats[key]
+	e.statsMu.Unlock()
+	if stats != nil {
+		return stats
 	}
 	series := m.seriesOf(name, version) // Called without statsMu to avoid a deadlock: metrics.rank takes statsMu while holding metrics.mu.
-	v.statsMu.Lock()
-	defer v.statsMu.Unlock()
-	if a = v.stats[key]; a == nil {
-		a = &versionStats{name: name, version: version, model: v.loadedModel}
-		a.series.Store(series)
-		if v.stats == nil {
-			v.stats = make(map[seriesKey]*versionStats)
+	e.statsMu.Lock()
+	defer e.statsMu.Unlock()
+	if stats = e.stats[key]; stats == nil {
+		stats = &versionStats{name: name, version: version, model: e.loadedModel}
+		stats.series.Store(series)
+		if e.stats == nil {
+			e.stats = make(map[seriesKey]*versionStats)
 		}
-		v.stats[key] = a
+		e.stats[key] = stats
 	}
-	return a
+	return stats
 }
 
 // allStats returns the statistics of all entries.
-func (s *modelCache) allStats() []*versionStats {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := make([]*versionStats, 0, len(s.entries))
-	for _, v := range s.entries {
+func (c *modelCache) allStats() []*versionStats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all := make([]*versionStats, 0, len(c.entries))
+	for _, v := range c.entries {
 		v.statsMu.Lock()
 		all = slices.AppendSeq(all, maps.Values(v.stats))
 		v.statsMu.Unlock()
@@ -210,24 +210,24 @@ func (s *modelCache) allStats() []*versionStats {
 }
 
 // size returns the number of entries and their total memory.
-func (s *modelCache) size() (versions int, bytes int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.entries), s.models
+func (c *modelCache) size() (versions int, bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.entries), c.models
 }
 
 // bytesOf returns the memory use of an entry.
-func (s *modelCache) bytesOf(v *cacheEntry) int64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (c *modelCache) bytesOf(v *cacheEntry) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	return v.bytes
 }
 
 // find returns the entry of a version, or nil if it is not loaded.
-func (s *modelCache) find(version *weirv1.ServedVersion) *cacheEntry {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	v := s.entries[keyOf(version)]
+func (c *modelCache) find(version *weirv1.ServedVersion) *cacheEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.entries[keyOf(version)]
 	if v == nil {
 		return nil
 	}
@@ -238,68 +238,68 @@ func (s *modelCache) find(version *weirv1.ServedVersion) *cacheEntry {
 }
 
 // load reads a version into v and wakes the callers that wait for it.
-func (s *modelCache) load(ctx context.Context, version *weirv1.ServedVersion, v *cacheEntry) {
+func (c *modelCache) load(ctx context.Context, version *weirv1.ServedVersion, v *cacheEntry) {
 	defer v.cancel()
-	s.loads <- struct{}{}
-	loaded, bytes, err := s.read(ctx, version, func(need int64) error { return s.reserveMemory(v, need) })
-	<-s.loads
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.models += bytes - v.bytes
+	c.loadSem <- struct{}{}
+	loaded, bytes, err := c.read(ctx, version, func(neededBytes int64) error { return c.reserveMemory(v, neededBytes) })
+	<-c.loadSem
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.models += bytes - v.bytes
 	v.loadedModel, v.bytes, v.err = loaded, bytes, err
 	if err != nil {
-		time.AfterFunc(failureTTL, func() { s.forget(v) })
+		time.AfterFunc(failureTTL, func() { c.forget(v) })
 	} else if loaded.table != nil {
-		s.tables[loaded.training] = loaded.table
+		c.tables[loaded.trainingJob] = loaded.table
 	}
 	close(v.done)
-	s.adjust(v, -1, 0)
+	c.adjust(v, -1, 0)
 }
 
 // forget removes v from the cache, unless it was already replaced.
-func (s *modelCache) forget(v *cacheEntry) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.entries[v.key] == v {
-		s.remove(v)
+func (c *modelCache) forget(v *cacheEntry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries[v.key] == v {
+		c.remove(v)
 	}
 }
 
-func (s *modelCache) remove(v *cacheEntry) {
-	delete(s.entries, v.key)
-	if v.loadedModel != nil && s.tables[v.training] == v.table {
-		delete(s.tables, v.training)
+func (c *modelCache) remove(v *cacheEntry) {
+	delete(c.entries, v.key)
+	if v.loadedModel != nil && c.tables[v.trainingJob] == v.table {
+		delete(c.tables, v.trainingJob)
 	}
-	if v.loadedModel != nil && !s.closed {
-		s.tasks.Go(v.close) // Stopping a model's external process can be slow.
+	if v.loadedModel != nil && !c.closed {
+		c.tasks.Go(v.close) // Stopping a model's external process can be slow.
 	}
 	if v.users == 0 {
-		s.idleBytes[v.listIndex()] -= v.bytes
+		c.idleBytes[v.listIndex()] -= v.bytes
 	}
-	s.lru[v.listIndex()].Remove(v.element)
+	c.lru[v.listIndex()].Remove(v.element)
 	v.element = nil
-	s.models -= v.bytes
+	c.models -= v.bytes
 	v.bytes = 0
 }
 
 // close cancels all loads, closes all models and waits for both.
-func (s *modelCache) close() {
-	s.mu.Lock()
-	s.closed = true
-	for _, v := range s.entries {
+func (c *modelCache) close() {
+	c.mu.Lock()
+	c.closed = true
+	for _, v := range c.entries {
 		v.cancel()
 	}
-	s.mu.Unlock()
-	s.tasks.Wait()
-	s.mu.Lock()
-	left := slices.Collect(maps.Values(s.entries))
-	s.mu.Unlock()
-	for _, v := range left {
+	c.mu.Unlock()
+	c.tasks.Wait()
+	c.mu.Lock()
+	remaining := slices.Collect(maps.Values(c.entries))
+	c.mu.Unlock()
+	for _, v := range remaining {
 		if v.loadedModel != nil {
-			s.tasks.Go(v.close)
+			c.tasks.Go(v.close)
 		}
 	}
-	s.tasks.Wait()
+	c.tasks.Wait()
 }
 
 var errShuttingDown = protocol.Errorf(http.StatusServiceUnavailable, "this serving process is shutting down; try another replica")

@@ -101,7 +101,7 @@ func newCacheFor(store blob.Store, t *testing.T, version *weirv1.ServedVersion, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &modelCache{store: store, limit: count*s.bytesOf(v) + 100, loads: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry)}
+	return &modelCache{store: store, limit: count*s.bytesOf(v) + 100, loadSem: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry)}
 }
 
 func TestCacheEvictsLeastRecentlyUsed(t *testing.T) {
@@ -224,11 +224,11 @@ func TestMemoryEstimatesMatchHeap(t *testing.T) {
 				}
 				s.release(v)
 			}
-			took := heap() - before
-			_, counted := s.size()
-			t.Logf("a version takes %d bytes, counted %d", took/c.count, counted/c.count)
-			if took > counted+counted/20 || counted > 4*took {
-				t.Errorf("estimated %d bytes, measured %d", counted, took)
+			allocated := heap() - before
+			_, estimated := s.size()
+			t.Logf("a version takes %d bytes, counted %d", allocated/c.count, estimated/c.count)
+			if allocated > estimated+estimated/20 || estimated > 4*allocated {
+				t.Errorf("estimated %d bytes, measured %d", estimated, allocated)
 			}
 		})
 	}
@@ -284,10 +284,10 @@ func writeBundle(t testing.TB, store blob.Store, prefix string, b *model.Bundle)
 	}
 }
 
-// slowClosing is an engine that takes a minute to close.
-type slowClosing struct{ engine }
+// slowCloseEngine is an engine that takes a minute to close.
+type slowCloseEngine struct{ engine }
 
-func (l slowClosing) close() { time.Sleep(time.Minute) }
+func (e slowCloseEngine) close() { time.Sleep(time.Minute) }
 
 func TestSlowCloseDoesNotBlockEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -299,15 +299,15 @@ func TestSlowCloseDoesNotBlockEviction(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			v.engine = slowClosing{v.engine}
+			v.engine = slowCloseEngine{v.engine}
 			s.release(v)
 		}
-		began := time.Now()
+		start := time.Now()
 		s.forget(s.find(versions[0]))
-		if s.find(versions[0]) != nil || s.find(versions[1]) == nil || time.Since(began) != 0 {
-			t.Errorf("eviction took %v", time.Since(began))
+		if s.find(versions[0]) != nil || s.find(versions[1]) == nil || time.Since(start) != 0 {
+			t.Errorf("eviction took %v", time.Since(start))
 		}
-		if s.close(); time.Since(began) < time.Minute {
+		if s.close(); time.Since(start) < time.Minute {
 			t.Error("close returned before the models were closed")
 		}
 	})

@@ -16,14 +16,14 @@ func compute(batch []*item, maxBytes int) {
 	ready := buffer[:0]
 	for _, item := range batch {
 		j := item.Value
-		j.times.began = time.Now()
+		j.times.startedAt = time.Now()
 		if j.err = j.ctx.Err(); j.err != nil {
 			continue
 		}
 		if j.err = recoverPanic(func() error { return j.model.protocol.Decode(j.request, maxBytes, &j.query) }); j.err == nil {
 			ready = append(ready, j)
 		}
-		j.times.decoding = time.Since(j.times.began)
+		j.times.decodeTime = time.Since(j.times.startedAt)
 	}
 	if !predictBatch(ready) {
 		for i := range ready {
@@ -32,19 +32,19 @@ func compute(batch []*item, maxBytes int) {
 	}
 	for _, j := range ready {
 		if j.err == nil {
-			began := time.Now()
+			start := time.Now()
 			j.err = recoverPanic(func() (err error) {
 				j.response, err = j.model.protocol.Encode(j.request, &j.query, &j.result)
 				return err
 			})
-			j.times.encoding = time.Since(began)
+			j.times.encodeTime = time.Since(start)
 		}
 	}
 }
 
 // predictBatch predicts the jobs in one call and reports whether it succeeded. If not, the caller retries each alone.
 func predictBatch(jobs []*job) bool {
-	if len(jobs) < 2 || jobs[0].model.unmerged {
+	if len(jobs) < 2 || jobs[0].model.noBatching {
 		return false
 	}
 	predict(jobs)
@@ -58,17 +58,17 @@ func predictBatch(jobs []*job) bool {
 
 // predictAlone predicts a single job. If the model's process crashes, the job is retried, and it is blocked after the
 // second crash.
-func predictAlone(one []*job) {
-	j := one[0]
+func predictAlone(single []*job) {
+	j := single[0]
 	if !j.model.isSerial {
-		predict(one)
+		predict(single)
 		return
 	}
 	for {
 		if j.err = j.model.crashes.check(j.request.Body, time.Now()); j.err != nil {
 			return
 		}
-		predict(one)
+		predict(single)
 		ended := new(runtime.EndedError)
 		if !errors.As(j.err, &ended) {
 			if j.err == nil { // Any other error may mean that the process is still restarting and never saw the request.
@@ -90,11 +90,11 @@ func predict(jobs []*job) {
 	if len(jobs) > 1 {
 		ctx = context.WithoutCancel(ctx)
 	}
-	began := time.Now()
+	start := time.Now()
 	first.err = recoverPanic(func() error { return first.model.predict(ctx, jobs) })
-	took := time.Since(began) / time.Duration(len(jobs))
+	elapsed := time.Since(start) / time.Duration(len(jobs))
 	for _, j := range jobs {
-		j.times.predicting = took
+		j.times.predictTime = elapsed
 	}
 }
 

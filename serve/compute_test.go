@@ -129,10 +129,10 @@ func TestBatchingDoesNotChangeResponses(t *testing.T) {
 	}
 }
 
-// panicking is an engine that panics on a width of 13.
-type panicking struct{ engine }
+// panickingEngine is an engine that panics on a width of 13.
+type panickingEngine struct{ engine }
 
-func (p panicking) predict(ctx context.Context, jobs []*job) error {
+func (p panickingEngine) predict(ctx context.Context, jobs []*job) error {
 	for _, j := range jobs {
 		if j.query.Records.Features[0] == 13 {
 			panic("unlucky")
@@ -144,7 +144,7 @@ func (p panicking) predict(ctx context.Context, jobs []*job) error {
 // A request that is invalid or makes the model panic must not fail the rest of its batch.
 func TestInvalidRequestDoesNotFailItsBatch(t *testing.T) {
 	s := newCategoricalModel(t)
-	s.engine = panicking{s.engine}
+	s.engine = panickingEngine{s.engine}
 	row := func(width int, date string) *job {
 		return newV1Job(t, s, fmt.Sprintf(`{"width":%d,"height":2,"city":"Rome","date":%q,"tags":"red"}`, width, date))
 	}

@@ -19,7 +19,7 @@ type crashTracker struct {
 }
 
 type suspect struct {
-	at time.Time
+	crashedAt time.Time
 	// blockErr is nil until the request has caused a second crash.
 	blockErr *protocol.StatusError
 }
@@ -30,34 +30,34 @@ const maxSuspects = 256
 var bodySeed = maphash.MakeSeed()
 
 // check returns an error if the request is blocked.
-func (s *crashTracker) check(body []byte, now time.Time) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.byBody) == 0 {
+func (t *crashTracker) check(body []byte, now time.Time) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.byBody) == 0 {
 		return nil
 	}
-	if known := s.byBody[maphash.Bytes(bodySeed, body)]; known.blockErr != nil && now.Sub(known.at) < blockDuration {
+	if known := t.byBody[maphash.Bytes(bodySeed, body)]; known.blockErr != nil && now.Sub(known.crashedAt) < blockDuration {
 		return known.blockErr
 	}
 	return nil
 }
 
 // add records a crash during a request. It returns an error if the request is now blocked.
-func (s *crashTracker) add(body []byte, isAlone bool, cause error, now time.Time) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.byBody, func(_ uint64, known suspect) bool { return now.Sub(known.at) >= blockDuration })
-	if s.byBody == nil || len(s.byBody) >= maxSuspects {
-		s.byBody = make(map[uint64]suspect)
+func (t *crashTracker) add(body []byte, isAlone bool, cause error, now time.Time) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.byBody, func(_ uint64, known suspect) bool { return now.Sub(known.crashedAt) >= blockDuration })
+	if t.byBody == nil || len(t.byBody) >= maxSuspects {
+		t.byBody = make(map[uint64]suspect)
 	}
 	key := maphash.Bytes(bodySeed, body)
-	_, again := s.byBody[key]
-	found := suspect{at: now}
-	if again && isAlone {
+	_, repeated := t.byBody[key]
+	found := suspect{crashedAt: now}
+	if repeated && isAlone {
 		found.blockErr = protocol.Errorf(http.StatusInternalServerError,
 			"this request repeatedly crashes the model's process and is blocked for %.0f minutes: %v", blockDuration.Minutes(), cause)
 	}
-	s.byBody[key] = found
+	t.byBody[key] = found
 	if found.blockErr == nil {
 		return nil // Avoid a non-nil error that holds a nil pointer.
 	}
@@ -65,20 +65,20 @@ func (s *crashTracker) add(body []byte, isAlone bool, cause error, now time.Time
 }
 
 // clear forgets a request after it has succeeded.
-func (s *crashTracker) clear(body []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.byBody) > 0 {
-		delete(s.byBody, maphash.Bytes(bodySeed, body))
+func (t *crashTracker) clear(body []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.byBody) > 0 {
+		delete(t.byBody, maphash.Bytes(bodySeed, body))
 	}
 }
 
 // panicCounter is a circuit breaker: it blocks a model that panics repeatedly, to protect the other models in the
 // process.
 type panicCounter struct {
-	mu    sync.Mutex // guards the fields below
-	last  [maxPanics]time.Time
-	until time.Time
+	mu           sync.Mutex // guards the fields below
+	last         [maxPanics]time.Time
+	blockedUntil time.Time
 }
 
 const (
@@ -89,25 +89,25 @@ const (
 )
 
 // add records a panic and reports whether it caused the model to be blocked.
-func (s *panicCounter) add(now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	copy(s.last[:], s.last[1:])
-	s.last[maxPanics-1] = now
-	if first := s.last[0]; first.IsZero() || now.Sub(first) > panicWindow || now.Before(s.until) {
+func (c *panicCounter) add(now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	copy(c.last[:], c.last[1:])
+	c.last[maxPanics-1] = now
+	if first := c.last[0]; first.IsZero() || now.Sub(first) > panicWindow || now.Before(c.blockedUntil) {
 		return false
 	}
-	s.until = now.Add(blockDuration)
+	c.blockedUntil = now.Add(blockDuration)
 	return true
 }
 
 var errModelBlocked = protocol.Errorf(http.StatusServiceUnavailable, "the model panicked %d times within a minute; see the log of this serving process", maxPanics)
 
 // check returns an error while the model is blocked.
-func (s *panicCounter) check(now time.Time) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if now.Before(s.until) {
+func (c *panicCounter) check(now time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now.Before(c.blockedUntil) {
 		return errModelBlocked
 	}
 	return nil

@@ -25,22 +25,22 @@ type crashingEngine struct {
 	hasBackoff, isRestarting bool
 }
 
-func (m *crashingEngine) predict(ctx context.Context, jobs []*job) error {
-	if m.isRestarting {
-		m.isRestarting = false
+func (e *crashingEngine) predict(ctx context.Context, jobs []*job) error {
+	if e.isRestarting {
+		e.isRestarting = false
 		return protocol.Errorf(http.StatusServiceUnavailable, "the process begins anew in 4s")
 	}
 	for _, j := range jobs {
-		for _, width := range m.fatalWidths {
-			if m.spuriousCrashes > 0 || j.query.Records.Features[0] == width {
-				m.spuriousCrashes--
-				*m.crashes++
-				m.isRestarting = m.hasBackoff
+		for _, width := range e.fatalWidths {
+			if e.spuriousCrashes > 0 || j.query.Records.Features[0] == width {
+				e.spuriousCrashes--
+				*e.crashes++
+				e.isRestarting = e.hasBackoff
 				return fmt.Errorf("predict: %w", new(runtime.EndedError))
 			}
 		}
 	}
-	return m.engine.predict(ctx, jobs)
+	return e.engine.predict(ctx, jobs)
 }
 
 func newCrashingModel(t *testing.T, spuriousCrashes int, fatalWidths ...float32) (servable, *int) {
@@ -76,13 +76,13 @@ func TestCrashingRequestDoesNotFailOthers(t *testing.T) {
 		if err := batch[1].Value.err; !strings.Contains(err.Error(), "this request repeatedly crashes the model's process and is blocked for 10 minutes") {
 			t.Errorf("unexpected error: %v", err)
 		}
-		again := newBatch(t, s, 13)
-		if compute(again, maxTestBytes); errorsOf(again) != "500" || *crashes != 2 {
-			t.Errorf("repeated request: %s after %d crashes", errorsOf(again), *crashes)
+		retry := newBatch(t, s, 13)
+		if compute(retry, maxTestBytes); errorsOf(retry) != "500" || *crashes != 2 {
+			t.Errorf("repeated request: %s after %d crashes", errorsOf(retry), *crashes)
 		}
 		time.Sleep(blockDuration)
-		if compute(again, maxTestBytes); errorsOf(again) != "500" || *crashes != 4 {
-			t.Errorf("after the block expired: %s after %d crashes", errorsOf(again), *crashes)
+		if compute(retry, maxTestBytes); errorsOf(retry) != "500" || *crashes != 4 {
+			t.Errorf("after the block expired: %s after %d crashes", errorsOf(retry), *crashes)
 		}
 	})
 }

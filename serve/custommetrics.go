@@ -17,18 +17,18 @@ type measureConfigs struct {
 	byDeployment atomic.Pointer[map[string]*weirv1.Measures]
 }
 
-func (w *measureConfigs) get(deployment string) *weirv1.Measures {
-	if all := w.byDeployment.Load(); all != nil {
+func (c *measureConfigs) get(deployment string) *weirv1.Measures {
+	if all := c.byDeployment.Load(); all != nil {
 		return (*all)[deployment]
 	}
 	return nil
 }
 
 // update applies a full or incremental update from the coordinators.
-func (w *measureConfigs) update(held *weirv1.HeldModels) {
+func (c *measureConfigs) update(held *weirv1.HeldModels) {
 	next := make(map[string]*weirv1.Measures)
-	if before := w.byDeployment.Load(); before != nil && held.GetOnlyChanges() {
-		next = maps.Clone(*before)
+	if old := c.byDeployment.Load(); old != nil && held.GetOnlyChanges() {
+		next = maps.Clone(*old)
 	}
 	for _, name := range held.GetGone() {
 		delete(next, name)
@@ -38,7 +38,7 @@ func (w *measureConfigs) update(held *weirv1.HeldModels) {
 			next[m.GetDeployment()] = m.GetMeasures()
 		}
 	}
-	w.byDeployment.Store(&next)
+	c.byDeployment.Store(&next)
 }
 
 // customMetrics holds the custom metrics of one version and their Prometheus series.

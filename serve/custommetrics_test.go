@@ -18,7 +18,7 @@ func TestMetricsAndSlicesOfADeployment(t *testing.T) {
 	r := start(t, serve.Config{Registry: registry})
 	version := r.write(1)
 	hold := func(measures *weirv1.Measures) {
-		r.hold(&weirv1.HeldModels{OnlyChanges: true, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{version}, Measures: measures}}}, 1)
+		r.setModels(&weirv1.HeldModels{OnlyChanges: true, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{version}, Measures: measures}}}, 1)
 	}
 	reported := func(want string) {
 		t.Helper()

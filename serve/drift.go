@@ -18,17 +18,17 @@ import (
 // driftMonitor compares a model's recent inputs and predictions with its training data. See package drift for the
 // statistic. versionStats.mu guards it.
 type driftMonitor struct {
-	// began is the start of the current window, and since that of the oldest one.
-	began, since time.Time
+	// windowStart is the start of the current window, and oldestStart that of the oldest one.
+	windowStart, oldestStart time.Time
 	// last and current hold one hour of records each, so that old records do not hide a recent change.
 	last, current window
-	// monitored are the inputs that have a baseline. measured counts those with more than one bin for their values, and
-	// unmeasured has the names of all other inputs. They are set by bind.
-	monitored  []monitoredInput
-	measured   int
-	unmeasured []string
-	bound      bool
-	bins       int // of all monitored inputs
+	// monitored are the inputs that have a baseline. numMeasured counts those with more than one bin for their values,
+	// and unmeasured has the names of all other inputs. They are set by bind.
+	monitored   []monitoredInput
+	numMeasured int
+	unmeasured  []string
+	isBound     bool
+	numBins     int // of all monitored inputs
 }
 
 // window has sums over the records of one hour.
@@ -86,10 +86,10 @@ const (
 
 // bind looks up the baseline of each input.
 func (d *driftMonitor) bind(l *loadedModel) {
-	if d.bound {
+	if d.isBound {
 		return
 	}
-	d.bound = true
+	d.isBound = true
 	columns := make(map[string]*drift.Column)
 	if baseline := l.schema.Baseline; baseline != nil {
 		for i := range baseline.Columns {
@@ -98,11 +98,11 @@ func (d *driftMonitor) bind(l *loadedModel) {
 	}
 	signature := l.protocol.Signature()
 	for i, port := range signature.Inputs {
-		input := monitoredInput{Column: columns[port.Name], index: i, offset: d.bins}
+		input := monitoredInput{Column: columns[port.Name], index: i, offset: d.numBins}
 		isNumber := i < signature.Numbers
 		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l.schema))
 		if usable && !input.SingleBin() {
-			d.measured++
+			d.numMeasured++
 		} else if len(d.unmeasured) < maxListed {
 			d.unmeasured = append(d.unmeasured, port.Name)
 		}
@@ -112,7 +112,7 @@ func (d *driftMonitor) bind(l *loadedModel) {
 		if !isNumber {
 			input.index -= signature.Numbers
 		}
-		d.monitored, d.bins = append(d.monitored, input), d.bins+len(input.Counts)
+		d.monitored, d.numBins = append(d.monitored, input), d.numBins+len(input.Counts)
 	}
 }
 
@@ -154,19 +154,19 @@ func (in *monitoredInput) bin(r *measure.Record) int {
 
 // rotate discards the windows that are too old.
 func (d *driftMonitor) rotate(now time.Time) {
-	if age := now.Sub(d.began); age > 2*driftWindow {
-		d.last, d.current, d.since, d.began = window{}, window{}, now, now
+	if age := now.Sub(d.windowStart); age > 2*driftWindow {
+		d.last, d.current, d.oldestStart, d.windowStart = window{}, window{}, now, now
 	} else if age > driftWindow {
-		d.last, d.current, d.since, d.began = d.current, window{}, d.began, d.began.Add(driftWindow)
+		d.last, d.current, d.oldestStart, d.windowStart = d.current, window{}, d.windowStart, d.windowStart.Add(driftWindow)
 	}
 }
 
 // addRequest counts the records of a request. A large one is divided into maxDriftRecords ranges, and a random record of
 // each is counted. A fixed stride would see only some of the values of a periodic column.
 func (d *driftMonitor) addRequest(l *loadedModel, now time.Time, records *model.Records, outputs []float32) {
-	ranges := min(records.Count, maxDriftRecords)
-	for i := range ranges {
-		start, end := i*records.Count/ranges, (i+1)*records.Count/ranges
+	numRanges := min(records.Count, maxDriftRecords)
+	for i := range numRanges {
+		start, end := i*records.Count/numRanges, (i+1)*records.Count/numRanges
 		record := recordOf(records, outputs, start+rand.IntN(end-start))
 		d.add(l, now, &record)
 	}
@@ -178,7 +178,7 @@ func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record) {
 	d.rotate(now)
 	w := &d.current
 	if w.records == 0 {
-		w.counts, w.outputs = make([]uint64, d.bins), make([]float64, len(r.Outputs))
+		w.counts, w.outputs = make([]uint64, d.numBins), make([]float64, len(r.Outputs))
 	}
 	w.records++
 	for i := range d.monitored {
@@ -230,9 +230,9 @@ func (d *driftMonitor) report(l *loadedModel, now time.Time) driftReport {
 	d.bind(l)
 	d.rotate(now)
 	all := window{d.last.records + d.current.records, addSlices(d.last.counts, d.current.counts), addSlices(d.last.outputs, d.current.outputs)}
-	report := driftReport{Records: all.records, Measured: d.measured, Unmeasured: d.unmeasured}
+	report := driftReport{Records: all.records, Measured: d.numMeasured, Unmeasured: d.unmeasured}
 	if len(d.monitored) > 0 {
-		report.Since = d.since.UTC().Truncate(time.Second)
+		report.Since = d.oldestStart.UTC().Truncate(time.Second)
 	}
 	if all.records < drift.MinRecords {
 		return report

@@ -64,13 +64,13 @@ func orderModel(t *testing.T, e edition.Edition) *loadedModel {
 	return newServable(t, model.Spec{}, schema).loadedModel
 }
 
-// monitorOrders returns the drift report for 2,000 orders. change may modify each order, and returns its prediction.
-func monitorOrders(l *loadedModel, change func(i int, o *order) float32) driftReport {
+// monitorOrders returns the drift report for 2,000 orders. mutate may modify each order, and returns its prediction.
+func monitorOrders(l *loadedModel, mutate func(i int, o *order) float32) driftReport {
 	var d driftMonitor
 	r, now := rand.New(rand.NewPCG(2, 2)), time.Unix(1e9, 0)
 	for i := range 2000 {
 		o := randomOrder(r)
-		prediction := change(i, &o)
+		prediction := mutate(i, &o)
 		d.add(l, now, &measure.Record{
 			Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{prediction},
 		})
@@ -82,7 +82,7 @@ func TestDriftOfInputs(t *testing.T) {
 	l := orderModel(t, edition.Newest)
 	for _, c := range []struct {
 		name   string
-		change func(o *order)
+		mutate func(o *order)
 		want   string // a regular expression
 	}{
 		{"unchanged", func(*order) {}, ""},
@@ -96,7 +96,7 @@ func TestDriftOfInputs(t *testing.T) {
 		{"category missing", func(o *order) { o.zip = "" }, `zip: missing in 100% of records, 3\d% in training`},
 		{"time missing", func(o *order) { o.since = "" }, "since: missing in 100% .*"},
 	} {
-		report := monitorOrders(l, func(_ int, o *order) float32 { c.change(o); return 10 })
+		report := monitorOrders(l, func(_ int, o *order) float32 { c.mutate(o); return 10 })
 		got := ""
 		for _, d := range report.DriftedInputs {
 			got += d.Input + ": " + d.Detail

@@ -14,88 +14,88 @@ type memoryError struct {
 func (e *memoryError) Error() string {
 	if e.bytes > e.capacity {
 		return fmt.Sprintf("the model needs %d MiB of memory, but this process has %d MiB for models; increase --memory or the deploy step's 'memory' setting",
-			mebibytes(e.bytes), e.capacity>>20)
+			ceilMiB(e.bytes), e.capacity>>20)
 	}
-	return fmt.Sprintf("the model needs %d MiB of memory, but other models that are in use leave too little free", mebibytes(e.bytes))
+	return fmt.Sprintf("the model needs %d MiB of memory, but other models that are in use leave too little free", ceilMiB(e.bytes))
 }
 
-func mebibytes(n int64) int64 { return (n + 1<<20 - 1) >> 20 }
+func ceilMiB(n int64) int64 { return (n + 1<<20 - 1) >> 20 }
 
 // reserveMemory reserves memory for an entry, evicting others if necessary.
-func (s *modelCache) reserveMemory(v *cacheEntry, need int64) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	capacity := s.limit - s.reserve
-	if need > capacity || !s.evict(need, capacity-s.models, v.isRequested) {
-		return &memoryError{need, capacity}
+func (c *modelCache) reserveMemory(v *cacheEntry, neededBytes int64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	capacity := c.limit - c.reservedBytes
+	if neededBytes > capacity || !c.evict(neededBytes, capacity-c.models, v.isRequested) {
+		return &memoryError{neededBytes, capacity}
 	}
-	s.models += need
-	v.bytes = need
+	c.models += neededBytes
+	v.bytes = neededBytes
 	return nil
 }
 
-// evict removes idle entries in LRU order until need bytes are free, and reports whether it succeeded. It evicts
+// evict removes idle entries in LRU order until neededBytes are free, and reports whether it succeeded. It evicts
 // nothing if it cannot free enough. The caller holds mu.
-func (s *modelCache) evict(need, free int64, includePinned bool) bool {
-	rows := 1
+func (c *modelCache) evict(neededBytes, free int64, includePinned bool) bool {
+	numLists := 1
 	if includePinned {
-		rows = 2
+		numLists = 2
 	}
-	if spare := s.idleBytes[0] + s.idleBytes[1]*int64(rows-1); need > free+spare {
+	if evictable := c.idleBytes[0] + c.idleBytes[1]*int64(numLists-1); neededBytes > free+evictable {
 		return false
 	}
-	for row := range rows {
-		for element := s.lru[row].Front(); element != nil && need > free; {
+	for listIndex := range numLists {
+		for element := c.lru[listIndex].Front(); element != nil && neededBytes > free; {
 			v := element.Value.(*cacheEntry)
 			element = element.Next()
 			if v.users == 0 {
 				free += v.bytes
-				s.remove(v)
+				c.remove(v)
 			}
 		}
 	}
 	return true
 }
 
-// fits reports whether a request can get need bytes, if necessary by evicting unpinned versions.
-func (s *modelCache) fits(need int64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return need <= s.limit-s.models-s.requests+s.idleBytes[0]
+// fits reports whether a request can get neededBytes, if necessary by evicting unpinned versions.
+func (c *modelCache) fits(neededBytes int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return neededBytes <= c.limit-c.models-c.requests+c.idleBytes[0]
 }
 
 // claim accounts for a request's working memory, and evicts unpinned versions to cover it if possible.
-func (s *modelCache) claim(need int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.evict(need, s.limit-s.models-s.requests, false)
-	s.requests += need
+func (c *modelCache) claim(neededBytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.evict(neededBytes, c.limit-c.models-c.requests, false)
+	c.requests += neededBytes
 }
 
-func (s *modelCache) unclaim(bytes int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.requests -= bytes
+func (c *modelCache) releaseClaim(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.requests -= bytes
 }
 
 // resize sets the memory limit for models.
-func (s *modelCache) resize(models int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.limit = models + s.reserve
+func (c *modelCache) resize(models int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.limit = models + c.reservedBytes
 }
 
-// sweep evicts the unpinned versions that have not been used since the given time.
-func (s *modelCache) sweep(since time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for element := s.lru[0].Front(); element != nil; {
+// sweep evicts the unpinned versions that have not been used since cutoff.
+func (c *modelCache) sweep(cutoff time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for element := c.lru[0].Front(); element != nil; {
 		v := element.Value.(*cacheEntry)
-		if v.lastUsed.After(since) {
+		if v.lastUsed.After(cutoff) {
 			return
 		}
 		if element = element.Next(); v.users == 0 {
-			s.remove(v)
+			c.remove(v)
 		}
 	}
 }

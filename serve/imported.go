@@ -16,18 +16,18 @@ type importedModel struct{ runtime.Model }
 
 func newImported(m runtime.Model, digest string) *loadedModel {
 	return &loadedModel{
-		engine: importedModel{m}, isSerial: m.TakesTurns(), unmerged: !runtime.CanMerge(m), digest: digest,
+		engine: importedModel{m}, isSerial: m.TakesTurns(), noBatching: !runtime.CanMerge(m), digest: digest,
 		protocol: protocol.New(m.Signature(), nil),
 	}
 }
 
-func (f importedModel) close() {
-	_ = f.Close() // No predictions are in progress.
+func (m importedModel) close() {
+	_ = m.Close() // No predictions are in progress.
 }
 
-func (f importedModel) predict(ctx context.Context, jobs []*job) error {
+func (m importedModel) predict(ctx context.Context, jobs []*job) error {
 	if len(jobs) == 1 {
-		outputs, err := f.Run(ctx, jobs[0].query.Tensors)
+		outputs, err := m.Run(ctx, jobs[0].query.Tensors)
 		jobs[0].result.Tensors = outputs
 		return err
 	}
@@ -35,7 +35,7 @@ func (f importedModel) predict(ctx context.Context, jobs []*job) error {
 	if err != nil {
 		return err
 	}
-	outputs, err := f.Run(ctx, inputs)
+	outputs, err := m.Run(ctx, inputs)
 	if err != nil {
 		return err
 	}

@@ -32,11 +32,11 @@ func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 		t.Fatal(err)
 	}
 	version := &weirv1.ServedVersion{Prefix: exported.Prefix, Digest: exported.Digest, Runtime: exported.Runtime}
-	for times, fits := range map[int64]bool{1: false, 2: true} {
-		s := newModelCache(store, 4*(entryOverheadBytes+times*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is reserved for requests.
+	for factor, fits := range map[int64]bool{1: false, 2: true} {
+		s := newModelCache(store, 4*(entryOverheadBytes+factor*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is reserved for requests.
 		v, err := s.acquire(t.Context(), version, true)
 		if isRejected := errors.As(err, new(*memoryError)); isRejected == fits {
-			t.Errorf("with memory for %d times the model's size: %v", times, err)
+			t.Errorf("with memory for %d times the model's size: %v", factor, err)
 		}
 		if err == nil {
 			s.release(v)

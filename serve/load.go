@@ -25,18 +25,18 @@ const (
 
 // read loads a version from the blob store and returns it with its memory use. It calls reserve before it reads the
 // weights.
-func (s *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, reserve func(need int64) error) (*loadedModel, int64, error) {
+func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, reserve func(neededBytes int64) error) (*loadedModel, int64, error) {
 	if version.GetPoint() != "" {
-		return s.readCheckpoint(ctx, version, reserve)
+		return c.readCheckpoint(ctx, version, reserve)
 	}
-	description, err := s.store.Get(ctx, path.Join(version.GetPrefix(), model.DescriptionFile), model.MaxDescriptionBytes)
+	description, err := c.store.Get(ctx, path.Join(version.GetPrefix(), model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
 		return nil, 0, err
 	}
 	bundle, m, err := model.UnmarshalDescription(description)
 	if err != nil {
 		if d, parseErr := foreign.Parse(description); parseErr == nil {
-			return s.readImported(ctx, version, d, reserve)
+			return c.readImported(ctx, version, d, reserve)
 		}
 		return nil, 0, err
 	}
@@ -44,27 +44,27 @@ func (s *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		return nil, 0, fmt.Errorf("%s: model digest mismatch: got %s, expected %s", version.GetPrefix(), bundle.Digest, digest)
 	}
 	file := path.Join(version.GetPrefix(), model.WeightsFile)
-	size, err := s.sizeOf(ctx, file)
+	size, err := c.sizeOf(ctx, file)
 	if err != nil {
 		return nil, 0, err
 	}
-	need := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + programBytes(bundle)
-	if err := reserve(need); err != nil {
+	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + programBytes(bundle)
+	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
-	weights, err := s.store.Get(ctx, file, size)
+	weights, err := c.store.Get(ctx, file, size)
 	if err != nil {
 		return nil, 0, err
 	}
 	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, 0, err
 	}
-	l, err := s.newNative(ctx, version.GetPrefix(), bundle, m)
-	return l, need, err
+	l, err := c.newNative(ctx, version.GetPrefix(), bundle, m)
+	return l, neededBytes, err
 }
 
 // readCheckpoint is like read for a checkpoint of a training job.
-func (s *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedVersion, reserve func(need int64) error) (*loadedModel, int64, error) {
+func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedVersion, reserve func(neededBytes int64) error) (*loadedModel, int64, error) {
 	point, ok := model.ParsePoint(version.GetPoint())
 	if !ok {
 		return nil, 0, fmt.Errorf("invalid checkpoint name %q", version.GetPoint())
@@ -72,64 +72,64 @@ func (s *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	dir := version.GetPrefix()
 	if dir == "" {
 		var err error
-		if dir, err = reader.Find(ctx, s.store, point); err != nil {
+		if dir, err = reader.Find(ctx, c.store, point); err != nil {
 			return nil, 0, asNotFound(err)
 		}
 	}
-	manifest, bundle, m, err := reader.Open(ctx, s.store, dir, point)
+	manifest, bundle, m, err := reader.Open(ctx, c.store, dir, point)
 	if err != nil {
 		return nil, 0, asNotFound(err)
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
 	}
-	need := entryOverheadBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
-	if err := reserve(need); err != nil {
+	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
+	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
-	table, err := reader.ReadAfter(ctx, s.store, manifest, bundle, m, s.tableOf(bundle.Training))
+	table, err := reader.ReadAfter(ctx, c.store, manifest, bundle, m, c.tableOf(bundle.Training))
 	if err != nil {
 		return nil, 0, err
 	}
-	l, err := s.newNative(ctx, "", bundle, m)
+	l, err := c.newNative(ctx, "", bundle, m)
 	if err == nil {
-		l.workflow, l.training, l.table = bundle.Name, bundle.Training, table
+		l.workflow, l.trainingJob, l.table = bundle.Name, bundle.Training, table
 	}
-	return l, need, err
+	return l, neededBytes, err
 }
 
 // tableOf returns the embedding table of the training job's most recently loaded checkpoint, or nil if it has none or
 // was evicted.
-func (s *modelCache) tableOf(training string) *reader.Table {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.tables[training]
+func (c *modelCache) tableOf(trainingJob string) *reader.Table {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tables[trainingJob]
 }
 
 // asNotFound converts the error for a missing checkpoint to status 404. It returns other errors unchanged.
 func asNotFound(err error) error {
-	if absent, ok := errors.AsType[*reader.NotFoundError](err); ok {
-		return protocol.Errorf(http.StatusNotFound, "%s", absent.Message)
+	if notFound, ok := errors.AsType[*reader.NotFoundError](err); ok {
+		return protocol.Errorf(http.StatusNotFound, "%s", notFound.Message)
 	}
 	return err
 }
 
-func (s *modelCache) readImported(
-	ctx context.Context, version *weirv1.ServedVersion, d *foreign.Description, reserve func(need int64) error,
+func (c *modelCache) readImported(
+	ctx context.Context, version *weirv1.ServedVersion, d *foreign.Description, reserve func(neededBytes int64) error,
 ) (*loadedModel, int64, error) {
-	need := entryOverheadBytes + 2*d.Bytes() // The weights are repacked for matrix multiplication while the files are still in memory.
-	if err := reserve(need); err != nil {
+	neededBytes := entryOverheadBytes + 2*d.Bytes() // The weights are repacked for matrix multiplication while the files are still in memory.
+	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
-	m, err := runtime.Load(ctx, s.runtimes, version)
+	m, err := runtime.Load(ctx, c.runtimes, version)
 	if err != nil {
 		return nil, 0, err
 	}
-	return newImported(m, version.GetDigest()), max(need, entryOverheadBytes+m.Bytes()), nil
+	return newImported(m, version.GetDigest()), max(neededBytes, entryOverheadBytes+m.Bytes()), nil
 }
 
-func (s *modelCache) sizeOf(ctx context.Context, key string) (int64, error) {
-	objects, err := s.store.List(ctx, key)
+func (c *modelCache) sizeOf(ctx context.Context, key string) (int64, error) {
+	objects, err := c.store.List(ctx, key)
 	for _, object := range objects {
 		if object.Key == key {
 			return object.Bytes, nil

@@ -22,18 +22,18 @@ import (
 // never from requests. The busiest versions have their own series and all others share one, because a process may serve
 // 100,000 versions (Z5).
 type metrics struct {
-	requests   *prometheus.CounterVec
-	seconds    *prometheus.HistogramVec
-	waiting    *prometheus.HistogramVec
-	scores     *prometheus.HistogramVec
-	records    *prometheus.CounterVec
-	numbers    *prometheus.CounterVec
-	missing    *prometheus.CounterVec
-	categories *prometheus.CounterVec
-	unknown    *prometheus.CounterVec
-	drift      *prometheus.GaugeVec
-	measures   *prometheus.SummaryVec
-	configs    measureConfigs
+	requests      *prometheus.CounterVec
+	seconds       *prometheus.HistogramVec
+	waitSeconds   *prometheus.HistogramVec
+	scores        *prometheus.HistogramVec
+	records       *prometheus.CounterVec
+	numericValues *prometheus.CounterVec
+	missing       *prometheus.CounterVec
+	categories    *prometheus.CounterVec
+	unknown       *prometheus.CounterVec
+	drift         *prometheus.GaugeVec
+	measures      *prometheus.SummaryVec
+	configs       measureConfigs
 
 	notFound *series // for requests whose model was not found
 	other    *series // shared by the versions without their own series
@@ -54,15 +54,15 @@ type series struct {
 	model, version string
 	succeeded      prometheus.Counter
 	seconds        prometheus.Observer
-	waiting        prometheus.Observer
+	waitSeconds    prometheus.Observer
 	scores         prometheus.Observer
 	records        prometheus.Counter
-	numbers        prometheus.Counter
+	numericValues  prometheus.Counter
 	missing        prometheus.Counter
 	categories     prometheus.Counter
 	unknown        prometheus.Counter
-	// recent counts requests since the last ranking.
-	recent atomic.Uint64
+	// recentRequests counts requests since the last ranking.
+	recentRequests atomic.Uint64
 }
 
 const (
@@ -78,8 +78,8 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
 	gauge("weir_inference_requests_in_progress", "Prediction requests being computed.", func() float64 {
-		working, _ := p.batcher.load()
-		return float64(working)
+		running, _ := p.batcher.load()
+		return float64(running)
 	})
 	gauge("weir_inference_requests_waiting", "Prediction requests waiting for a CPU.", func() float64 {
 		_, waiting := p.batcher.load()
@@ -104,16 +104,16 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		requests:  counter("weir_inference_requests_total", "Prediction requests, by the HTTP status that corresponds to the response.", "code"),
 		seconds: histogram("weir_inference_seconds", "Latency from receiving a request until its prediction is ready to send.",
 			.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 10),
-		waiting: histogram("weir_inference_wait_seconds", "Time that prediction requests waited for a CPU.", .0001, .001, .01, .1, 1),
+		waitSeconds: histogram("weir_inference_wait_seconds", "Time that prediction requests waited for a CPU.", .0001, .001, .01, .1, 1),
 		scores: histogram("weir_inference_scores",
 			"Model scores. Binary classification: the probability of the second class. Multiclass: the highest "+
 				"probability. Regression: the distance from the training mean, in standard deviations.",
 			scoreEdges[:]...),
-		records:    counter("weir_inference_records_total", "Records for which predictions were computed."),
-		numbers:    counter("weir_inference_number_values_total", "Numeric input values in prediction requests."),
-		missing:    counter("weir_inference_missing_values_total", "Missing numeric input values in prediction requests."),
-		categories: counter("weir_inference_category_values_total", "Categorical input values in prediction requests."),
-		unknown:    counter("weir_inference_unknown_values_total", "Categorical input values that the model did not see in training."),
+		records:       counter("weir_inference_records_total", "Records for which predictions were computed."),
+		numericValues: counter("weir_inference_number_values_total", "Numeric input values in prediction requests."),
+		missing:       counter("weir_inference_missing_values_total", "Missing numeric input values in prediction requests."),
+		categories:    counter("weir_inference_category_values_total", "Categorical input values in prediction requests."),
+		unknown:       counter("weir_inference_unknown_values_total", "Categorical input values that the model did not see in training."),
 	}
 	m.drift = factory.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "weir_inference_drift", Help: "Drift (PSI) between recent traffic (the last few hours) and the training data, for the input " + "with the most drift and for the predictions. A value above 0.25 indicates drift.",
@@ -130,9 +130,9 @@ func (m *metrics) newSeries(model, version string) *series {
 	return &series{
 		metrics: m, model: model, version: version,
 		succeeded: m.requests.WithLabelValues(model, version, "200"),
-		seconds:   m.seconds.WithLabelValues(model, version), waiting: m.waiting.WithLabelValues(model, version),
+		seconds:   m.seconds.WithLabelValues(model, version), waitSeconds: m.waitSeconds.WithLabelValues(model, version),
 		scores: m.scores.WithLabelValues(model, version), records: m.records.WithLabelValues(model, version),
-		numbers: m.numbers.WithLabelValues(model, version), missing: m.missing.WithLabelValues(model, version),
+		numericValues: m.numericValues.WithLabelValues(model, version), missing: m.missing.WithLabelValues(model, version),
 		categories: m.categories.WithLabelValues(model, version), unknown: m.unknown.WithLabelValues(model, version),
 	}
 }
@@ -143,7 +143,7 @@ func (s *series) remove() {
 	for _, vector := range []interface {
 		DeletePartialMatch(labels prometheus.Labels) int
 	}{
-		s.metrics.requests, s.metrics.seconds, s.metrics.waiting, s.metrics.scores, s.metrics.records, s.metrics.numbers, s.metrics.missing,
+		s.metrics.requests, s.metrics.seconds, s.metrics.waitSeconds, s.metrics.scores, s.metrics.records, s.metrics.numericValues, s.metrics.missing,
 		s.metrics.categories, s.metrics.unknown, s.metrics.drift, s.metrics.measures,
 	} {
 		vector.DeletePartialMatch(labels)
@@ -182,13 +182,13 @@ func (m *metrics) rank(stats func() []*versionStats) {
 	recent := make(map[seriesKey]uint64, len(m.dedicated))
 	for key, s := range m.dedicated {
 		quiet = append(quiet, key)
-		recent[key] = s.recent.Swap(0)
+		recent[key] = s.recentRequests.Swap(0)
 	}
 	slices.SortFunc(quiet, func(a, b seriesKey) int { return cmp.Compare(recent[a], recent[b]) })
 	busy := stats()
 	requests := make(map[*versionStats]uint64, len(busy))
 	busy = slices.DeleteFunc(busy, func(a *versionStats) bool {
-		requests[a] = a.recent.Swap(0)
+		requests[a] = a.recentRequests.Swap(0)
 		return requests[a] == 0 || a.series.Load() != m.other
 	})
 	slices.SortFunc(busy, func(a, b *versionStats) int { return cmp.Compare(requests[b], requests[a]) })

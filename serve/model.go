@@ -27,19 +27,19 @@ type loadedModel struct {
 	workflow string
 	// table has the checkpoint's embedding rows, from which the training job's next checkpoint reuses the unchanged
 	// ones. It may be nil.
-	table    *reader.Table
-	training string
+	table       *reader.Table
+	trainingJob string
 	// schema is nil for an imported model.
 	schema *model.Schema
 	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
 	// isSerial is set if the model computes one batch at a time.
 	isSerial bool
-	// unmerged is set if requests must not share a batch, because its records affect each other.
-	unmerged bool
+	// noBatching is set if requests must not share a batch, because its records affect each other.
+	noBatching bool
 	// Guarded by batcher.mu: the cost estimates for small and large requests, and the number of running batches.
-	cost    [2]costEstimate
-	working int
+	cost        [2]costEstimate
+	activeSlots int
 }
 
 // servable is a reference to a cached version under a deployment name. It pins the version until Process.close.

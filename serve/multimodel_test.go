@@ -30,8 +30,9 @@ func (r *replica) write(version uint64) *weirv1.ServedVersion {
 	return v
 }
 
-// hold sends the desired versions and waits for the given number of statuses, which it returns by "deployment@version".
-func (r *replica) hold(held *weirv1.HeldModels, statuses int) map[string]*weirv1.HeldStatus {
+// setModels sends the desired versions and waits for the given number of statuses, which it returns by
+// "deployment@version".
+func (r *replica) setModels(held *weirv1.HeldModels, statuses int) map[string]*weirv1.HeldStatus {
 	r.t.Helper()
 	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: held}}
 	reported := make(map[string]*weirv1.HeldStatus)
@@ -67,7 +68,7 @@ func TestProcessServesManyModels(t *testing.T) {
 	r := start(t, serve.Config{})
 	one, two, three := r.write(1), r.write(2), r.write(3)
 	absent := &weirv1.ServedVersion{Model: "shapes", Version: 9, Prefix: "models/shapes/9"}
-	reported := r.hold(&weirv1.HeldModels{Models: []*weirv1.HeldModel{
+	reported := r.setModels(&weirv1.HeldModels{Models: []*weirv1.HeldModel{
 		{Deployment: "a", Versions: []*weirv1.ServedVersion{one}}, {Deployment: "b", Versions: []*weirv1.ServedVersion{two, absent}},
 	}}, 3)
 	if m := reported["a@1"]; m.GetError() != "" || m.GetDigest() != one.Digest || m.GetMemoryBytes() == 0 {
@@ -82,13 +83,13 @@ func TestProcessServesManyModels(t *testing.T) {
 		}
 	}
 	// The next version first serves only requests that specify it, and then becomes the default.
-	r.hold(&weirv1.HeldModels{OnlyChanges: true, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{one, three}}}}, 2)
+	r.setModels(&weirv1.HeldModels{OnlyChanges: true, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{one, three}}}}, 2)
 	for name, want := range map[string]string{"a": `"v1"`, "a/versions/3": `"v3"`, "b": `"v2"`} {
 		if got := r.predictModel(name); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
-	r.hold(&weirv1.HeldModels{OnlyChanges: true, Gone: []string{"b"}, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{three}}}}, 1)
+	r.setModels(&weirv1.HeldModels{OnlyChanges: true, Gone: []string{"b"}, Models: []*weirv1.HeldModel{{Deployment: "a", Versions: []*weirv1.ServedVersion{three}}}}, 1)
 	for name, want := range map[string]string{"a": `"v3"`, "a/versions/1": `"v1"`, "b": "404 "} {
 		if got := r.predictModel(name); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", name, got, want)

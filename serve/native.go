@@ -25,8 +25,8 @@ const maxOutputValues = 16 << 20
 
 // newNative returns a loaded model for a bundle that has its parameters, and starts the model's program if Weir cannot
 // run it. dir is the directory of an exported version, or empty for a checkpoint.
-func (s *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
-	if err := reader.Network(ctx, s.store, dir, bundle, m); err != nil {
+func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
+	if err := reader.Network(ctx, c.store, dir, bundle, m); err != nil {
 		return nil, err
 	}
 	if bundle.Spec.Program == nil || bundle.Network != nil {
@@ -68,16 +68,16 @@ func programBytes(b *model.Bundle) int64 {
 	return 500 << 20
 }
 
-func (o *nativeModel) close() {
-	if o.program != nil {
-		_ = o.program.Close() // No predictions are in progress.
+func (m *nativeModel) close() {
+	if m.program != nil {
+		_ = m.program.Close() // No predictions are in progress.
 	}
 }
 
 // predict concatenates the records of all jobs. Matrix multiplication sums each output in an order that is independent
 // of the other rows, so batching does not change any result.
-func (o *nativeModel) predict(ctx context.Context, jobs []*job) error {
-	outputs, count := o.predictor.Model.NumOutputs(), 0
+func (m *nativeModel) predict(ctx context.Context, jobs []*job) error {
+	outputs, count := m.predictor.Model.NumOutputs(), 0
 	for _, j := range jobs {
 		count += j.query.Records.Count
 		j.result.Unknown.Total = 0
@@ -91,8 +91,8 @@ func (o *nativeModel) predict(ctx context.Context, jobs []*job) error {
 		all = memory.join(jobs, count)
 	}
 	memory.values = sparse.Resize(memory.values, count*outputs)
-	s := unknownCounter{jobs: jobs, categories: len(o.predictor.Categories)}
-	if err := o.predictor.Predict(ctx, *all, memory.values, s.add); err != nil {
+	s := unknownCounter{jobs: jobs, categories: len(m.predictor.Categories)}
+	if err := m.predictor.Predict(ctx, *all, memory.values, s.add); err != nil {
 		return jobs[0].query.WrapError(err)
 	}
 	if len(jobs) == 1 {
@@ -114,19 +114,19 @@ type batchBuffer struct {
 	values []float32
 }
 
-func (m *batchBuffer) join(jobs []*job, count int) *model.Records {
-	m.Count, m.Features = count, m.Features[:0]
-	m.Columns = slices.Grow(m.Columns[:0], len(jobs[0].query.Records.Columns))[:len(jobs[0].query.Records.Columns)]
-	for i := range m.Columns {
-		m.Columns[i] = m.Columns[i][:0]
+func (b *batchBuffer) join(jobs []*job, count int) *model.Records {
+	b.Count, b.Features = count, b.Features[:0]
+	b.Columns = slices.Grow(b.Columns[:0], len(jobs[0].query.Records.Columns))[:len(jobs[0].query.Records.Columns)]
+	for i := range b.Columns {
+		b.Columns[i] = b.Columns[i][:0]
 	}
 	for _, j := range jobs {
-		m.Features = append(m.Features, j.query.Records.Features...)
+		b.Features = append(b.Features, j.query.Records.Features...)
 		for i, column := range j.query.Records.Columns {
-			m.Columns[i] = append(m.Columns[i], column...)
+			b.Columns[i] = append(b.Columns[i], column...)
 		}
 	}
-	return &m.Records
+	return &b.Records
 }
 
 // unknownCounter attributes the unknown category values of a batch to its jobs, in record order.
@@ -138,24 +138,24 @@ type unknownCounter struct {
 
 // add counts the next records. counts has the number of values per record and category, and unknown has the ascending
 // indexes of the unknown values.
-func (s *unknownCounter) add(counts []uint32, unknown []int) {
+func (c *unknownCounter) add(counts []uint32, unknown []int) {
 	end, next := 0, 0
 	for i, count := range counts {
-		category := i % s.categories
-		for category == 0 && s.counted == s.jobs[0].query.Records.Count {
-			s.jobs, s.counted = s.jobs[1:], 0
+		category := i % c.categories
+		for category == 0 && c.counted == c.jobs[0].query.Records.Count {
+			c.jobs, c.counted = c.jobs[1:], 0
 		}
-		u := &s.jobs[0].result.Unknown
+		u := &c.jobs[0].result.Unknown
 		u.Total += int(count)
 		for end += int(count); next < len(unknown) && unknown[next] < end; next++ {
-			if len(u.ByCategory) != s.categories {
-				u.ByCategory = slices.Grow(u.ByCategory[:0], s.categories)[:s.categories]
+			if len(u.ByCategory) != c.categories {
+				u.ByCategory = slices.Grow(u.ByCategory[:0], c.categories)[:c.categories]
 				clear(u.ByCategory)
 			}
 			u.ByCategory[category]++
 		}
-		if category == s.categories-1 {
-			s.counted++
+		if category == c.categories-1 {
+			c.counted++
 		}
 	}
 }

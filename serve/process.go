@@ -118,14 +118,14 @@ func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	if err != nil {
 		response = p.errorResponse(r, err)
 	}
-	working, waiting := p.batcher.load()
-	response.Working, response.Waiting = uint32(working), uint32(waiting)
+	running, waiting := p.batcher.load()
+	response.Working, response.Waiting = uint32(running), uint32(waiting)
 	return response
 }
 
 // infer handles a prediction request.
 func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
-	arrived := time.Now()
+	arrivedAt := time.Now()
 	if len(r.Body) > smallBytes { // Small requests neither run nor queue for long, so they skip the timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, p.cfg.RequestTimeout)
@@ -139,9 +139,9 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	defer p.close(s)
 	j := newJob(ctx, s, r)
 	defer j.release()
-	j.times.arrived, j.times.began = arrived, arrived
+	j.times.arrivedAt, j.times.startedAt = arrivedAt, arrivedAt
 	err = p.batcher.do(j)
-	s.stats.record(j, codeOf(err), time.Since(arrived))
+	s.stats.record(j, codeOf(err), time.Since(arrivedAt))
 	if errors.As(err, new(*panicError)) && s.panics.add(time.Now()) {
 		p.notifyBlocked(s.cacheEntry)
 	}
@@ -151,7 +151,7 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	if r.Keep {
 		p.requestLog.add(j)
 	}
-	j.response.Took = j.times.computed
+	j.response.Took = j.times.computeTime
 	return j.response, nil
 }
 

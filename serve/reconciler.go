@@ -61,106 +61,106 @@ func newReconciler(p *Process) *reconciler {
 }
 
 // run applies orders until ctx is done or the coordinators stop the task.
-func (o *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) error {
-	loading, cancel := context.WithCancel(ctx)
-	defer o.tasks.Wait()
+func (r *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) error {
+	loadCtx, cancel := context.WithCancel(ctx)
+	defer r.tasks.Wait()
 	defer cancel()
 	for {
-		for len(o.waiting) > 0 && o.loading < maxLoads {
-			o.startLoad(loading, o.waiting[0])
-			o.waiting = o.waiting[1:]
+		for len(r.waiting) > 0 && r.loading < maxLoads {
+			r.startLoad(loadCtx, r.waiting[0])
+			r.waiting = r.waiting[1:]
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case got := <-o.results:
-			o.finishLoad(loading, got)
-		case v := <-o.process.blocked:
-			o.reportBlocked(v)
-		case w := <-o.retries:
+		case got := <-r.results:
+			r.finishLoad(loadCtx, got)
+		case v := <-r.process.blocked:
+			r.reportBlocked(v)
+		case w := <-r.retries:
 			if !w.isDropped {
-				o.waiting = append(o.waiting, w)
+				r.waiting = append(r.waiting, w)
 			}
 		case order := <-orders:
 			switch order := order.GetOrder().(type) {
 			case *weirv1.TaskOrder_Stop:
 				return errStopped
 			case *weirv1.TaskOrder_Spec:
-				o.process.rules.Store(auth.New(order.Spec.GetDoors()))
+				r.process.rules.Store(auth.New(order.Spec.GetDoors()))
 			case *weirv1.TaskOrder_Deployment:
-				o.isLegacy = true
-				o.applyLegacy(order.Deployment)
+				r.isLegacy = true
+				r.applyLegacy(order.Deployment)
 			case *weirv1.TaskOrder_Held:
-				o.isLegacy = false
-				o.applyHeld(order.Held)
+				r.isLegacy = false
+				r.applyHeld(order.Held)
 			}
 		}
 	}
 }
 
 // applyLegacy applies the single deployment that coordinators of the first release assign.
-func (o *reconciler) applyLegacy(d *weirv1.Deployment) {
-	for deployment := range o.desired {
+func (r *reconciler) applyLegacy(d *weirv1.Deployment) {
+	for deployment := range r.desired {
 		if deployment != d.GetName() {
-			o.setDesired(deployment, nil)
+			r.setDesired(deployment, nil)
 		}
 	}
-	o.setDesired(d.GetName(), []*weirv1.ServedVersion{{Model: d.GetModel(), Version: d.GetVersion(), Prefix: d.GetPrefix(), Digest: d.GetDigest()}})
+	r.setDesired(d.GetName(), []*weirv1.ServedVersion{{Model: d.GetModel(), Version: d.GetVersion(), Prefix: d.GetPrefix(), Digest: d.GetDigest()}})
 }
 
 // applyHeld applies a full or incremental update of the desired versions.
-func (o *reconciler) applyHeld(held *weirv1.HeldModels) {
+func (r *reconciler) applyHeld(held *weirv1.HeldModels) {
 	if memory := held.GetMemoryBytes(); memory > 0 {
-		o.process.cache.resize(int64(memory))
+		r.process.cache.resize(int64(memory))
 	}
-	o.process.metrics.configs.update(held)
-	named := make(map[string]bool)
+	r.process.metrics.configs.update(held)
+	listed := make(map[string]bool)
 	for _, m := range held.GetModels() {
-		named[m.GetDeployment()] = true
-		o.setDesired(m.GetDeployment(), m.GetVersions())
+		listed[m.GetDeployment()] = true
+		r.setDesired(m.GetDeployment(), m.GetVersions())
 	}
 	for _, deployment := range held.GetGone() {
-		o.setDesired(deployment, nil)
+		r.setDesired(deployment, nil)
 	}
 	if held.GetOnlyChanges() {
 		return
 	}
-	for deployment := range o.desired {
-		if !named[deployment] {
-			o.setDesired(deployment, nil)
+	for deployment := range r.desired {
+		if !listed[deployment] {
+			r.setDesired(deployment, nil)
 		}
 	}
 }
 
 // setDesired replaces the desired versions of a deployment.
-func (o *reconciler) setDesired(deployment string, versions []*weirv1.ServedVersion) {
-	before := o.desired[deployment]
+func (r *reconciler) setDesired(deployment string, versions []*weirv1.ServedVersion) {
+	old := r.desired[deployment]
 	next := make([]*desiredVersion, len(versions))
 	for i, v := range versions {
-		same := func(w *desiredVersion) bool { return isSameVersion(w.version, v) }
-		if index := slices.IndexFunc(before, same); index >= 0 {
-			next[i] = before[index]
+		isSame := func(w *desiredVersion) bool { return isSameVersion(w.version, v) }
+		if index := slices.IndexFunc(old, isSame); index >= 0 {
+			next[i] = old[index]
 			continue
 		}
 		next[i] = &desiredVersion{deployment: deployment, version: v, backoff: minBackoff, isLoading: true}
-		o.waiting = append(o.waiting, next[i])
+		r.waiting = append(r.waiting, next[i])
 	}
-	for _, w := range before {
+	for _, w := range old {
 		if !slices.Contains(next, w) {
-			o.drop(w)
+			r.drop(w)
 		}
 	}
-	o.desired[deployment] = next
+	r.desired[deployment] = next
 	if len(next) == 0 {
-		delete(o.desired, deployment)
-		o.process.index.set(deployment, nil)
+		delete(r.desired, deployment)
+		r.process.index.set(deployment, nil)
 		return
 	}
-	o.publish(deployment)
+	r.publish(deployment)
 	for _, w := range next {
 		if !w.isLoading {
 			w.reported = nil // The coordinators expect a status for every request, even if it is unchanged.
-			o.reportStatus(w)
+			r.reportStatus(w)
 		}
 	}
 }
@@ -170,85 +170,85 @@ func isSameVersion(a, b *weirv1.ServedVersion) bool {
 }
 
 // drop marks a version as no longer desired and unpins it.
-func (o *reconciler) drop(w *desiredVersion) {
+func (r *reconciler) drop(w *desiredVersion) {
 	w.isDropped = true
 	if w.entry != nil {
-		o.process.cache.pin(w.entry, -1)
+		r.process.cache.pin(w.entry, -1)
 		w.entry = nil
 	}
 }
 
 // publish makes a deployment's loaded versions available to direct clients. Until one is loaded, the previous versions
 // keep serving.
-func (o *reconciler) publish(deployment string) {
+func (r *reconciler) publish(deployment string) {
 	var loaded []*weirv1.ServedVersion
-	for _, w := range o.desired[deployment] {
+	for _, w := range r.desired[deployment] {
 		if w.entry != nil {
 			loaded = append(loaded, w.version)
 		}
 	}
 	if len(loaded) > 0 {
-		o.process.index.set(deployment, loaded)
+		r.process.index.set(deployment, loaded)
 	}
 }
 
 // startLoad loads and pins a version in the background.
-func (o *reconciler) startLoad(ctx context.Context, w *desiredVersion) {
-	o.loading++
-	o.tasks.Go(func() {
-		v, err := o.process.cache.acquire(ctx, w.version, false)
+func (r *reconciler) startLoad(ctx context.Context, w *desiredVersion) {
+	r.loading++
+	r.tasks.Go(func() {
+		v, err := r.process.cache.acquire(ctx, w.version, false)
 		if err == nil {
-			o.process.cache.pin(v, 1)
-			o.process.cache.release(v)
+			r.process.cache.pin(v, 1)
+			r.process.cache.release(v)
 		}
 		select {
-		case o.results <- loadResult{w, v, err}:
+		case r.results <- loadResult{w, v, err}:
 		case <-ctx.Done():
 		}
 	})
 }
 
 // finishLoad records the result of a load, schedules a retry if it failed, and reports the status.
-func (o *reconciler) finishLoad(ctx context.Context, got loadResult) {
+func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 	w := got.desired
-	o.loading--
+	r.loading--
 	w.isLoading, w.entry, w.err = false, got.entry, got.err
 	if w.isDropped {
-		o.drop(w)
+		r.drop(w)
 		return
 	}
-	logger := o.process.cfg.Logger.With("deployment", w.deployment, "model", w.version.GetModel(), "version", w.version.GetVersion())
+	logger := r.process.cfg.Logger.With("deployment", w.deployment, "model", w.version.GetModel(), "version", w.version.GetVersion())
 	if w.err != nil {
 		err := wrapLoading(w.version, w.err)
-		o.process.index.setNotReadyReason(err.Error())
+		r.process.index.setNotReadyReason(err.Error())
 		logger.Warn("cannot load the model", "error", err, "retry", w.backoff)
 		time.AfterFunc(w.backoff, func() {
 			select {
-			case o.retries <- w:
+			case r.retries <- w:
 			case <-ctx.Done():
 			}
 		})
 		w.backoff = min(2*w.backoff, maxBackoff)
 	} else {
 		logger.Info("model ready")
-		o.publish(w.deployment)
+		r.publish(w.deployment)
 	}
-	o.reportStatus(w)
+	r.reportStatus(w)
 }
 
 // reportBlocked reports whether a model is blocked after repeated panics. If it is, another report is scheduled for
 // when the block expires.
-func (o *reconciler) reportBlocked(v *cacheEntry) {
+func (r *reconciler) reportBlocked(v *cacheEntry) {
 	err := v.panics.check(time.Now())
-	for _, desired := range o.desired {
+	for _, desired := range r.desired {
 		for _, w := range desired {
 			if w.entry == v {
 				w.err = err
-				o.reportStatus(w)
+				r.reportStatus(w)
 			}
 		}
 	}
 	if err != nil {
-		time.AfterFunc(blockDuration, func() { o.process.notifyBlocked(v) })
+		time.AfterFunc(blockDuration, func() { r.process.notifyBlocked(v) })
 	}
 }

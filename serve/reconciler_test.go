@@ -23,12 +23,12 @@ func TestFailedLoadIsRetried(t *testing.T) {
 		}
 		p := New(Config{Store: store, Logger: slog.New(slog.DiscardHandler)})
 		defer p.Close()
-		o := newReconciler(p)
-		orders, statuses := make(chan *weirv1.TaskOrder), make(statuses, 1)
+		rec := newReconciler(p)
+		orders, statuses := make(chan *weirv1.TaskOrder), make(statusRecorder, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { _ = o.run(ctx, orders) }) // returns when ctx is done
-		wg.Go(func() { o.statuses.run(ctx, statuses) })
+		wg.Go(func() { _ = rec.run(ctx, orders) }) // returns when ctx is done
+		wg.Go(func() { rec.statuses.run(ctx, statuses) })
 		defer wg.Wait()
 		defer cancel()
 
@@ -44,11 +44,11 @@ func TestFailedLoadIsRetried(t *testing.T) {
 			t.Errorf("duplicate report: %v", <-statuses)
 		}
 		writeModel(t, store, desired.Prefix)
-		begin := time.Now()
+		start := time.Now()
 		if status := <-statuses; status.Version != 4 || status.Error != "" {
 			t.Errorf("status with files: %v", status)
 		}
-		if waited := time.Since(begin); waited > maxBackoff {
+		if waited := time.Since(start); waited > maxBackoff {
 			t.Errorf("retried after %v, want at most %v", waited, maxBackoff)
 		}
 	})
@@ -63,12 +63,12 @@ func TestBlockedModelIsReported(t *testing.T) {
 		}
 		p := New(Config{Store: store, Logger: slog.New(slog.DiscardHandler)})
 		defer p.Close()
-		o := newReconciler(p)
-		orders, statuses := make(chan *weirv1.TaskOrder), make(statuses, 1)
+		rec := newReconciler(p)
+		orders, statuses := make(chan *weirv1.TaskOrder), make(statusRecorder, 1)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		wg.Go(func() { _ = o.run(ctx, orders) }) // returns when ctx is done
-		wg.Go(func() { o.statuses.run(ctx, statuses) })
+		wg.Go(func() { _ = rec.run(ctx, orders) }) // returns when ctx is done
+		wg.Go(func() { rec.statuses.run(ctx, statuses) })
 		defer wg.Wait()
 		defer cancel()
 
@@ -88,19 +88,19 @@ func TestBlockedModelIsReported(t *testing.T) {
 		if m := (<-statuses).GetModels(); len(m) != 1 || !strings.Contains(m[0].GetError(), "panicked") {
 			t.Errorf("status of a panicking model: %v", m)
 		}
-		began := time.Now()
-		if m := (<-statuses).GetModels(); len(m) != 1 || m[0].GetError() != "" || time.Since(began) != blockDuration {
-			t.Errorf("after %v: %v", time.Since(began), m)
+		start := time.Now()
+		if m := (<-statuses).GetModels(); len(m) != 1 || m[0].GetError() != "" || time.Since(start) != blockDuration {
+			t.Errorf("after %v: %v", time.Since(start), m)
 		}
 	})
 }
 
-// statuses is a Session that collects the reported statuses.
-type statuses chan *weirv1.ServingStatus
+// statusRecorder is a Session that collects the reported statuses.
+type statusRecorder chan *weirv1.ServingStatus
 
-func (statuses) Orders() <-chan *weirv1.TaskOrder { return nil }
+func (statusRecorder) Orders() <-chan *weirv1.TaskOrder { return nil }
 
-func (s statuses) Deliver(_ context.Context, report *weirv1.TaskReport) error {
+func (s statusRecorder) Deliver(_ context.Context, report *weirv1.TaskReport) error {
 	s <- report.GetServing()
 	return nil
 }

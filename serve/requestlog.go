@@ -36,7 +36,7 @@ type requestLogger struct {
 type logEntry struct {
 	logKey
 	model   *loadedModel
-	at      time.Time
+	time    time.Time
 	token   string // identifies the prediction during a rollout
 	records model.Records
 	values  []float32
@@ -62,19 +62,19 @@ func newRequestLogger(store blob.Store, logger *slog.Logger) *requestLogger {
 }
 
 // add queues a copy of a successful request, or drops it if the queue is full.
-func (k *requestLogger) add(j *job) {
+func (l *requestLogger) add(j *job) {
 	r := &j.query.Records
 	entry := &logEntry{
-		logKey: logKey{j.model.name, j.model.version.GetVersion()}, model: j.model.loadedModel, at: j.times.arrived, token: j.request.Prediction,
+		logKey: logKey{j.model.name, j.model.version.GetVersion()}, model: j.model.loadedModel, time: j.times.arrivedAt, token: j.request.Prediction,
 		records: model.Records{Count: r.Count}, bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(j.result.Values)),
 	}
 	imported := j.model.schema == nil
 	if imported {
 		entry.bytes = int64(len(j.request.Body) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors))
 	}
-	if k.bytes.Add(entry.bytes) > maxQueuedLogBytes {
-		k.bytes.Add(-entry.bytes)
-		k.dropped.Add(1)
+	if l.bytes.Add(entry.bytes) > maxQueuedLogBytes {
+		l.bytes.Add(-entry.bytes)
+		l.dropped.Add(1)
 		return
 	}
 	if imported {
@@ -86,24 +86,24 @@ func (k *requestLogger) add(j *job) {
 		}
 	}
 	select {
-	case k.queue <- entry:
+	case l.queue <- entry:
 	default:
-		k.bytes.Add(-entry.bytes)
-		k.dropped.Add(1)
+		l.bytes.Add(-entry.bytes)
+		l.dropped.Add(1)
 	}
 }
 
 // run writes entries until ctx is done, and then flushes the rest.
-func (k *requestLogger) run(ctx context.Context) {
+func (l *requestLogger) run(ctx context.Context) {
 	tables := make(map[logKey]*logTable)
 	ticks := time.Tick(logFlushInterval)
 	for {
 		select {
-		case entry := <-k.queue:
-			k.appendEntry(ctx, tables, entry)
+		case entry := <-l.queue:
+			l.appendEntry(ctx, tables, entry)
 			continue
 		case <-ticks:
-			k.flush(ctx, tables)
+			l.flush(ctx, tables)
 			continue
 		case <-ctx.Done():
 		}
@@ -111,72 +111,72 @@ func (k *requestLogger) run(ctx context.Context) {
 	}
 	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	for len(k.queue) > 0 {
-		k.appendEntry(drainCtx, tables, <-k.queue)
+	for len(l.queue) > 0 {
+		l.appendEntry(drainCtx, tables, <-l.queue)
 	}
-	k.flush(drainCtx, tables)
+	l.flush(drainCtx, tables)
 }
 
 // appendEntry adds an entry to the table of its version, and writes the table if it is full.
-func (k *requestLogger) appendEntry(ctx context.Context, tables map[logKey]*logTable, entry *logEntry) {
-	defer k.bytes.Add(-entry.bytes)
+func (l *requestLogger) appendEntry(ctx context.Context, tables map[logKey]*logTable, entry *logEntry) {
+	defer l.bytes.Add(-entry.bytes)
 	t := tables[entry.logKey]
 	if t != nil && t.model != entry.model { // The version was reloaded.
-		k.write(ctx, entry.logKey, t)
+		l.write(ctx, entry.logKey, t)
 		t = nil
 	}
 	if t == nil {
 		var err error
 		if t, err = newLogTable(entry.model); err != nil {
-			k.logger.Warn("cannot start the request log", "deployment", entry.deployment, "version", entry.version, "error", err)
+			l.logger.Warn("cannot start the request log", "deployment", entry.deployment, "version", entry.version, "error", err)
 			return
 		}
 		tables[entry.logKey] = t
 	}
 	if err := t.add(entry); err != nil {
-		k.logger.Warn("cannot log a request", "deployment", entry.deployment, "version", entry.version, "error", err)
+		l.logger.Warn("cannot log a request", "deployment", entry.deployment, "version", entry.version, "error", err)
 	}
 	if t.encoder.IsFull() {
-		k.write(ctx, entry.logKey, t)
+		l.write(ctx, entry.logKey, t)
 		delete(tables, entry.logKey)
 	}
 }
 
-func (k *requestLogger) flush(ctx context.Context, tables map[logKey]*logTable) {
+func (l *requestLogger) flush(ctx context.Context, tables map[logKey]*logTable) {
 	for key, t := range tables {
-		k.write(ctx, key, t)
+		l.write(ctx, key, t)
 	}
 	clear(tables)
-	if n := k.dropped.Swap(0); n > 0 {
-		k.logger.Warn("request log overloaded; dropping requests", "requests", n)
+	if n := l.dropped.Swap(0); n > 0 {
+		l.logger.Warn("request log overloaded; dropping requests", "requests", n)
 	}
 }
 
-func (k *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
-	name := path.Join(route.RequestLogDir(key.deployment), fmt.Sprintf("%s-%d-%s.parquet", t.began.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
+func (l *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
+	name := path.Join(route.RequestLogDir(key.deployment), fmt.Sprintf("%s-%d-%s.parquet", t.startedAt.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
 	content, err := t.content()
 	if err == nil {
-		err = k.store.Put(ctx, name, content)
+		err = l.store.Put(ctx, name, content)
 	}
 	if err != nil {
-		k.logger.Warn("cannot write the request log; requests were dropped", "file", name, "records", t.encoder.Records, "error", err)
+		l.logger.Warn("cannot write the request log; requests were dropped", "file", name, "records", t.encoder.Records, "error", err)
 	}
 }
 
 // logTable is a request log file under construction. It has the model's input columns followed by columns that describe
 // the prediction.
 type logTable struct {
-	model   *loadedModel
-	began   time.Time
-	encoder *dataloader.Encoder
-	columns []measure.Column
-	inputs  int // number of input columns
-	record  []string
+	model     *loadedModel
+	startedAt time.Time
+	encoder   *dataloader.Encoder
+	columns   []measure.Column
+	inputs    int // number of input columns
+	record    []string
 }
 
 func newLogTable(l *loadedModel) (*logTable, error) {
 	signature := l.protocol.Signature()
-	t := &logTable{model: l, began: time.Now()}
+	t := &logTable{model: l, startedAt: time.Now()}
 	var fields []dataloader.Field
 	if l.schema == nil {
 		fields = tensorFields("", signature.Inputs)
@@ -224,8 +224,8 @@ func (t *logTable) add(entry *logEntry) error {
 }
 
 // appendOrigin appends the fields weir_time, weir_version and weir_answer.
-func (k *logEntry) appendOrigin(fields []string) []string {
-	return append(fields, k.at.UTC().Format(time.RFC3339Nano), strconv.FormatUint(k.version, 10), k.token)
+func (e *logEntry) appendOrigin(fields []string) []string {
+	return append(fields, e.time.UTC().Format(time.RFC3339Nano), strconv.FormatUint(e.version, 10), e.token)
 }
 
 // recordOf returns record i of a request with its prediction.

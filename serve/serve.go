@@ -104,10 +104,10 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	logCtx, stopLog := context.WithCancel(context.WithoutCancel(ctx)) // The request log must outlive the drain.
 	defer stopLog()
 	wg.Go(func() { p.requestLog.run(logCtx) })
-	orders := newReconciler(p)
-	wg.Go(func() { orders.statuses.run(ctx, session) })
+	rec := newReconciler(p)
+	wg.Go(func() { rec.statuses.run(ctx, session) })
 	wg.Go(func() { p.maintain(ctx) })
-	wg.Go(func() { cancel(orders.run(ctx, session.Orders())) })
+	wg.Go(func() { cancel(rec.run(ctx, session.Orders())) })
 
 	<-ctx.Done()
 	p.drain()

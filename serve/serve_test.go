@@ -75,12 +75,12 @@ func start(t *testing.T, cfg serve.Config) *replica {
 		session: &session{orders: make(chan *weirv1.TaskOrder), statuses: make(chan *weirv1.ServingStatus)},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- serve.Run(ctx, cfg, r.session) }()
+	done := make(chan error, 1)
+	go func() { done <- serve.Run(ctx, cfg, r.session) }()
 	r.stop = sync.OnceValue(func() error {
 		cancel()
 		r.client.CloseIdleConnections()
-		return <-ended
+		return <-done
 	})
 	t.Cleanup(func() {
 		if err := r.stop(); err != nil {
@@ -203,8 +203,8 @@ func (r *replica) infer(body io.Reader) (*inferResponse, int, error) {
 		return nil, 0, err
 	}
 	defer response.Body.Close()
-	a := new(inferResponse)
-	return a, response.StatusCode, json.NewDecoder(response.Body).Decode(a)
+	result := new(inferResponse)
+	return result, response.StatusCode, json.NewDecoder(response.Body).Decode(result)
 }
 
 // Swapping versions fails no request, and each response comes from the version that it names.
@@ -331,27 +331,27 @@ func TestFailedLoadKeepsCurrentVersion(t *testing.T) {
 	}
 }
 
-// gate is a request body that blocks until it is opened.
-type gate struct {
+// blockingBody is a request body that blocks until it is opened.
+type blockingBody struct {
 	reached chan struct{} // closed when the server requests the body
 	open    chan struct{} // closed to send it
 	body    io.Reader
 	once    sync.Once
 }
 
-func newGate() *gate {
-	return &gate{reached: make(chan struct{}), open: make(chan struct{}), body: strings.NewReader(oneRecord)}
+func newBlockingBody() *blockingBody {
+	return &blockingBody{reached: make(chan struct{}), open: make(chan struct{}), body: strings.NewReader(oneRecord)}
 }
 
-func (g *gate) Read(p []byte) (int, error) {
-	g.once.Do(func() { close(g.reached) })
-	<-g.open
-	return g.body.Read(p)
+func (b *blockingBody) Read(p []byte) (int, error) {
+	b.once.Do(func() { close(b.reached) })
+	<-b.open
+	return b.body.Read(p)
 }
 
-// startBlockedRequest returns once a request is in flight. The request completes after the gate is opened.
-func (r *replica) startBlockedRequest() (*gate, <-chan error) {
-	g, ended := newGate(), make(chan error, 1)
+// startBlockedRequest returns once a request is in flight. The request completes after its body is unblocked.
+func (r *replica) startBlockedRequest() (*blockingBody, <-chan error) {
+	g, ended := newBlockingBody(), make(chan error, 1)
 	request, err := http.NewRequest(http.MethodPost, "http://"+r.address+"/v2/models/shapes/infer", g)
 	if err != nil {
 		r.t.Fatal(err)

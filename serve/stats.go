@@ -14,11 +14,11 @@ import (
 
 // versionStats holds the request statistics of one model version under one deployment name, since it was loaded.
 type versionStats struct {
-	name    string
-	version uint64
-	model   *loadedModel
-	series  atomic.Pointer[series]
-	recent  atomic.Uint64 // requests since the last ranking
+	name           string
+	version        uint64
+	model          *loadedModel
+	series         atomic.Pointer[series]
+	recentRequests atomic.Uint64 // requests since the last ranking
 
 	mu sync.Mutex // guards the fields below
 	counters
@@ -37,10 +37,10 @@ type counters struct {
 	thisMinute, lastMinute uint64
 	scores                 [len(scoreEdges) + 1]uint64
 	// Counts of missing values per numeric input and of unknown values per category; nil until the first occurs.
-	missing, unknown    []uint64
-	numbers, categories uint64
-	drift               driftMonitor
-	custom              customMetrics
+	missing, unknown           []uint64
+	numNumeric, numCategorical uint64
+	drift                      driftMonitor
+	custom                     customMetrics
 }
 
 // duration is a count and a total time, in the form of Triton's statistics.
@@ -55,65 +55,65 @@ func (d *duration) add(t time.Duration) {
 }
 
 // record counts a request that completed or was rejected with the given HTTP status.
-func (a *versionStats) record(j *job, code int, took time.Duration) {
-	a.recent.Add(1)
-	series := a.series.Load()
-	series.recent.Add(1)
+func (s *versionStats) record(j *job, code int, elapsed time.Duration) {
+	s.recentRequests.Add(1)
+	series := s.series.Load()
+	series.recentRequests.Add(1)
 	series.count(code)
-	series.seconds.Observe(took.Seconds())
-	waited := j.times.began.Sub(j.times.arrived)
+	series.seconds.Observe(elapsed.Seconds())
+	waited := j.times.startedAt.Sub(j.times.arrivedAt)
 	if code == 200 {
-		series.waiting.Observe(waited.Seconds())
+		series.waitSeconds.Observe(waited.Seconds())
 		series.records.Add(float64(j.query.Records.Count))
 	}
 
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	now := j.times.arrived.Add(took)
-	if minute := now.Unix() / 60; minute != a.minute {
-		a.lastMinute = 0
-		if minute == a.minute+1 {
-			a.lastMinute = a.thisMinute
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := j.times.arrivedAt.Add(elapsed)
+	if minute := now.Unix() / 60; minute != s.minute {
+		s.lastMinute = 0
+		if minute == s.minute+1 {
+			s.lastMinute = s.thisMinute
 		}
-		a.minute, a.thisMinute = minute, 0
+		s.minute, s.thisMinute = minute, 0
 	}
-	a.thisMinute++
-	if a.codes == nil {
-		a.codes = make(map[int]uint64)
+	s.thisMinute++
+	if s.codes == nil {
+		s.codes = make(map[int]uint64)
 	}
-	a.codes[code]++
+	s.codes[code]++
 	if code != 200 {
-		a.failure.add(took)
+		s.failure.add(elapsed)
 		return
 	}
-	a.success.add(took)
-	a.last = now
-	a.records += uint64(j.query.Records.Count)
-	a.queue.add(waited)
-	a.decode.add(j.times.decoding)
-	a.predict.add(j.times.predicting)
-	a.encode.add(j.times.encoding)
-	a.recordValues(j, series)
+	s.success.add(elapsed)
+	s.last = now
+	s.records += uint64(j.query.Records.Count)
+	s.queue.add(waited)
+	s.decode.add(j.times.decodeTime)
+	s.predict.add(j.times.predictTime)
+	s.encode.add(j.times.encodeTime)
+	s.recordValues(j, series)
 }
 
-// recordValues updates the input, score and drift statistics from a successful request. The caller holds a.mu.
-func (a *versionStats) recordValues(j *job, series *series) {
+// recordValues updates the input, score and drift statistics from a successful request. The caller holds s.mu.
+func (s *versionStats) recordValues(j *job, series *series) {
 	schema := j.model.schema
 	if schema == nil {
 		return
 	}
 	records := &j.query.Records
 	if n := len(records.Features); n > 0 {
-		a.numbers += uint64(n)
-		series.numbers.Add(float64(n))
+		s.numNumeric += uint64(n)
+		series.numericValues.Add(float64(n))
 		if !kernel.Finite(records.Features) { // Infinite values are rejected earlier, so this finds NaNs.
 			width, missing := n/records.Count, 0
-			if len(a.missing) != width {
-				a.missing = make([]uint64, width)
+			if len(s.missing) != width {
+				s.missing = make([]uint64, width)
 			}
 			for i, value := range records.Features {
 				if value != value {
-					a.missing[i%width]++
+					s.missing[i%width]++
 					missing++
 				}
 			}
@@ -121,29 +121,29 @@ func (a *versionStats) recordValues(j *job, series *series) {
 		}
 	}
 	if u := &j.result.Unknown; u.Total > 0 {
-		a.categories += uint64(u.Total)
+		s.numCategorical += uint64(u.Total)
 		series.categories.Add(float64(u.Total))
 		if n := u.Count(); n > 0 {
-			if len(a.unknown) != len(u.ByCategory) {
-				a.unknown = make([]uint64, len(u.ByCategory))
+			if len(s.unknown) != len(u.ByCategory) {
+				s.unknown = make([]uint64, len(u.ByCategory))
 			}
 			for i, n := range u.ByCategory {
-				a.unknown[i] += uint64(n)
+				s.unknown[i] += uint64(n)
 			}
 			series.unknown.Add(float64(n))
 		}
 	}
-	a.drift.addRequest(j.model.loadedModel, j.times.arrived, records, j.result.Values)
-	a.custom.sync(j.model.loadedModel, a.name, series)
+	s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, j.result.Values)
+	s.custom.sync(j.model.loadedModel, s.name, series)
 	for i := 0; i < records.Count; i += 1 + records.Count/maxScores {
 		record := recordOf(records, j.result.Values, i)
 		score := scoreOf(schema, record.Outputs)
-		a.scores[scoreBin(score)]++
+		s.scores[scoreBin(score)]++
 		series.scores.Observe(score)
 		if schema.IsNumber() {
 			score = float64(record.Outputs[0])
 		}
-		a.custom.add(record, score)
+		s.custom.add(record, score)
 	}
 }
 
@@ -198,21 +198,21 @@ type scoreCount struct {
 	Count uint64  `json:"count"`
 }
 
-// details returns the extended statistics. The caller holds a.mu. a.model is nil if the version is not loaded.
-func (a *versionStats) details(now time.Time) details {
-	l := a.model
-	d := details{Codes: make(map[int]uint64, len(a.codes))}
-	switch now.Unix()/60 - a.minute {
+// details returns the extended statistics. The caller holds s.mu. s.model is nil if the version is not loaded.
+func (s *versionStats) details(now time.Time) details {
+	l := s.model
+	d := details{Codes: make(map[int]uint64, len(s.codes))}
+	switch now.Unix()/60 - s.minute {
 	case 0:
-		d.Rate = float64(a.lastMinute) / 60
+		d.Rate = float64(s.lastMinute) / 60
 	case 1:
-		d.Rate = float64(a.thisMinute) / 60
+		d.Rate = float64(s.thisMinute) / 60
 	}
-	maps.Copy(d.Codes, a.codes)
+	maps.Copy(d.Codes, s.codes)
 	if l == nil || l.schema == nil {
 		return d
 	}
-	for i, n := range a.scores {
+	for i, n := range s.scores {
 		if n == 0 {
 			continue
 		}
@@ -225,13 +225,13 @@ func (a *versionStats) details(now time.Time) details {
 		}
 		d.Scores = append(d.Scores, scoreCount{edge, n})
 	}
-	d.driftReport = a.drift.report(l, now)
-	if a.custom.measures != nil {
-		d.Report = a.custom.measures.Report()
+	d.driftReport = s.drift.report(l, now)
+	if s.custom.measures != nil {
+		d.Report = s.custom.measures.Report()
 	}
 	signature := l.protocol.Signature()
-	d.MissingValues = shares(a.missing, a.numbers, func(i int) string { return signature.Inputs[i].Name })
-	d.UnknownValues = shares(a.unknown, a.categories, func(i int) string { return l.schema.Categories[i] })
+	d.MissingValues = shares(s.missing, s.numNumeric, func(i int) string { return signature.Inputs[i].Name })
+	d.UnknownValues = shares(s.unknown, s.numCategorical, func(i int) string { return l.schema.Categories[i] })
 	return d
 }
 

@@ -18,7 +18,7 @@ func TestRankDoesNotDeadlockWithNewStats(t *testing.T) {
 	go func() {
 		defer close(done)
 		for version := range uint64(stats) {
-			v.statsFor(p.metrics, "digits", version).recent.Add(version)
+			v.statsFor(p.metrics, "digits", version).recentRequests.Add(version)
 		}
 	}()
 	for deadline := time.After(time.Minute); ; {

@@ -25,19 +25,19 @@ type statistics struct {
 }
 
 // statistics returns a snapshot of the counters.
-func (a *versionStats) statistics() statistics {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (s *versionStats) statistics() statistics {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	result := statistics{
-		Name: a.name, Version: strconv.FormatUint(a.version, 10), InferenceCount: a.records, ExecutionCount: a.predict.Count,
+		Name: s.name, Version: strconv.FormatUint(s.version, 10), InferenceCount: s.records, ExecutionCount: s.predict.Count,
 		Times: map[string]duration{
-			"success": a.success, "fail": a.failure, "queue": a.queue,
-			"compute_input": a.decode, "compute_infer": a.predict, "compute_output": a.encode, "cache_hit": {}, "cache_miss": {},
+			"success": s.success, "fail": s.failure, "queue": s.queue,
+			"compute_input": s.decode, "compute_infer": s.predict, "compute_output": s.encode, "cache_hit": {}, "cache_miss": {},
 		},
-		Batches: []struct{}{}, Details: a.details(time.Now()),
+		Batches: []struct{}{}, Details: s.details(time.Now()),
 	}
-	if !a.last.IsZero() {
-		result.LastInference = uint64(a.last.UnixMilli())
+	if !s.last.IsZero() {
+		result.LastInference = uint64(s.last.UnixMilli())
 	}
 	return result
 }

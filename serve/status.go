@@ -34,36 +34,36 @@ func newStatusQueue() *statusQueue {
 }
 
 // reportStatus queues the status of a desired version, unless it is unchanged since the last report.
-func (o *reconciler) reportStatus(w *desiredVersion) {
+func (r *reconciler) reportStatus(w *desiredVersion) {
 	var status proto.Message
-	if o.isLegacy {
-		status = o.legacyStatus(w)
+	if r.isLegacy {
+		status = r.legacyStatus(w)
 	} else {
-		status = o.status(w)
+		status = r.status(w)
 	}
 	if proto.Equal(status, w.reported) {
 		return
 	}
 	w.reported = status
-	o.statuses.mu.Lock()
+	r.statuses.mu.Lock()
 	switch status := status.(type) {
 	case *weirv1.ServingStatus:
-		o.statuses.legacy = status
+		r.statuses.legacy = status
 	case *weirv1.HeldStatus:
-		o.statuses.held[statusKey{w.deployment, keyOf(w.version)}] = status
+		r.statuses.held[statusKey{w.deployment, keyOf(w.version)}] = status
 	}
-	o.statuses.mu.Unlock()
-	o.statuses.wake()
+	r.statuses.mu.Unlock()
+	r.statuses.wake()
 }
 
-func (n *statusQueue) wake() { wait.Notify(n.ready) }
+func (q *statusQueue) wake() { wait.Notify(q.ready) }
 
 // legacyStatus returns the status in the form for one model per process: the version being served, and the error if the
 // desired version failed to load.
-func (o *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
+func (r *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 	status := new(weirv1.ServingStatus)
-	if v, _, err := o.process.index.find(w.deployment, ""); err == nil {
-		status.Version, status.Digest = v.GetVersion(), o.process.digestOf(v)
+	if v, _, err := r.process.index.find(w.deployment, ""); err == nil {
+		status.Version, status.Digest = v.GetVersion(), r.process.digestOf(v)
 	}
 	if w.err != nil {
 		status.Error = wrapLoading(w.version, w.err).Error()
@@ -71,14 +71,14 @@ func (o *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 	return status
 }
 
-func (o *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
-	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: o.process.digestOf(w.version)}
+func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
+	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version)}
 	memErr := (*memoryError)(nil)
 	switch {
 	case errors.As(w.err, &memErr):
 		status.MemoryBytes = uint64(memErr.bytes)
 	case w.entry != nil:
-		status.MemoryBytes = uint64(o.process.cache.bytesOf(w.entry))
+		status.MemoryBytes = uint64(r.process.cache.bytesOf(w.entry))
 	}
 	if w.err != nil {
 		status.Error = wrapLoading(w.version, w.err).Error()
@@ -87,28 +87,28 @@ func (o *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 }
 
 // run sends pending updates until ctx is done.
-func (n *statusQueue) run(ctx context.Context, session Session) {
+func (q *statusQueue) run(ctx context.Context, session Session) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.ready:
+		case <-q.ready:
 		}
-		n.mu.Lock()
-		status := n.legacy
+		q.mu.Lock()
+		status := q.legacy
 		if status == nil {
 			status = new(weirv1.ServingStatus)
 		}
-		for key, held := range n.held {
+		for key, held := range q.held {
 			if len(status.Models) == maxStatusesPerReport {
-				n.wake()
+				q.wake()
 				break
 			}
 			status.Models = append(status.Models, held)
-			delete(n.held, key)
+			delete(q.held, key)
 		}
-		n.legacy = nil
-		n.mu.Unlock()
+		q.legacy = nil
+		q.mu.Unlock()
 		// Deliver fails only if ctx is done.
 		_ = session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Serving{Serving: status}})
 	}

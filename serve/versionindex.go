@@ -24,73 +24,73 @@ type versionIndex struct {
 type servedVersions struct {
 	// versions are loaded. The first is the default.
 	versions []*weirv1.ServedVersion
-	// previous is the former default. Clients can request it explicitly until the time in until.
-	previous *weirv1.ServedVersion
-	until    time.Time
+	// previous is the former default. Clients can request it explicitly until previousUntil.
+	previous      *weirv1.ServedVersion
+	previousUntil time.Time
 }
 
 // previousGracePeriod is how long a replaced version remains available to requests that specify it.
 const previousGracePeriod = time.Minute
 
 // set replaces the versions of a deployment. An empty list removes the deployment.
-func (n *versionIndex) set(deployment string, versions []*weirv1.ServedVersion) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (vi *versionIndex) set(deployment string, versions []*weirv1.ServedVersion) {
+	vi.mu.Lock()
+	defer vi.mu.Unlock()
 	if len(versions) == 0 {
-		delete(n.deployments, deployment)
+		delete(vi.deployments, deployment)
 		return
 	}
 	next := &servedVersions{versions: versions}
-	if before := n.deployments[deployment]; before != nil {
-		next.previous, next.until = before.previous, before.until
-		if old := before.versions[0]; !containsVersion(old, versions) {
-			next.previous, next.until = old, time.Now().Add(previousGracePeriod)
+	if old := vi.deployments[deployment]; old != nil {
+		next.previous, next.previousUntil = old.previous, old.previousUntil
+		if old := old.versions[0]; !containsVersion(old, versions) {
+			next.previous, next.previousUntil = old, time.Now().Add(previousGracePeriod)
 		}
 	}
-	n.deployments[deployment] = next
+	vi.deployments[deployment] = next
 }
 
 func containsVersion(v *weirv1.ServedVersion, versions []*weirv1.ServedVersion) bool {
 	return slices.ContainsFunc(versions, func(other *weirv1.ServedVersion) bool { return keyOf(v) == keyOf(other) })
 }
 
-func (n *versionIndex) setNotReadyReason(reason string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.notReadyReason = reason
+func (vi *versionIndex) setNotReadyReason(reason string) {
+	vi.mu.Lock()
+	defer vi.mu.Unlock()
+	vi.notReadyReason = reason
 }
 
 // all returns the versions that can be requested now.
-func (a *servedVersions) all() []*weirv1.ServedVersion {
-	if a.previous == nil || time.Now().After(a.until) || containsVersion(a.previous, a.versions) {
-		return a.versions
+func (v *servedVersions) all() []*weirv1.ServedVersion {
+	if v.previous == nil || time.Now().After(v.previousUntil) || containsVersion(v.previous, v.versions) {
+		return v.versions
 	}
-	return append(slices.Clone(a.versions), a.previous)
+	return append(slices.Clone(v.versions), v.previous)
 }
 
 // ready returns an error if no deployment has a loaded version.
-func (n *versionIndex) ready() error {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	if len(n.deployments) == 0 {
-		return protocol.Errorf(http.StatusServiceUnavailable, "not ready: %s", n.notReadyReason)
+func (vi *versionIndex) ready() error {
+	vi.mu.RLock()
+	defer vi.mu.RUnlock()
+	if len(vi.deployments) == 0 {
+		return protocol.Errorf(http.StatusServiceUnavailable, "not ready: %s", vi.notReadyReason)
 	}
 	return nil
 }
 
 // names returns the names of the deployments, sorted.
-func (n *versionIndex) names() []string {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	return slices.Sorted(maps.Keys(n.deployments))
+func (vi *versionIndex) names() []string {
+	vi.mu.RLock()
+	defer vi.mu.RUnlock()
+	return slices.Sorted(maps.Keys(vi.deployments))
 }
 
 // all returns the available versions of each deployment.
-func (n *versionIndex) all() map[string][]*weirv1.ServedVersion {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	all := make(map[string][]*weirv1.ServedVersion, len(n.deployments))
-	for name, a := range n.deployments {
+func (vi *versionIndex) all() map[string][]*weirv1.ServedVersion {
+	vi.mu.RLock()
+	defer vi.mu.RUnlock()
+	all := make(map[string][]*weirv1.ServedVersion, len(vi.deployments))
+	for name, a := range vi.deployments {
 		all[name] = a.all()
 	}
 	return all
@@ -98,15 +98,15 @@ func (n *versionIndex) all() map[string][]*weirv1.ServedVersion {
 
 // find resolves a version number or digest, or the default for an empty version. It also returns all available versions
 // of the deployment.
-func (n *versionIndex) find(deployment, version string) (*weirv1.ServedVersion, []*weirv1.ServedVersion, error) {
-	if err := n.ready(); err != nil {
+func (vi *versionIndex) find(deployment, version string) (*weirv1.ServedVersion, []*weirv1.ServedVersion, error) {
+	if err := vi.ready(); err != nil {
 		return nil, nil, err
 	}
-	n.mu.RLock()
-	a := n.deployments[deployment]
-	n.mu.RUnlock()
+	vi.mu.RLock()
+	a := vi.deployments[deployment]
+	vi.mu.RUnlock()
 	if a == nil {
-		if known := n.names(); len(known) == 1 {
+		if known := vi.names(); len(known) == 1 {
 			return nil, nil, protocol.Errorf(http.StatusNotFound, "model %q not found; this process serves only %q", deployment, known[0])
 		}
 		return nil, nil, protocol.Errorf(http.StatusNotFound, "model %q not found in this process", deployment)

@@ -58,36 +58,36 @@ func OpenMessages(store blob.Store, job string, key []byte) (*Messages, error) {
 	return &Messages{store, "letters/" + job + "/", gcm}, nil
 }
 
-func (l *Messages) key(taskID string, number int) string {
-	return fmt.Sprintf("%s%s/%d", l.prefix, taskID, number)
+func (m *Messages) key(taskID string, seq int) string {
+	return fmt.Sprintf("%s%s/%d", m.prefix, taskID, seq)
 }
 
 // write appends a message for a task. It returns false if the task's slot has been released.
-func (l *Messages) write(ctx context.Context, taskID string, message []byte) (bool, error) {
-	for number := 1; number <= maxMessages; number++ {
-		key := l.key(taskID, number)
-		created, err := l.store.Create(ctx, key, l.gcm.Seal(nil, nil, message, []byte(key)))
+func (m *Messages) write(ctx context.Context, taskID string, message []byte) (bool, error) {
+	for seq := 1; seq <= maxMessages; seq++ {
+		key := m.key(taskID, seq)
+		created, err := m.store.Create(ctx, key, m.gcm.Seal(nil, nil, message, []byte(key)))
 		if created || err != nil {
 			return created, err
 		}
-		before, err := l.read(ctx, taskID, number)
-		if err != nil || before[0] == messageClosed {
+		existing, err := m.read(ctx, taskID, seq)
+		if err != nil || existing[0] == messageClosed {
 			return false, err
 		}
-		if bytes.Equal(before, message) {
+		if bytes.Equal(existing, message) {
 			return true, nil // an earlier attempt succeeded, but its response was lost
 		}
 	}
 	return false, fmt.Errorf("engine: task %s reached the limit of %d messages", taskID, maxMessages)
 }
 
-func (l *Messages) read(ctx context.Context, taskID string, number int) ([]byte, error) {
-	key := l.key(taskID, number)
-	sealed, err := l.store.Get(ctx, key, maxMessageBytes)
+func (m *Messages) read(ctx context.Context, taskID string, seq int) ([]byte, error) {
+	key := m.key(taskID, seq)
+	sealed, err := m.store.Get(ctx, key, maxMessageBytes)
 	if err != nil {
 		return nil, err
 	}
-	message, err := l.gcm.Open(nil, nil, sealed, []byte(key))
+	message, err := m.gcm.Open(nil, nil, sealed, []byte(key))
 	if err == nil && len(message) == 0 {
 		err = errors.New("the message is empty")
 	}
@@ -98,14 +98,14 @@ func (l *Messages) read(ctx context.Context, taskID string, number int) ([]byte,
 }
 
 // Stop requests that a task stop. Its slot is kept for a while.
-func (l *Messages) Stop(ctx context.Context, taskID string) error {
-	_, err := l.write(ctx, taskID, []byte{messageStop})
+func (m *Messages) Stop(ctx context.Context, taskID string) error {
+	_, err := m.write(ctx, taskID, []byte{messageStop})
 	return err
 }
 
 // Replace assigns a task's slot to the task with the given order. It returns false if the slot has been released.
-func (l *Messages) Replace(ctx context.Context, taskID string, order []byte) (bool, error) {
-	return l.write(ctx, taskID, append([]byte{messageReplace}, order...))
+func (m *Messages) Replace(ctx context.Context, taskID string, order []byte) (bool, error) {
+	return m.write(ctx, taskID, append([]byte{messageReplace}, order...))
 }
 
 // Inbox reads the messages for one task. It is not safe for concurrent use.
@@ -116,12 +116,12 @@ type Inbox struct {
 }
 
 // Inbox returns the inbox of a task.
-func (l *Messages) Inbox(taskID string) *Inbox { return &Inbox{l, taskID, 1} }
+func (m *Messages) Inbox(taskID string) *Inbox { return &Inbox{m, taskID, 1} }
 
 // Poll reads the next message, if any. It returns whether the task must stop, and the order of its replacement if there
 // is one.
-func (b *Inbox) Poll(ctx context.Context) (stop bool, replacement []byte, err error) {
-	message, err := b.messages.read(ctx, b.taskID, b.next)
+func (in *Inbox) Poll(ctx context.Context) (stop bool, replacement []byte, err error) {
+	message, err := in.messages.read(ctx, in.taskID, in.next)
 	switch {
 	case errors.Is(err, blob.ErrNotFound):
 		return false, nil, nil
@@ -130,18 +130,18 @@ func (b *Inbox) Poll(ctx context.Context) (stop bool, replacement []byte, err er
 	case message[0] == messageReplace:
 		return true, message[1:], nil
 	}
-	b.next++
+	in.next++
 	return true, nil, nil
 }
 
 // Close releases the slot. If a replacement has been assigned to it first, Close returns that task's order instead.
-func (b *Inbox) Close(ctx context.Context) (replacement []byte, err error) {
+func (in *Inbox) Close(ctx context.Context) (replacement []byte, err error) {
 	for {
-		created, err := b.messages.store.Create(ctx, b.messages.key(b.taskID, b.next), b.messages.gcm.Seal(nil, nil, []byte{messageClosed}, []byte(b.messages.key(b.taskID, b.next))))
+		created, err := in.messages.store.Create(ctx, in.messages.key(in.taskID, in.next), in.messages.gcm.Seal(nil, nil, []byte{messageClosed}, []byte(in.messages.key(in.taskID, in.next))))
 		if created || err != nil {
 			return nil, err
 		}
-		if _, replacement, err = b.Poll(ctx); replacement != nil || err != nil {
+		if _, replacement, err = in.Poll(ctx); replacement != nil || err != nil {
 			return replacement, err
 		}
 	}

@@ -78,14 +78,14 @@ func TestPackRoundTrip(t *testing.T) {
 	if len(text) > 1000 || strings.ContainsAny(text, "{\"'$`") {
 		t.Errorf("%d bytes: %s", len(text), text)
 	}
-	for given, want := range map[string]string{text + "\n": "[" + long + `,{"a":1}]` + "\n" + `[{"b":2}]` + "\n", `{"a":1}`: `{"a":1}`} {
-		read, err := engine.Unpack(strings.NewReader(given))
+	for input, want := range map[string]string{text + "\n": "[" + long + `,{"a":1}]` + "\n" + `[{"b":2}]` + "\n", `{"a":1}`: `{"a":1}`} {
+		read, err := engine.Unpack(strings.NewReader(input))
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got bytes.Buffer
 		if _, err := got.ReadFrom(read); err != nil || got.String() != want {
-			t.Errorf("%q became %q, %v", given, got.String(), err)
+			t.Errorf("%q became %q, %v", input, got.String(), err)
 		}
 	}
 	if _, err := engine.Unpack(strings.NewReader("no orders")); err == nil {

@@ -32,8 +32,8 @@ func Pack(orders [][][]byte) (string, error) {
 }
 
 // Unpack decodes the output of Pack to one JSON list of orders per allocation. It passes plain JSON through unchanged.
-func Unpack(from io.Reader) (io.Reader, error) {
-	buffered := bufio.NewReader(from)
+func Unpack(r io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReader(r)
 	if first, err := buffered.Peek(1); err != nil || first[0] == '{' || first[0] == '[' {
 		return buffered, nil // the caller's next read returns any error
 	}

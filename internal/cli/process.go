@@ -24,10 +24,10 @@ func hideJoinToken(cmd *cobra.Command) error {
 		return nil // It lists coordinators only.
 	}
 	for _, argument := range os.Args[1:] {
-		if at := strings.Index(argument, value); at >= 0 {
+		if index := strings.Index(argument, value); index >= 0 {
 			// The strings of os.Args point into the memory from which the kernel reads the command line.
 			memory := unsafe.Slice(unsafe.StringData(argument), len(argument))
-			copy(memory[at:], strings.Repeat("x", len(token)))
+			copy(memory[index:], strings.Repeat("x", len(token)))
 		}
 	}
 	return flag.Value.Set(value)
@@ -51,7 +51,7 @@ func cancelOnUnlock(ctx context.Context) context.Context {
 // reason.
 func awaitUnlocked(path string, grace time.Duration) error {
 	const polls = 100 // per grace period
-	for free := 0; ; free++ {
+	for unlockedPolls := 0; ; unlockedPolls++ {
 		file, err := os.Open(path)
 		if err != nil {
 			return fmt.Errorf("WEIR_WHILE_LOCKED: %w", err)
@@ -59,12 +59,12 @@ func awaitUnlocked(path string, grace time.Duration) error {
 		for err = syscall.EINTR; err == syscall.EINTR; {
 			err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
 			if err == syscall.EWOULDBLOCK { // Another process holds the lock: reset the count and wait.
-				free = 0
+				unlockedPolls = 0
 				err = syscall.Flock(int(file.Fd()), syscall.LOCK_SH)
 			}
 		}
 		_ = file.Close() // releases the lock
-		if free >= polls || grace == 0 {
+		if unlockedPolls >= polls || grace == 0 {
 			return fmt.Errorf("the lock on %s was released", path)
 		}
 		time.Sleep(grace / polls)

@@ -24,9 +24,9 @@ func run(t *testing.T, args ...string) (string, error) {
 }
 
 func TestVersionReportsSelectedKernels(t *testing.T) {
-	before := kernel.Class()
+	original := kernel.Class()
 	defer func() {
-		if err := kernel.SetClass(before); err != nil {
+		if err := kernel.SetClass(original); err != nil {
 			t.Error(err)
 		}
 	}()

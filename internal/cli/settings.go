@@ -194,20 +194,20 @@ func (opts *configPrintOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-func (f settingsFile) effective(root *cobra.Command, only string, defaults bool) []effectiveSetting {
+func (f settingsFile) effective(root *cobra.Command, onlyCommand string, withDefaults bool) []effectiveSetting {
 	settings := []effectiveSetting{}
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		name := commandName(cmd)
 		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-			if flag.Name == "help" || only != "" && name != only {
+			if flag.Name == "help" || onlyCommand != "" && name != onlyCommand {
 				return
 			}
-			values, used, origin := f.lookup(cmd, flag)
+			values, usedName, origin := f.lookup(cmd, flag)
 			switch {
 			case origin != "":
-				settings = append(settings, effectiveSetting{name, used, strings.Join(values, " "), origin})
-			case defaults:
+				settings = append(settings, effectiveSetting{name, usedName, strings.Join(values, " "), origin})
+			case withDefaults:
 				settings = append(settings, effectiveSetting{name, flag.Name, flag.DefValue, "default"})
 			}
 		})

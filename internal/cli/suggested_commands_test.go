@@ -29,9 +29,9 @@ var (
 		regexp.MustCompile(`"(weir [^"\n]+)"`),
 		regexp.MustCompile(`(?m)^ +(weir (?:\S+ ?)+)`),
 	}
-	wholeCommand = regexp.MustCompile(`^weir (?:\S+ ?)+`)
-	computed     = regexp.MustCompile(`%(?:\[\d+\])?[-.\d]*[sdvqgf]|\$?\{[^{}]*\}|\$\([^)]*\)`)
-	shellWord    = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
+	wholeCommand  = regexp.MustCompile(`^weir (?:\S+ ?)+`)
+	interpolation = regexp.MustCompile(`%(?:\[\d+\])?[-.\d]*[sdvqgf]|\$?\{[^{}]*\}|\$\([^)]*\)`)
+	shellWord     = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\S)+`)
 )
 
 // Every command that a message, a help text, the Python package or the console suggests must be accepted by the command
@@ -153,14 +153,14 @@ func suggestedCommands(t *testing.T, root string) map[string][]string {
 			sources = []string{string(content)}
 		}
 		for _, text := range sources {
-			for before := ""; text != before; { // Interpolations nest.
-				before, text = text, computed.ReplaceAllStringFunc(text, hideComputed)
+			for previous := ""; text != previous; { // Interpolations nest.
+				previous, text = text, interpolation.ReplaceAllStringFunc(text, hideComputed)
 			}
 			if command := wholeCommand.FindString(text); command != "" {
 				found[path] = append(found[path], command)
 			}
-			for _, form := range suggestionPatterns {
-				for _, match := range form.FindAllStringSubmatch(text, -1) {
+			for _, pattern := range suggestionPatterns {
+				for _, match := range pattern.FindAllStringSubmatch(text, -1) {
 					found[path] = append(found[path], match[1])
 				}
 			}

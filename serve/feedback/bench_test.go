@@ -19,17 +19,17 @@ func BenchmarkRecordPrediction(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	trial := newTrial("")
+	rollout := newTrial("")
 	names := make([]string, 10_000)
 	for i := range names {
 		names[i] = "user-" + strconv.Itoa(i)
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		key := traffic.NewKey(trial, names[i%len(names)])
-		p := traffic.Prediction{Arm: traffic.Assign(trial, key), Version: 3, Key: key, Time: time.Now()}
-		_ = traffic.Sign(trial, p)
-		j.RecordPrediction(trial, p)
+		key := traffic.NewKey(rollout, names[i%len(names)])
+		p := traffic.Prediction{Arm: traffic.Assign(rollout, key), Version: 3, Key: key, Time: time.Now()}
+		_ = traffic.Sign(rollout, p)
+		j.RecordPrediction(rollout, p)
 	}
 }
 

@@ -50,9 +50,9 @@ func NewBoard(store blob.Store) *Board {
 type rolloutState struct {
 	mu             sync.Mutex // guards the fields below; held during blob store calls
 	tally          *traffic.Tally
-	compared       *weirv1.AnswersCompared
+	comparison     *weirv1.AnswersCompared
 	segments       map[string]uint64 // by gateway session, the number of the last aggregated segment
-	stored         uint64            // sequence number of the latest stored aggregates
+	storedSeq      uint64            // sequence number of the latest stored aggregates
 	lastRead       time.Time
 	lastCheckpoint time.Time
 	verdict        traffic.Verdict // cached for the segments read so far
@@ -61,11 +61,11 @@ type rolloutState struct {
 // Verdict evaluates a rollout by the metric of its A/B test or canary, or by traffic.DefaultMetric if it has neither.
 // since is when the rollout got its current share. Keys served earlier are excluded, because they may have changed
 // arms.
-func (b *Board) Verdict(ctx context.Context, trial *weirv1.Trial, since, now time.Time) (traffic.Verdict, error) {
-	if trial.GetShadow() {
+func (b *Board) Verdict(ctx context.Context, rollout *weirv1.Trial, since, now time.Time) (traffic.Verdict, error) {
+	if rollout.GetShadow() {
 		return traffic.Verdict{}, errors.New("a shadow rollout has no verdict, because clients never receive its predictions; call Board.Differences instead")
 	}
-	plan, err := traffic.ParsePlan(trial.GetPlan())
+	plan, err := traffic.ParsePlan(rollout.GetPlan())
 	if err != nil {
 		return traffic.Verdict{}, err
 	}
@@ -76,41 +76,41 @@ func (b *Board) Verdict(ctx context.Context, trial *weirv1.Trial, since, now tim
 	case plan.Canary != nil && plan.Canary.Metric != "":
 		test = plan.Canary.Test()
 	}
-	s := b.stateOf(trial)
+	s := b.stateOf(rollout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	refreshed, err := s.refresh(ctx, b.store, trial, traffic.NewTally(test, trial.GetShare(), since), now)
+	refreshed, err := s.refresh(ctx, b.store, rollout, traffic.NewTally(test, rollout.GetShare(), since), now)
 	if err != nil {
-		return traffic.Verdict{}, fmt.Errorf("verdict of rollout %s: %w", trial.GetId(), err)
+		return traffic.Verdict{}, fmt.Errorf("verdict of rollout %s: %w", rollout.GetId(), err)
 	}
 	if refreshed {
-		s.verdict = traffic.Evaluate(test, trial.GetShare(), s.tally.Sums(now))
+		s.verdict = traffic.Evaluate(test, rollout.GetShare(), s.tally.Sums(now))
 	}
 	return s.verdict, nil
 }
 
 // Differences summarizes how the predictions of a shadow candidate differ from those of the current version.
-func (b *Board) Differences(ctx context.Context, trial *weirv1.Trial, now time.Time) (traffic.Differences, error) {
-	if !trial.GetShadow() {
+func (b *Board) Differences(ctx context.Context, rollout *weirv1.Trial, now time.Time) (traffic.Differences, error) {
+	if !rollout.GetShadow() {
 		return traffic.Differences{}, errors.New("only shadow rollouts compare individual predictions; call Board.Verdict instead")
 	}
-	s := b.stateOf(trial)
+	s := b.stateOf(rollout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// A shadow candidate serves no keys, so the share is irrelevant.
-	if _, err := s.refresh(ctx, b.store, trial, traffic.NewTally(traffic.DefaultTest(), 0, time.Time{}), now); err != nil {
-		return traffic.Differences{}, fmt.Errorf("differences of rollout %s: %w", trial.GetId(), err)
+	if _, err := s.refresh(ctx, b.store, rollout, traffic.NewTally(traffic.DefaultTest(), 0, time.Time{}), now); err != nil {
+		return traffic.Differences{}, fmt.Errorf("differences of rollout %s: %w", rollout.GetId(), err)
 	}
-	return traffic.Describe(proto.CloneOf(s.compared)), nil
+	return traffic.Describe(proto.CloneOf(s.comparison)), nil
 }
 
-func (b *Board) stateOf(trial *weirv1.Trial) *rolloutState {
+func (b *Board) stateOf(rollout *weirv1.Trial) *rolloutState {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := b.rollouts[trial.GetId()]
+	s := b.rollouts[rollout.GetId()]
 	if s == nil {
 		s = &rolloutState{}
-		b.rollouts[trial.GetId()] = s
+		b.rollouts[rollout.GetId()] = s
 	}
 	return s
 }
@@ -138,22 +138,22 @@ func (b *Board) Prune(ctx context.Context, active []string, now time.Time) error
 	return nil
 }
 
-// refresh reads new segments. It returns false without reading if it ran recently. fresh is an empty tally with the
-// required settings.
-func (s *rolloutState) refresh(ctx context.Context, store blob.Store, trial *weirv1.Trial, fresh *traffic.Tally, now time.Time) (bool, error) {
-	if s.tally == nil || s.tally.Fingerprint() != fresh.Fingerprint() {
-		s.reset(fresh)
+// refresh reads new segments. It returns false without reading if it ran recently. emptyTally is an empty tally with
+// the required settings.
+func (s *rolloutState) refresh(ctx context.Context, store blob.Store, rollout *weirv1.Trial, emptyTally *traffic.Tally, now time.Time) (bool, error) {
+	if s.tally == nil || s.tally.Fingerprint() != emptyTally.Fingerprint() {
+		s.reset(emptyTally)
 	} else if age := now.Sub(s.lastRead); age >= 0 && age < UploadInterval/2 {
 		return false, nil
 	}
 	for attempt := 1; ; attempt++ {
-		err := s.readAll(ctx, store, rolloutPrefix(traffic.TrialHash(trial.GetId())), now)
+		err := s.readAll(ctx, store, rolloutPrefix(traffic.TrialHash(rollout.GetId())), now)
 		if err == nil {
 			s.lastRead = now
 			return true, nil
 		}
 		// Another leader may have aggregated and deleted the segments. Start over from its aggregates.
-		s.reset(fresh.Empty())
+		s.reset(emptyTally.Empty())
 		if attempt == 3 || !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errDeposed) {
 			return false, err
 		}
@@ -163,8 +163,8 @@ func (s *rolloutState) refresh(ctx context.Context, store blob.Store, trial *wei
 // errDeposed is returned if another leader has stored newer aggregates.
 var errDeposed = errors.New("this coordinator is no longer the leader; the new leader collects the rollout's statistics")
 
-func (s *rolloutState) reset(fresh *traffic.Tally) {
-	s.tally, s.compared, s.segments, s.stored = fresh, &weirv1.AnswersCompared{}, make(map[string]uint64), 0
+func (s *rolloutState) reset(emptyTally *traffic.Tally) {
+	s.tally, s.comparison, s.segments, s.storedSeq = emptyTally, &weirv1.AnswersCompared{}, make(map[string]uint64), 0
 	s.lastRead, s.lastCheckpoint = time.Time{}, time.Time{}
 }
 
@@ -239,7 +239,7 @@ func (s *rolloutState) add(ctx context.Context, store blob.Store, key string) er
 	}
 	s.tally.Add(events)
 	for _, c := range events.Compared {
-		traffic.AddCompared(s.compared, c)
+		traffic.AddCompared(s.comparison, c)
 	}
 	return nil
 }
@@ -247,10 +247,10 @@ func (s *rolloutState) add(ctx context.Context, store blob.Store, key string) er
 // restore loads the aggregates at key if they are newer than the last ones stored or loaded.
 func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string) error {
 	number, err := strconv.ParseUint(key[strings.LastIndexByte(key, '/')+1:], 10, 64)
-	if err != nil || number <= s.stored {
+	if err != nil || number <= s.storedSeq {
 		return err
 	}
-	if s.stored > 0 || len(s.segments) > 0 {
+	if s.storedSeq > 0 || len(s.segments) > 0 {
 		return errDeposed
 	}
 	content, err := store.Get(ctx, key, maxSumsBytes)
@@ -261,13 +261,13 @@ func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string
 	if err := decompress(content, sums); err != nil {
 		return fmt.Errorf("%s is damaged: %w", key, err)
 	}
-	s.stored = number
+	s.storedSeq = number
 	if err := s.tally.Restore(sums); errors.Is(err, traffic.ErrFingerprint) {
 		return nil // The rollout's settings have changed, so start over with the remaining segments.
 	} else if err != nil {
 		return err
 	}
-	traffic.AddCompared(s.compared, sums.Compared)
+	traffic.AddCompared(s.comparison, sums.Compared)
 	maps.Copy(s.segments, sums.Segments)
 	return nil
 }
@@ -275,7 +275,7 @@ func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string
 // save stores the aggregates under the next sequence number. It returns errDeposed if that number is taken.
 func (s *rolloutState) save(ctx context.Context, store blob.Store, dir string) error {
 	sums := s.tally.State()
-	sums.Segments, sums.Compared = s.segments, s.compared
+	sums.Segments, sums.Compared = s.segments, s.comparison
 	content, err := proto.Marshal(sums)
 	if err != nil {
 		return err
@@ -283,13 +283,13 @@ func (s *rolloutState) save(ctx context.Context, store blob.Store, dir string) e
 	if content, err = compress(content); err != nil {
 		return err
 	}
-	created, err := store.Create(ctx, fmt.Sprintf("%ssums/%012d", dir, s.stored+1), content)
+	created, err := store.Create(ctx, fmt.Sprintf("%ssums/%012d", dir, s.storedSeq+1), content)
 	if err != nil {
 		return err
 	}
 	if !created {
 		return errDeposed
 	}
-	s.stored++
+	s.storedSeq++
 	return nil
 }

@@ -22,19 +22,19 @@ type Response struct {
 	Took            time.Duration
 }
 
-// pair holds both versions' responses to one request.
-type pair struct {
-	trial           *weirv1.Trial
+// responsePair holds both versions' responses to one request.
+type responsePair struct {
+	rollout         *weirv1.Trial
 	control, shadow Response
 }
 
 // Compare queues the responses of the current version and the shadow candidate for comparison, and retains their bodies
 // until then. It never blocks: if the queue is full, the pair is counted as skipped.
-func (j *Journal) Compare(trial *weirv1.Trial, control, shadow Response) {
+func (j *Journal) Compare(rollout *weirv1.Trial, control, shadow Response) {
 	select {
-	case j.pairs <- pair{trial, control, shadow}:
+	case j.pairs <- responsePair{rollout, control, shadow}:
 	default:
-		j.addComparison(trial, &weirv1.AnswersCompared{Passed: 1})
+		j.addComparison(rollout, &weirv1.AnswersCompared{Passed: 1})
 	}
 }
 
@@ -43,7 +43,7 @@ func (j *Journal) compareAll(ctx context.Context) {
 	for {
 		select {
 		case p := <-j.pairs:
-			j.addComparison(p.trial, compare(&p.control, &p.shadow))
+			j.addComparison(p.rollout, compare(&p.control, &p.shadow))
 		case <-ctx.Done():
 			return
 		}
@@ -51,14 +51,14 @@ func (j *Journal) compareAll(ctx context.Context) {
 }
 
 // addComparison adds a comparison to the next journal write.
-func (j *Journal) addComparison(trial *weirv1.Trial, sums *weirv1.AnswersCompared) {
+func (j *Journal) addComparison(rollout *weirv1.Trial, sums *weirv1.AnswersCompared) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n := j.eventsOf(trial)
-	if n.compared == nil {
-		n.compared = &weirv1.AnswersCompared{}
+	events := j.eventsOf(rollout)
+	if events.comparison == nil {
+		events.comparison = &weirv1.AnswersCompared{}
 	}
-	traffic.AddCompared(n.compared, sums)
+	traffic.AddCompared(events.comparison, sums)
 }
 
 // compare summarizes the differences between two responses to one request. It skips requests that the current version

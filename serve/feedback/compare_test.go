@@ -121,15 +121,15 @@ func TestIncomparableResponses(t *testing.T) {
 
 func TestDifferencesOfAShadow(t *testing.T) {
 	dir, store := t.TempDir(), openStore(t)
-	trial := newTrial("")
-	trial.Shadow = true
+	rollout := newTrial("")
+	rollout.Shadow = true
 	g := start(t, dir)
 	for range 10 {
-		g.addComparison(trial, compare(&[]Response{jsonResponse(digits)}[0], &[]Response{jsonResponse(otherDigits)}[0]))
+		g.addComparison(rollout, compare(&[]Response{jsonResponse(digits)}[0], &[]Response{jsonResponse(otherDigits)}[0]))
 	}
 	g.stop()
 	upload(t, dir, store)
-	d, err := NewBoard(store).Differences(t.Context(), trial, time.Now())
+	d, err := NewBoard(store).Differences(t.Context(), rollout, time.Now())
 	want := "Both versions served 10 requests. The predicted class matches for 50% of records. Numeric outputs differ by 0.125 on average and by 0.25 at most. The p99 latency is 130µs for the candidate and 130µs for the current version."
 	if err != nil || d.Text != want {
 		t.Errorf("%s, %v", d.Text, err)

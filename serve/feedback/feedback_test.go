@@ -47,16 +47,16 @@ func start(t *testing.T, dir string) gateway {
 }
 
 // predict records a prediction for a key and returns its Weir-Prediction token.
-func (g gateway) predict(trial *weirv1.Trial, name string) string {
-	key := traffic.NewKey(trial, name)
-	p := traffic.Prediction{Arm: traffic.Assign(trial, key), Version: 2, Key: key, Time: time.Now().UTC().Truncate(time.Microsecond)}
-	g.RecordPrediction(trial, p)
-	return traffic.Sign(trial, p)
+func (g gateway) predict(rollout *weirv1.Trial, name string) string {
+	key := traffic.NewKey(rollout, name)
+	p := traffic.Prediction{Arm: traffic.Assign(rollout, key), Version: 2, Key: key, Time: time.Now().UTC().Truncate(time.Microsecond)}
+	g.RecordPrediction(rollout, p)
+	return traffic.Sign(rollout, p)
 }
 
-func (g gateway) sendFeedback(t *testing.T, trial *weirv1.Trial, want int, body string) string {
+func (g gateway) sendFeedback(t *testing.T, rollout *weirv1.Trial, want int, body string) string {
 	t.Helper()
-	code, response := g.HandleFeedback(t.Context(), trial, []byte(body))
+	code, response := g.HandleFeedback(t.Context(), rollout, []byte(body))
 	if code != want || !json.Valid(response) {
 		t.Fatalf("%s: got %d %s, want %d", body, code, response, want)
 	}
@@ -83,27 +83,27 @@ func openStore(t *testing.T) blob.Store {
 func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
 	dirs, store := []string{t.TempDir(), t.TempDir()}, openStore(t)
 	synctest.Test(t, func(t *testing.T) {
-		begin := time.Now()
-		trial := newTrial(`{"test":{"metric":"clicked","window":"1m"}}`)
+		startedAt := time.Now()
+		rollout := newTrial(`{"test":{"metric":"clicked","window":"1m"}}`)
 		one, other := start(t, dirs[0]), start(t, dirs[1])
 		clicks, items := [2]int{}, []string(nil)
 		for i := range 4000 {
-			key := traffic.NewKey(trial, fmt.Sprint(i))
-			arm := traffic.Assign(trial, key)
-			token := one.predict(trial, fmt.Sprint(i))
+			key := traffic.NewKey(rollout, fmt.Sprint(i))
+			arm := traffic.Assign(rollout, key)
+			token := one.predict(rollout, fmt.Sprint(i))
 			if i%10 < 2+3*int(arm) { // The click rate is 20% for the current version and 50% for the candidate.
 				clicks[arm]++
 				items = append(items, fmt.Sprintf(`{"prediction":%q,"values":{"clicked":true}}`, token))
 			}
 		}
-		other.sendFeedback(t, trial, http.StatusOK, "["+strings.Join(items, ",")+"]")
+		other.sendFeedback(t, rollout, http.StatusOK, "["+strings.Join(items, ",")+"]")
 		board := NewBoard(store)
 		verdict := func() traffic.Verdict {
 			t.Helper()
 			for _, dir := range dirs {
 				upload(t, dir, store)
 			}
-			v, err := board.Verdict(t.Context(), trial, begin, time.Now())
+			v, err := board.Verdict(t.Context(), rollout, startedAt, time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -120,9 +120,9 @@ func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
 		}
 
 		// A new leader must reach the same verdict, first from the segments and then from the stored aggregates.
-		again, err := NewBoard(store).Verdict(t.Context(), trial, begin, time.Now())
-		if err != nil || again.Text != v.Text {
-			t.Errorf("%+v, %v", again, err)
+		recomputed, err := NewBoard(store).Verdict(t.Context(), rollout, startedAt, time.Now())
+		if err != nil || recomputed.Text != v.Text {
+			t.Errorf("%+v, %v", recomputed, err)
 		}
 		time.Sleep(checkpointInterval)
 		one.stop()
@@ -132,9 +132,9 @@ func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
 		if err != nil || len(objects) != 1 || !strings.Contains(objects[0].Key, "/sums/") {
 			t.Errorf("the store has %v, %v", objects, err)
 		}
-		again, err = NewBoard(store).Verdict(t.Context(), trial, begin, time.Now())
-		if err != nil || again.Text != v.Text || len(again.Notes) != 0 {
-			t.Errorf("%+v, %v", again, err)
+		recomputed, err = NewBoard(store).Verdict(t.Context(), rollout, startedAt, time.Now())
+		if err != nil || recomputed.Text != v.Text || len(recomputed.Notes) != 0 {
+			t.Errorf("%+v, %v", recomputed, err)
 		}
 	})
 }
@@ -143,14 +143,14 @@ func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
 func TestLeadersThatOverlap(t *testing.T) {
 	dir, store := t.TempDir(), openStore(t)
 	synctest.Test(t, func(t *testing.T) {
-		begin := time.Now()
-		trial := newTrial(`{"test":{"window":"1s"}}`)
+		startedAt := time.Now()
+		rollout := newTrial(`{"test":{"window":"1s"}}`)
 		g := start(t, dir)
 		boards := []*Board{NewBoard(store), NewBoard(store), NewBoard(store)}
 		requests := 0
 		for round := range 60 {
 			for range 20 {
-				g.predict(trial, fmt.Sprint(requests))
+				g.predict(rollout, fmt.Sprint(requests))
 				requests++
 			}
 			time.Sleep(30 * time.Second)
@@ -159,7 +159,7 @@ func TestLeadersThatOverlap(t *testing.T) {
 				if (round+i)%(i+1) != 0 { // The leaders poll at different intervals.
 					continue
 				}
-				v, err := b.Verdict(t.Context(), trial, begin, time.Now())
+				v, err := b.Verdict(t.Context(), rollout, startedAt, time.Now())
 				if err != nil {
 					t.Fatalf("round %d, leader %d: %v", round, i, err)
 				}
@@ -174,17 +174,17 @@ func TestLeadersThatOverlap(t *testing.T) {
 
 // The test simulates a crash during a write by copying a live journal and appending a partial frame.
 func TestAcknowledgedFeedbackSurvivesCrash(t *testing.T) {
-	dir, left, store := t.TempDir(), t.TempDir(), openStore(t)
-	trial := newTrial("")
+	dir, crashDir, store := t.TempDir(), t.TempDir(), openStore(t)
+	rollout := newTrial("")
 	g := start(t, dir)
 	defer g.stop()
-	g.sendFeedback(t, trial, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, g.predict(trial, "a")))
+	g.sendFeedback(t, rollout, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, g.predict(rollout, "a")))
 
 	upload(t, dir, store)
 	if objects, err := store.List(t.Context(), ""); err != nil || len(objects) != 0 {
 		t.Fatalf("an open journal was uploaded: %v, %v", objects, err)
 	}
-	names, err := filepath.Glob(filepath.Join(dir, "*"+suffix))
+	names, err := filepath.Glob(filepath.Join(dir, "*"+journalSuffix))
 	if err != nil || len(names) != 1 {
 		t.Fatalf("%v, %v", names, err)
 	}
@@ -193,25 +193,25 @@ func TestAcknowledgedFeedbackSurvivesCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	content = append(content, appendFrame(nil, 1, bytes.Repeat([]byte{1}, 100))[:60]...)
-	if err := os.WriteFile(filepath.Join(left, filepath.Base(names[0])), content, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(crashDir, filepath.Base(names[0])), content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	upload(t, left, store)
-	v, err := NewBoard(store).Verdict(t.Context(), trial, time.Time{}, time.Now().Add(48*time.Hour))
+	upload(t, crashDir, store)
+	v, err := NewBoard(store).Verdict(t.Context(), rollout, time.Time{}, time.Now().Add(48*time.Hour))
 	if err != nil || v.Sums.Control.Replied+v.Sums.Treatment.Replied != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	if rest, err := os.ReadDir(left); err != nil || len(rest) != 0 {
+	if rest, err := os.ReadDir(crashDir); err != nil || len(rest) != 0 {
 		t.Errorf("left over: %v, %v", rest, err)
 	}
 }
 
 func TestFeedbackValidation(t *testing.T) {
-	trial := newTrial("")
+	rollout := newTrial("")
 	g := start(t, t.TempDir())
-	token := g.predict(trial, "a")
+	token := g.predict(rollout, "a")
 	other := g.predict(&weirv1.Trial{Id: "other", Secret: []byte("x")}, "a")
-	forged := g.predict(&weirv1.Trial{Id: trial.Id, Secret: []byte("x")}, "a")
+	forged := g.predict(&weirv1.Trial{Id: rollout.Id, Secret: []byte("x")}, "a")
 	for _, c := range []struct {
 		body string
 		code int
@@ -234,7 +234,7 @@ func TestFeedbackValidation(t *testing.T) {
 		{`{"prediction":"TOKEN","value":1} {}`, 400, `more than one JSON value`},
 	} {
 		body := strings.NewReplacer("TOKEN", token, "OTHER", other, "FORGED", forged).Replace(c.body)
-		if response := g.sendFeedback(t, trial, c.code, body); !strings.Contains(response, c.want) {
+		if response := g.sendFeedback(t, rollout, c.code, body); !strings.Contains(response, c.want) {
 			t.Errorf("%s: got %s, want %s", c.body, response, c.want)
 		}
 	}
@@ -242,20 +242,20 @@ func TestFeedbackValidation(t *testing.T) {
 		t.Errorf("without a rollout: %s", response)
 	}
 	g.stop()
-	g.sendFeedback(t, trial, http.StatusServiceUnavailable, fmt.Sprintf(`{"prediction":%q,"value":1}`, token))
+	g.sendFeedback(t, rollout, http.StatusServiceUnavailable, fmt.Sprintf(`{"prediction":%q,"value":1}`, token))
 }
 
 // Feedback may include other values, but a request without the deciding metric often has a typo.
 func TestFeedbackWithoutDecidingMetricGetsNote(t *testing.T) {
-	trial := newTrial(`{"test":{"metric":"sold"}}`)
+	rollout := newTrial(`{"test":{"metric":"sold"}}`)
 	g := start(t, t.TempDir())
-	token := g.predict(trial, "a")
+	token := g.predict(rollout, "a")
 	for values, want := range map[string]string{
 		`{"sold":true}`:             `{"kept":1}`,
 		`{"sould":true}`:            `{"kept":1,"note":"the feedback has no value for \"sold\", the metric that decides the rollout"}`,
 		`{"sold":true,"price":3.5}`: `{"kept":1}`,
 	} {
-		if got := g.sendFeedback(t, trial, 200, fmt.Sprintf(`{"prediction":%q,"values":%s}`, token, values)); got != want {
+		if got := g.sendFeedback(t, rollout, 200, fmt.Sprintf(`{"prediction":%q,"values":%s}`, token, values)); got != want {
 			t.Errorf("%s: got %s, want %s", values, got, want)
 		}
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 )
 
-const suffix = ".journal"
+const journalSuffix = ".journal"
 
 // journalFiles writes the sequence of journal files of one gateway. The writer holds a lock on the open file, so a file
 // that can be locked is complete, however its gateway exited (J3).
 type journalFiles struct {
 	dir     string
 	session string
-	number  int
+	seq     int
 	file    *os.File // nil if none is open
 }
 
@@ -64,15 +64,15 @@ func (f *journalFiles) open() error {
 	if f.file != nil {
 		return nil
 	}
-	f.number++
-	name := filepath.Join(f.dir, fmt.Sprintf("%s.%08d", f.session, f.number))
+	f.seq++
+	name := filepath.Join(f.dir, fmt.Sprintf("%s.%08d", f.session, f.seq))
 	file, err := os.OpenFile(name+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	err = lock(file)
+	err = tryLock(file)
 	if err == nil {
-		err = os.Rename(name+".new", name+suffix)
+		err = os.Rename(name+".new", name+journalSuffix)
 	}
 	if err == nil {
 		err = atomicfile.SyncDir(f.dir)
@@ -94,8 +94,8 @@ func (f *journalFiles) rotate() error {
 	return file.Close()
 }
 
-// lock takes an exclusive lock on a file without blocking.
-func lock(file *os.File) error { return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
+// tryLock takes an exclusive lock on a file without blocking.
+func tryLock(file *os.File) error { return unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
 
 // frameHeader is the size of the header of a journal frame.
 //
@@ -111,18 +111,18 @@ const frameHeader = 16
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func appendFrame(b []byte, trial uint64, events []byte) []byte {
-	begin := len(b)
+func appendFrame(b []byte, rollout uint64, events []byte) []byte {
+	start := len(b)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(events)))
 	b = binary.LittleEndian.AppendUint32(b, 0)
-	b = binary.LittleEndian.AppendUint64(b, trial)
+	b = binary.LittleEndian.AppendUint64(b, rollout)
 	b = append(b, events...)
-	binary.LittleEndian.PutUint32(b[begin+4:], crc32.Checksum(b[begin+8:], castagnoli))
+	binary.LittleEndian.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
 	return b
 }
 
 // nextFrame splits off the first frame of b. ok is false at the end of the journal or at a corrupt frame.
-func nextFrame(b []byte) (trial uint64, events, rest []byte, ok bool) {
+func nextFrame(b []byte) (rollout uint64, events, rest []byte, ok bool) {
 	if len(b) < frameHeader {
 		return 0, nil, nil, false
 	}

@@ -50,22 +50,22 @@ func (v *value) UnmarshalJSON(content []byte) error {
 }
 
 // HandleFeedback stores the body of a POST /v2/models/NAME/feedback request, and returns an HTTP status and a JSON body
-// once it is on disk. trial is the deployment's rollout, or nil if it has none.
+// once it is on disk. rollout is the deployment's rollout, or nil if it has none.
 //
 // Requests are atomic and idempotent: the latest feedback for a prediction wins. Feedback for a finished rollout is not
 // an error, and is counted separately in the response.
-func (j *Journal) HandleFeedback(ctx context.Context, trial *weirv1.Trial, body []byte) (code int, response []byte) {
+func (j *Journal) HandleFeedback(ctx context.Context, rollout *weirv1.Trial, body []byte) (code int, response []byte) {
 	items, err := parse(body)
 	if err != nil {
 		return errorResponse(http.StatusBadRequest, err)
 	}
 	var accepted []*weirv1.KeyFeedback
-	ended := 0
+	numFinished := 0
 	for i, it := range items {
-		f, err := it.validate(trial, time.Now())
+		f, err := it.validate(rollout, time.Now())
 		switch {
 		case errors.Is(err, errRolloutFinished):
-			ended++
+			numFinished++
 		case err != nil && len(items) > 1:
 			return errorResponse(http.StatusBadRequest, fmt.Errorf("item %d: %w", i+1, err))
 		case err != nil:
@@ -75,7 +75,7 @@ func (j *Journal) HandleFeedback(ctx context.Context, trial *weirv1.Trial, body 
 		}
 	}
 	if len(accepted) > 0 {
-		if err := j.commit(ctx, trial, accepted); err != nil {
+		if err := j.commit(ctx, rollout, accepted); err != nil {
 			return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
 		}
 	}
@@ -83,14 +83,14 @@ func (j *Journal) HandleFeedback(ctx context.Context, trial *weirv1.Trial, body 
 		Kept  int    `json:"kept"`
 		Ended int    `json:"ended,omitempty"`
 		Note  string `json:"note,omitempty"`
-	}{len(accepted), ended, missingMetricNote(trial, accepted)})
+	}{len(accepted), numFinished, missingMetricNote(rollout, accepted)})
 	return http.StatusOK, response
 }
 
 // missingMetricNote returns a warning if no item has the metric that decides the rollout. This is not an error, because
 // clients may send other values separately.
-func missingMetricNote(trial *weirv1.Trial, accepted []*weirv1.KeyFeedback) string {
-	plan, err := traffic.ParsePlan(trial.GetPlan())
+func missingMetricNote(rollout *weirv1.Trial, accepted []*weirv1.KeyFeedback) string {
+	plan, err := traffic.ParsePlan(rollout.GetPlan())
 	metric := plan.Metric()
 	if err != nil || metric == "" || len(accepted) == 0 {
 		return ""
@@ -145,7 +145,7 @@ func fieldName(name string) string {
 var errRolloutFinished = errors.New("the rollout has finished")
 
 // validate checks an item and its token, and converts it to a journal record.
-func (it *item) validate(trial *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, error) {
+func (it *item) validate(rollout *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, error) {
 	if it.Prediction == "" {
 		return nil, errors.New("the 'prediction' field is missing; set it to the value of the Weir-Prediction response header")
 	}
@@ -171,10 +171,10 @@ func (it *item) validate(trial *weirv1.Trial, now time.Time) (*weirv1.KeyFeedbac
 			return nil, fmt.Errorf("the value of %s is too large: its magnitude must be at most 1e100", name)
 		}
 	}
-	if trial == nil || hash != traffic.TrialHash(trial.GetId()) {
+	if rollout == nil || hash != traffic.TrialHash(rollout.GetId()) {
 		return nil, errRolloutFinished
 	}
-	p, err := traffic.Verify(trial, it.Prediction)
+	p, err := traffic.Verify(rollout, it.Prediction)
 	if err != nil {
 		return nil, fmt.Errorf("prediction: %w", err)
 	}

@@ -32,9 +32,9 @@ const (
 type Journal struct {
 	files  *journalFiles
 	logger *slog.Logger
-	wake   chan struct{} // signaled when a caller is waiting for a sync
-	pairs  chan pair     // responses to compare; overflow is skipped
-	ended  chan struct{} // closed when Run returns
+	wake   chan struct{}     // signaled when a caller is waiting for a sync
+	pairs  chan responsePair // responses to compare; overflow is skipped
+	done   chan struct{}     // closed when Run returns
 
 	mu         sync.Mutex // guards the fields below
 	rollouts   map[uint64]*pendingEvents
@@ -49,13 +49,13 @@ type groupCommit struct {
 
 // pendingEvents holds the unwritten events of one rollout.
 type pendingEvents struct {
-	served   []*weirv1.KeysAnswered
-	last     map[*weirv1.KeysAnswered]int64 // time of each group's latest key, for delta encoding
-	feedback []*weirv1.KeyFeedback
-	compared *weirv1.AnswersCompared
-	// seen deduplicates keys within the current file. One in every keys is sampled.
-	seen  map[uint64]struct{}
-	every uint32
+	served     []*weirv1.KeysAnswered
+	last       map[*weirv1.KeysAnswered]int64 // time of each group's latest key, for delta encoding
+	feedback   []*weirv1.KeyFeedback
+	comparison *weirv1.AnswersCompared
+	// seen deduplicates keys within the current file. One in sampleEvery keys is sampled.
+	seen        map[uint64]struct{}
+	sampleEvery uint32
 	// lastEvent is the time of the latest event, and lastWrite that of the latest write.
 	lastEvent, lastWrite time.Time
 }
@@ -68,76 +68,76 @@ func Open(dir string, logger *slog.Logger) (*Journal, error) {
 	}
 	return &Journal{
 		files: newJournalFiles(dir), logger: logger,
-		wake: make(chan struct{}, 1), pairs: make(chan pair, 64), ended: make(chan struct{}),
+		wake: make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
 		rollouts: make(map[uint64]*pendingEvents), nextCommit: &groupCommit{done: make(chan struct{})},
 	}, nil
 }
 
 // eventsOf returns the pending events of a rollout and marks it active. The caller holds mu.
-func (j *Journal) eventsOf(trial *weirv1.Trial) *pendingEvents {
-	hash := traffic.TrialHash(trial.GetId())
-	n := j.rollouts[hash]
-	if n == nil {
-		n = &pendingEvents{seen: make(map[uint64]struct{}), last: make(map[*weirv1.KeysAnswered]int64)}
-		j.rollouts[hash] = n
+func (j *Journal) eventsOf(rollout *weirv1.Trial) *pendingEvents {
+	hash := traffic.TrialHash(rollout.GetId())
+	events := j.rollouts[hash]
+	if events == nil {
+		events = &pendingEvents{seen: make(map[uint64]struct{}), last: make(map[*weirv1.KeysAnswered]int64)}
+		j.rollouts[hash] = events
 	}
-	n.lastEvent = time.Now()
-	return n
+	events.lastEvent = time.Now()
+	return events
 }
 
 // RecordPrediction records which version served a key. It never blocks on I/O.
-func (j *Journal) RecordPrediction(trial *weirv1.Trial, p traffic.Prediction) {
+func (j *Journal) RecordPrediction(rollout *weirv1.Trial, p traffic.Prediction) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n := j.eventsOf(trial)
-	if _, known := n.seen[p.Key.Hash]; known || !traffic.Sampled(p.Key.Hash, n.every) {
+	n := j.eventsOf(rollout)
+	if _, known := n.seen[p.Key.Hash]; known || !traffic.Sampled(p.Key.Hash, n.sampleEvery) {
 		return
 	}
 	if len(n.seen) >= maxKeys {
-		n.every = max(2*n.every, 2)
+		n.sampleEvery = max(2*n.sampleEvery, 2)
 		clear(n.seen) // Duplicate keys are harmless.
 	}
 	n.seen[p.Key.Hash] = struct{}{}
-	n.addKey(trial.GetShare(), p)
+	n.addKey(rollout.GetShare(), p)
 }
 
-func (n *pendingEvents) addKey(share uint32, p traffic.Prediction) {
+func (e *pendingEvents) addKey(share uint32, p traffic.Prediction) {
 	var group *weirv1.KeysAnswered
-	for _, a := range n.served {
-		if a.Treatment == (p.Arm == traffic.Treatment) && a.Random == p.Key.Random && a.Share == share && a.Every == n.every {
+	for _, a := range e.served {
+		if a.Treatment == (p.Arm == traffic.Treatment) && a.Random == p.Key.Random && a.Share == share && a.Every == e.sampleEvery {
 			group = a
 		}
 	}
 	if group == nil {
-		group = &weirv1.KeysAnswered{Treatment: p.Arm == traffic.Treatment, Random: p.Key.Random, Share: share, Every: n.every}
-		n.served = append(n.served, group)
+		group = &weirv1.KeysAnswered{Treatment: p.Arm == traffic.Treatment, Random: p.Key.Random, Share: share, Every: e.sampleEvery}
+		e.served = append(e.served, group)
 	}
 	at := p.Time.UnixMicro()
 	group.Keys = append(group.Keys, p.Key.Hash)
-	group.Times = append(group.Times, at-n.last[group])
-	n.last[group] = at
+	group.Times = append(group.Times, at-e.last[group])
+	e.last[group] = at
 }
 
 // commit adds feedback to the next write and waits until that is synced.
-func (j *Journal) commit(ctx context.Context, trial *weirv1.Trial, feedback []*weirv1.KeyFeedback) error {
+func (j *Journal) commit(ctx context.Context, rollout *weirv1.Trial, feedback []*weirv1.KeyFeedback) error {
 	j.mu.Lock()
-	n := j.eventsOf(trial)
+	n := j.eventsOf(rollout)
 	for _, f := range feedback {
-		if traffic.Sampled(f.Key, n.every) {
+		if traffic.Sampled(f.Key, n.sampleEvery) {
 			n.feedback = append(n.feedback, f)
 		}
 	}
-	w := j.nextCommit
+	group := j.nextCommit
 	j.mu.Unlock()
 	wait.Notify(j.wake)
 	select {
-	case <-w.done:
-		return w.err
-	case <-j.ended:
+	case <-group.done:
+		return group.err
+	case <-j.done:
 		// The final write may have included this feedback.
 		select {
-		case <-w.done:
-			return w.err
+		case <-group.done:
+			return group.err
 		default:
 			return errors.New("this gateway is shutting down")
 		}
@@ -148,13 +148,13 @@ func (j *Journal) commit(ctx context.Context, trial *weirv1.Trial, feedback []*w
 
 // Run writes and rotates the journal until ctx is done. When it returns, all events are on disk and ready for upload.
 func (j *Journal) Run(ctx context.Context) error {
-	defer close(j.ended)
+	defer close(j.done)
 	flush, rotate := time.NewTicker(flushInterval), time.NewTicker(UploadInterval)
 	defer flush.Stop()
 	defer rotate.Stop()
-	compared := make(chan struct{})
+	compareDone := make(chan struct{})
 	go func() {
-		defer close(compared)
+		defer close(compareDone)
 		j.compareAll(ctx)
 	}()
 	for {
@@ -167,7 +167,7 @@ func (j *Journal) Run(ctx context.Context) error {
 			j.write(time.Now(), false)
 			j.rotate()
 		case <-ctx.Done():
-			<-compared
+			<-compareDone
 			j.write(time.Now(), true)
 			j.rotate()
 			return nil
@@ -184,14 +184,14 @@ func (j *Journal) write(now time.Time, last bool) {
 	events := make(map[uint64]*weirv1.TrialNews)
 	for hash, n := range j.rollouts {
 		done := last || now.Sub(n.lastEvent) > idleTimeout
-		if len(n.served)+len(n.feedback) == 0 && n.compared == nil && !done && now.Sub(n.lastWrite) < heartbeatInterval {
+		if len(n.served)+len(n.feedback) == 0 && n.comparison == nil && !done && now.Sub(n.lastWrite) < heartbeatInterval {
 			continue
 		}
 		events[hash] = &weirv1.TrialNews{Answered: n.served, Feedback: n.feedback, Time: uint64(now.UnixMicro()), Done: done}
-		if n.compared != nil {
-			events[hash].Compared = []*weirv1.AnswersCompared{n.compared}
+		if n.comparison != nil {
+			events[hash].Compared = []*weirv1.AnswersCompared{n.comparison}
 		}
-		n.served, n.feedback, n.compared, n.lastWrite = nil, nil, nil, now
+		n.served, n.feedback, n.comparison, n.lastWrite = nil, nil, nil, now
 		clear(n.last)
 		if done {
 			delete(j.rollouts, hash)

@@ -35,11 +35,11 @@ func (r *Response) tensors() ([]tensor, error) {
 	switch strings.ToLower(r.ContentEncoding) {
 	case "", "identity":
 	case "gzip", "x-gzip":
-		unpacked, err := gzip.NewReader(bytes.NewReader(body))
+		decompressed, err := gzip.NewReader(bytes.NewReader(body))
 		if err != nil {
 			return nil, err
 		}
-		if body, err = io.ReadAll(io.LimitReader(unpacked, maxResponseBytes)); err != nil {
+		if body, err = io.ReadAll(io.LimitReader(decompressed, maxResponseBytes)); err != nil {
 			return nil, err
 		}
 	default:

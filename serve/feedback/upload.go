@@ -29,7 +29,7 @@ func Upload(ctx context.Context, dir string, store blob.Store, node string) erro
 		return fmt.Errorf("feedback: %w", err)
 	}
 	for _, entry := range entries {
-		name, isJournal := strings.CutSuffix(entry.Name(), suffix)
+		name, isJournal := strings.CutSuffix(entry.Name(), journalSuffix)
 		if !isJournal {
 			continue
 		}
@@ -47,7 +47,7 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 		return err
 	}
 	defer file.Close()
-	if err := lock(file); errors.Is(err, unix.EWOULDBLOCK) {
+	if err := tryLock(file); errors.Is(err, unix.EWOULDBLOCK) {
 		return nil
 	} else if err != nil {
 		return err
@@ -56,12 +56,12 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 	if err != nil {
 		return err
 	}
-	for trial, events := range splitByRollout(content, node) {
-		packed, err := compress(events)
+	for rollout, events := range splitByRollout(content, node) {
+		compressed, err := compress(events)
 		if err != nil {
 			return err
 		}
-		if err := store.Put(ctx, segmentKey(trial, name), packed); err != nil {
+		if err := store.Put(ctx, segmentKey(rollout, name), compressed); err != nil {
 			return err
 		}
 	}
@@ -73,15 +73,15 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 func splitByRollout(journal []byte, node string) map[uint64][]byte {
 	all := make(map[uint64][]byte)
 	for {
-		trial, events, rest, ok := nextFrame(journal)
+		rollout, events, rest, ok := nextFrame(journal)
 		if !ok {
 			break
 		}
-		all[trial], journal = append(all[trial], events...), rest
+		all[rollout], journal = append(all[rollout], events...), rest
 	}
 	from, _ := proto.Marshal(&weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}) // Marshaling valid UTF-8 cannot fail.
-	for trial := range all {
-		all[trial] = append(all[trial], from...)
+	for rollout := range all {
+		all[rollout] = append(all[rollout], from...)
 	}
 	return all
 }
@@ -90,9 +90,9 @@ func splitByRollout(journal []byte, node string) map[uint64][]byte {
 // in news/GATEWAY.NUMBER and aggregates in sums/NUMBER.
 const prefix = "trials/"
 
-func rolloutPrefix(trial uint64) string { return fmt.Sprintf("%s%016x/", prefix, trial) }
+func rolloutPrefix(rollout uint64) string { return fmt.Sprintf("%s%016x/", prefix, rollout) }
 
-func segmentKey(trial uint64, name string) string { return rolloutPrefix(trial) + "news/" + name }
+func segmentKey(rollout uint64, name string) string { return rolloutPrefix(rollout) + "news/" + name }
 
 // compress compresses an object for the blob store. It uses the fastest level, because keys are hashes and compress
 // poorly.

@@ -24,10 +24,10 @@ func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *
 		return nil, nil
 	}
 	caller.Token = token
-	visitor, rejection := rules.Admit(caller, time.Now())
+	identity, rejection := rules.Admit(caller, time.Now())
 	switch {
 	case rejection == nil:
-		return visitor, nil
+		return identity, nil
 	case rejection.NeedsToken:
 		return nil, protocol.Errorf(http.StatusUnauthorized, "%s", rejection.Message).Response()
 	}
@@ -50,12 +50,12 @@ var errEncrypted = errors.New("the connection is encrypted")
 // serveTLS performs the TLS handshake and serves the connection.
 func (s *Server) serveTLS(conn *handoffConn, caller auth.Caller) {
 	caller.Encrypted = true
-	encrypted := tls.Server(conn, s.cfg.TLS())
+	tlsConn := tls.Server(conn, s.cfg.TLS())
 	err := conn.SetDeadline(time.Now().Add(s.cfg.ReadTimeout))
-	if err = errors.Join(err, encrypted.Handshake(), conn.SetDeadline(time.Time{})); err != nil {
+	if err = errors.Join(err, tlsConn.Handshake(), conn.SetDeadline(time.Time{})); err != nil {
 		s.cfg.Logger.Debug("TLS handshake failed", "caller", conn.RemoteAddr(), "error", err)
 		_ = conn.Close() // The handshake error is already logged.
 		return
 	}
-	s.serveConn(encrypted, caller)
+	s.serveConn(tlsConn, caller)
 }

@@ -131,12 +131,12 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	started, left := make(chan struct{}), make(chan struct{})
+	started, canceled := make(chan struct{}), make(chan struct{})
 	address, _ := start(t, front.Config{
 		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 			close(started)
 			<-ctx.Done()
-			close(left)
+			close(canceled)
 			return echo(ctx, r)
 		}),
 		TLS: func() *tls.Config {
@@ -155,7 +155,7 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-left:
+	case <-canceled:
 	case <-time.After(testTimeout / 4): // The response timeout would fire after twice as long.
 		t.Error("the request was not canceled after the client disconnected")
 	}

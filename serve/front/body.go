@@ -13,9 +13,9 @@ import (
 // body buffers a request body. Its first mux.SmallBytes are not charged to the limiter, because the number of
 // connections already bounds them.
 type body struct {
-	limiter *mux.MemoryLimiter
-	charged int
-	bytes   []byte
+	limiter      *mux.MemoryLimiter
+	chargedBytes int
+	bytes        []byte
 }
 
 // read reads size bytes, or until EOF if size is negative, and fails above limit. A large body is charged to the
@@ -25,11 +25,11 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.StatusError {
 	if size > limit {
 		return tooLarge(limit)
 	}
-	first := int64(mux.SmallBytes)
+	initialSize := int64(mux.SmallBytes)
 	if size >= 0 {
-		first = min(size, first)
+		initialSize = min(size, initialSize)
 	}
-	b.bytes = mux.GetBuffer(int(first))[:0]
+	b.bytes = mux.GetBuffer(int(initialSize))[:0]
 	for {
 		if int64(len(b.bytes)) == size {
 			return nil
@@ -37,24 +37,24 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.StatusError {
 		if int64(len(b.bytes)) > limit {
 			return tooLarge(limit)
 		}
-		if len(b.bytes) >= mux.SmallBytes && len(b.bytes) >= b.charged {
+		if len(b.bytes) >= mux.SmallBytes && len(b.bytes) >= b.chargedBytes {
 			next := int(size)
 			if size < 0 {
 				next = min(2*len(b.bytes), int(limit)+1)
 			}
-			if !b.limiter.TryAcquire(next-b.charged, next) {
+			if !b.limiter.TryAcquire(next-b.chargedBytes, next) {
 				return protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
 			}
-			b.charged = next
-			larger := append(mux.GetBuffer(next)[:0], b.bytes...)
+			b.chargedBytes = next
+			grown := append(mux.GetBuffer(next)[:0], b.bytes...)
 			mux.PutBuffer(b.bytes)
-			b.bytes = larger
+			b.bytes = grown
 		}
 		end := cap(b.bytes)
 		if size >= 0 {
 			end = min(end, int(size))
-		} else if b.charged > 0 {
-			end = min(end, b.charged)
+		} else if b.chargedBytes > 0 {
+			end = min(end, b.chargedBytes)
 		}
 		n, err := r.Read(b.bytes[len(b.bytes):end])
 		b.bytes = b.bytes[:len(b.bytes)+n]
@@ -76,11 +76,11 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.StatusError {
 // release returns the body's bytes to the limiter, and its buffer to the pool unless the handler may still be reading
 // it.
 func (b *body) release(inUse bool) {
-	b.limiter.Release(b.charged)
+	b.limiter.Release(b.chargedBytes)
 	if !inUse {
 		mux.PutBuffer(b.bytes)
 	}
-	b.bytes, b.charged = nil, 0
+	b.bytes, b.chargedBytes = nil, 0
 }
 
 func tooLarge(limit int64) *protocol.StatusError {

@@ -28,11 +28,11 @@ const (
 type phase uint64
 
 const (
-	idle     phase = iota // waiting for a request
-	reading               // reading a request
-	handling              // running the handler
-	writing               // writing the response
-	phases
+	phaseIdle     phase = iota // waiting for a request
+	phaseReading               // reading a request
+	phaseHandling              // running the handler
+	phaseWriting               // writing the response
+	numPhases
 )
 
 // fastConn is a connection whose requests have all taken the fast path so far.
@@ -48,15 +48,15 @@ type fastConn struct {
 	out   []byte
 	// rawHead caches the last request head. Clients often repeat it, and then head, request and rejection are reused.
 	rawHead   []byte
-	head      head
+	head      requestHead
 	request   *mux.Request // without a body
 	rejection *mux.Answer
 	current   *mux.Request // the copy passed to the handler
 }
 
-func (t *fastConn) enter(next phase) {
-	state := t.state.Load()
-	t.state.Store(state - state%uint64(phases) + uint64(phases) + uint64(next))
+func (c *fastConn) setPhase(next phase) {
+	state := c.state.Load()
+	c.state.Store(state - state%uint64(numPhases) + uint64(numPhases) + uint64(next))
 }
 
 // serveConn serves requests until the connection closes or is handed off to net/http.
@@ -66,7 +66,7 @@ func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
 	s.watchdog.add(t)
 	defer s.watchdog.remove(t)
 	for {
-		plain, err := t.readHead()
+		isSimple, err := t.readHead()
 		if errors.Is(err, errEncrypted) {
 			s.watchdog.remove(t)
 			s.serveTLS(&handoffConn{Conn: conn, r: t.r}, caller)
@@ -76,7 +76,7 @@ func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
 			_ = conn.Close() // The client disconnected or timed out.
 			return
 		}
-		if !plain {
+		if !isSimple {
 			s.watchdog.remove(t)
 			s.fallback.handOff(&handoffConn{Conn: conn, r: t.r, caller: caller})
 			return
@@ -85,76 +85,76 @@ func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
 			t.close()
 			return
 		}
-		t.enter(idle)
+		t.setPhase(phaseIdle)
 	}
 }
 
 // readHead reads the next request head. If the request needs net/http, it returns false and consumes nothing.
-func (t *fastConn) readHead() (plain bool, err error) {
-	first, err := t.r.Peek(1)
+func (c *fastConn) readHead() (isSimple bool, err error) {
+	first, err := c.r.Peek(1)
 	if err != nil {
 		return false, err
 	}
 	if first[0] < 'A' || first[0] > 'Z' {
-		if first[0] == pki.HandshakeRecordType && !t.caller.Encrypted && t.server.cfg.TLS() != nil {
+		if first[0] == pki.HandshakeRecordType && !c.caller.Encrypted && c.server.cfg.TLS() != nil {
 			return false, errEncrypted
 		}
 		return false, nil
 	}
-	t.enter(reading)
+	c.setPhase(phaseReading)
 	for {
-		text, _ := t.r.Peek(t.r.Buffered()) // cannot fail: the bytes are buffered
-		if len(t.rawHead) > 0 && bytes.HasPrefix(text, t.rawHead) {
-			_, _ = t.r.Discard(len(t.rawHead)) // as above
+		text, _ := c.r.Peek(c.r.Buffered()) // cannot fail: the bytes are buffered
+		if len(c.rawHead) > 0 && bytes.HasPrefix(text, c.rawHead) {
+			_, _ = c.r.Discard(len(c.rawHead)) // as above
 			return true, nil
 		}
 		if end := bytes.Index(text, []byte(headEnd)); end >= 0 {
-			if !t.head.parse(text[:end]) {
-				t.rawHead = t.rawHead[:0]
+			if !c.head.parse(text[:end]) {
+				c.rawHead = c.rawHead[:0]
 				return false, nil
 			}
-			t.request, t.rejection = newRequest(&t.head)
-			t.rawHead = append(t.rawHead[:0], text[:end+len(headEnd)]...)
-			_, _ = t.r.Discard(len(t.rawHead)) // as above
+			c.request, c.rejection = newRequest(&c.head)
+			c.rawHead = append(c.rawHead[:0], text[:end+len(headEnd)]...)
+			_, _ = c.r.Discard(len(c.rawHead)) // as above
 			return true, nil
 		}
 		if len(text) == readBufferBytes {
 			return false, nil
 		}
-		if _, err := t.r.Peek(len(text) + 1); err != nil {
+		if _, err := c.r.Peek(len(text) + 1); err != nil {
 			return false, err
 		}
 	}
 }
 
 // respond reads the body, calls the handler and writes the response. It reports whether the connection can be reused.
-func (t *fastConn) respond() bool {
-	s, h := t.server, &t.head
+func (c *fastConn) respond() bool {
+	s, h := c.server, &c.head
 	body := body{limiter: s.cfg.Limiter}
-	visitor, a := s.admit(t.caller, h.token, h.path)
+	identity, a := s.admit(c.caller, h.token, h.path)
 	if a == nil {
-		a = errorResponse(body.read(t.r, h.length, s.cfg.MaxBodyBytes))
+		a = errorResponse(body.read(c.r, h.length, s.cfg.MaxBodyBytes))
 	}
 	complete := a == nil
-	request, inUse := t.current, false
+	request, inUse := c.current, false
 	if complete {
-		if a = t.rejection; a == nil {
-			*request = *t.request
-			request.Body, request.Visitor = body.bytes, visitor
-			p := t.ctx.Load()
+		if a = c.rejection; a == nil {
+			*request = *c.request
+			request.Body, request.Visitor = body.bytes, identity
+			p := c.ctx.Load()
 			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
-			t.enter(handling)
+			c.setPhase(phaseHandling)
 			a = s.cfg.Handler.Answer(p, request)
 			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
-				t.current = new(mux.Request)
-				t.ctx.Store(mux.NewRequestContext())
+				c.current = new(mux.Request)
+				c.ctx.Store(mux.NewRequestContext())
 			}
 		}
 	}
 	defer body.release(inUse)
-	t.enter(writing)
-	last := !complete || h.closes || s.draining.Load()
-	o := append(t.out[:0], "HTTP/1.1 "...)
+	c.setPhase(phaseWriting)
+	last := !complete || h.connectionClose || s.draining.Load()
+	o := append(c.out[:0], "HTTP/1.1 "...)
 	o = strconv.AppendInt(o, int64(a.Code), 10)
 	o = append(append(append(o, ' '), http.StatusText(a.Code)...), "\r\nDate: "...)
 	o = append(o, s.watchdog.date.Load().(string)...)
@@ -168,22 +168,22 @@ func (t *fastConn) respond() bool {
 	var err error
 	if len(a.Body) <= mux.SmallBytes {
 		o = append(o, a.Body...)
-		_, err = t.conn.Write(o)
+		_, err = c.conn.Write(o)
 	} else {
-		_, err = (&net.Buffers{o, a.Body}).WriteTo(t.conn)
+		_, err = (&net.Buffers{o, a.Body}).WriteTo(c.conn)
 	}
-	t.out = o
+	c.out = o
 	return err == nil && !last
 }
 
 // close half-closes the connection and drains it before closing. Closing with unread data would reset the connection,
 // and the client could lose the last response.
-func (t *fastConn) close() {
-	if half, ok := t.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_ = t.conn.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
-		_, _ = io.Copy(io.Discard, t.r)                        // until the client closes or the deadline passes
+func (c *fastConn) close() {
+	if closer, ok := c.conn.(interface{ CloseWrite() error }); ok && closer.CloseWrite() == nil {
+		_ = c.conn.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
+		_, _ = io.Copy(io.Discard, c.r)                        // until the client closes or the deadline passes
 	}
-	_ = t.conn.Close() // No request is in flight.
+	_ = c.conn.Close() // No request is in flight.
 }
 
 // lingerTime is how long close waits for the client to close its side.
@@ -197,14 +197,14 @@ type handoffConn struct {
 }
 
 // Read returns the buffered data first.
-func (p *handoffConn) Read(b []byte) (int, error) {
-	if p.r != nil {
-		if p.r.Buffered() > 0 {
-			return p.r.Read(b[:min(len(b), p.r.Buffered())])
+func (c *handoffConn) Read(b []byte) (int, error) {
+	if c.r != nil {
+		if c.r.Buffered() > 0 {
+			return c.r.Read(b[:min(len(b), c.r.Buffered())])
 		}
-		p.r = nil
+		c.r = nil
 	}
-	return p.Conn.Read(b)
+	return c.Conn.Read(b)
 }
 
 // handoffListener is the net.Listener through which net/http receives connections from the fast path.
@@ -217,30 +217,30 @@ func newHandoffListener() *handoffListener {
 	return &handoffListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
-func (p *handoffListener) handOff(conn net.Conn) {
+func (l *handoffListener) handOff(conn net.Conn) {
 	select {
-	case p.conns <- conn:
-	case <-p.closed:
+	case l.conns <- conn:
+	case <-l.closed:
 		_ = conn.Close() // The server has shut down.
 	}
 }
 
-func (p *handoffListener) Accept() (net.Conn, error) {
+func (l *handoffListener) Accept() (net.Conn, error) {
 	select {
-	case conn := <-p.conns:
+	case conn := <-l.conns:
 		return conn, nil
-	case <-p.closed:
+	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close is called once, by package net/http.
-func (p *handoffListener) Close() error {
-	close(p.closed)
+func (l *handoffListener) Close() error {
+	close(l.closed)
 	return nil
 }
 
-func (p *handoffListener) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *handoffListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // accept serves connections until the listener is closed.
 func (s *Server) accept(listener net.Listener) error {

@@ -59,9 +59,9 @@ func (c Config) withDefaults() Config {
 
 // Server accepts requests on one or more listeners.
 type Server struct {
-	cfg      Config
-	frames   *mux.Server // nil unless cfg.Frames is set
-	draining atomic.Bool
+	cfg       Config
+	muxServer *mux.Server // nil unless cfg.Frames is set
+	draining  atomic.Bool
 
 	// Simple HTTP/1.1 requests take the fast path, whose timeouts the watchdog enforces.
 	watchdog watchdog
@@ -86,7 +86,7 @@ const idleTimeout = 2 * time.Minute
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg.withDefaults(), fallback: newHandoffListener(), watchdog: watchdog{conns: make(map[*fastConn]*observation)}}
 	if cfg.Frames {
-		s.frames = mux.NewServer(mux.ServerConfig{
+		s.muxServer = mux.NewServer(mux.ServerConfig{
 			Handler: s.cfg.Handler, Limiter: s.cfg.Limiter, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
 		})
 	}
@@ -113,7 +113,7 @@ func New(cfg Config) *Server {
 // listeners.
 func (s *Server) Serve(listener net.Listener) error {
 	all := []net.Listener{listener}
-	if tcp, ok := listener.Addr().(*net.TCPAddr); ok && s.frames != nil {
+	if tcp, ok := listener.Addr().(*net.TCPAddr); ok && s.muxServer != nil {
 		if local := transport.ListenUnix(tcp.String()); local != nil { // Gateways on this machine use the faster Unix socket.
 			all = append(all, local)
 		}
@@ -162,12 +162,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case isGRPC(r):
 		s.serveGRPC(w, r)
-	case s.frames != nil && r.URL.Path == mux.Pattern:
+	case s.muxServer != nil && r.URL.Path == mux.Pattern:
 		if !s.cfg.Rules().IsClusterSecret(auth.Bearer(r.Header.Get("Authorization"))) {
 			http.Error(w, "this endpoint is only for the cluster's gateways", http.StatusForbidden)
 			return
 		}
-		s.frames.ServeHTTP(w, r)
+		s.muxServer.ServeHTTP(w, r)
 	default:
 		s.serveHTTP(w, r)
 	}
@@ -182,8 +182,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.closeListeners()
 	s.mu.Unlock()
 	var wg sync.WaitGroup
-	if s.frames != nil {
-		wg.Go(func() { _ = s.frames.Shutdown(ctx) }) // The only error is ctx's, which is reported below.
+	if s.muxServer != nil {
+		wg.Go(func() { _ = s.muxServer.Shutdown(ctx) }) // The only error is ctx's, which is reported below.
 	}
 	done := make(chan struct{})
 	wg.Go(func() { s.active.Wait(); close(done) })
@@ -241,14 +241,14 @@ func (c *connTracker) drain(ctx context.Context) {
 	ticks := time.Tick(drainInterval)
 	for {
 		c.mu.Lock()
-		left := len(c.open)
+		remaining := len(c.open)
 		for conn, idle := range c.open {
 			if !idle.IsZero() && time.Since(idle) > drainIdleTime {
 				_ = conn.Close() // No request is in flight.
 			}
 		}
 		c.mu.Unlock()
-		if left == 0 || !wait.Tick(ctx, ticks) {
+		if remaining == 0 || !wait.Tick(ctx, ticks) {
 			return
 		}
 	}

@@ -180,11 +180,11 @@ func TestStalledRequestGets408(t *testing.T) {
 
 // A request's context is canceled when the client disconnects or the response timeout expires.
 func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
-	begun, ended := make(chan struct{}), make(chan error)
+	started, ended := make(chan struct{}), make(chan error)
 	hang := handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 		derived, cancel := context.WithCancel(ctx) // Handlers derive contexts.
 		defer cancel()
-		begun <- struct{}{}
+		started <- struct{}{}
 		<-derived.Done()
 		ended <- ctx.Err()
 		return protocol.Errorf(503, "late").Response()
@@ -198,14 +198,14 @@ func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 		if _, err := io.WriteString(conn, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"); err != nil {
 			t.Fatal(err, header)
 		}
-		<-begun
+		<-started
 		conn.Close()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 	}
 	address, _ = start(t, front.Config{Handler: hang, ResponseTimeout: time.Millisecond})
-	go func() { <-begun; <-ended }()
+	go func() { <-started; <-ended }()
 	if got := exchange(t, address, "POST /v2/models/x/infer HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 503 ") {
 		t.Error(got)
 	}
@@ -219,14 +219,14 @@ func grpcEcho(_ context.Context, r *mux.Request) *mux.Answer {
 	if r.Protocol != mux.GRPC {
 		return &mux.Answer{Code: 200}
 	}
-	q := new(inferencev2.ModelInferRequest)
-	if err := proto.Unmarshal(r.Body, q); err != nil || q.ModelName != r.Deployment || q.ModelVersion != r.Named || r.Path != "ModelInfer" {
+	request := new(inferencev2.ModelInferRequest)
+	if err := proto.Unmarshal(r.Body, request); err != nil || request.ModelName != r.Deployment || request.ModelVersion != r.Named || r.Path != "ModelInfer" {
 		return protocol.Errorf(400, "%v: %v", err, r).Response()
 	}
-	if q.ModelName == "nobody" {
+	if request.ModelName == "nobody" {
 		return protocol.Errorf(404, "there is no 100%% of “nobody”").Response()
 	}
-	body, err := proto.Marshal(&inferencev2.ModelInferResponse{ModelName: q.ModelName, Id: q.Id, RawOutputContents: q.RawInputContents})
+	body, err := proto.Marshal(&inferencev2.ModelInferResponse{ModelName: request.ModelName, Id: request.Id, RawOutputContents: request.RawInputContents})
 	if err != nil {
 		return protocol.Errorf(500, "%v", err).Response()
 	}
@@ -251,12 +251,12 @@ func TestGRPCMessages(t *testing.T) {
 		for name, options := range map[string][]grpc.CallOption{"plain": nil, "gzip": {grpc.UseCompressor(gzip.Name)}} {
 			var header metadata.MD
 			q := &inferencev2.ModelInferRequest{ModelName: "digits", ModelVersion: "3", Id: "a", RawInputContents: [][]byte{make([]byte, size)}}
-			a, err := client.ModelInfer(t.Context(), q, append(options, grpc.Header(&header))...)
+			response, err := client.ModelInfer(t.Context(), q, append(options, grpc.Header(&header))...)
 			if size > 100_000 {
 				if status.Code(err) != codes.ResourceExhausted {
 					t.Errorf("%s, %d bytes: %v", name, size, err)
 				}
-			} else if err != nil || a.GetId() != "a" || len(a.GetRawOutputContents()[0]) != size || header.Get("weir-version")[0] != "7" {
+			} else if err != nil || response.GetId() != "a" || len(response.GetRawOutputContents()[0]) != size || header.Get("weir-version")[0] != "7" {
 				t.Errorf("%s, %d bytes: %v %v", name, size, err, header)
 			}
 		}
@@ -266,16 +266,16 @@ func TestGRPCMessages(t *testing.T) {
 	}
 	health := healthv1.NewHealthClient(dial(t, address))
 	for service, want := range map[string]healthv1.HealthCheckResponse_ServingStatus{"": 1, "digits": 1, "loading": 2} {
-		if a, err := health.Check(t.Context(), &healthv1.HealthCheckRequest{Service: service}); err != nil || a.Status != want {
-			t.Errorf("health of %q: %v, %v", service, a, err)
+		if response, err := health.Check(t.Context(), &healthv1.HealthCheckRequest{Service: service}); err != nil || response.Status != want {
+			t.Errorf("health of %q: %v, %v", service, response, err)
 		}
 	}
 	watch, err := health.Watch(t.Context(), &healthv1.HealthCheckRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := watch.Recv(); err != nil || a.Status != healthv1.HealthCheckResponse_SERVING {
-		t.Errorf("watched health: %v, %v", a, err)
+	if response, err := watch.Recv(); err != nil || response.Status != healthv1.HealthCheckResponse_SERVING {
+		t.Errorf("watched health: %v, %v", response, err)
 	}
 }
 
@@ -299,12 +299,12 @@ func TestStreamsOfRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 100 {
-		a := new(inferencev2.ModelStreamInferResponse)
-		if err := stream.RecvMsg(a); err != nil {
+		response := new(inferencev2.ModelStreamInferResponse)
+		if err := stream.RecvMsg(response); err != nil {
 			t.Fatal(err)
 		}
-		if a.GetInferResponse().GetId() != fmt.Sprint(i) || (a.GetErrorMessage() != "") != (i%10 == 3) {
-			t.Errorf("response %d: %v", i, a)
+		if response.GetInferResponse().GetId() != fmt.Sprint(i) || (response.GetErrorMessage() != "") != (i%10 == 3) {
+			t.Errorf("response %d: %v", i, response)
 		}
 	}
 	if err := stream.RecvMsg(new(inferencev2.ModelStreamInferResponse)); err != io.EOF {

@@ -62,8 +62,8 @@ type grpcCall struct {
 	w        http.ResponseWriter
 	r        *http.Request
 	encoding string // compression of the request messages
-	// visitor is the authenticated client. See protocol.Request.
-	visitor *auth.Visitor
+	// identity is the authenticated client. See protocol.Request.
+	identity *auth.Visitor
 }
 
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
@@ -75,7 +75,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	header.Set("Content-Type", "application/grpc")
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
 	var rejection *mux.Answer
-	if c.visitor, rejection = s.admitRequest(r); rejection != nil {
+	if c.identity, rejection = s.admitRequest(r); rejection != nil {
 		c.finish(codeOf(rejection), mux.ErrorMessage(rejection))
 		return
 	}
@@ -140,7 +140,7 @@ func codeOf(a *mux.Answer) codes.Code {
 
 // handle passes a message to the server's handler.
 func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
-	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.visitor}
+	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.identity}
 	r.Header.JSONBytes = -1
 	if strings.HasPrefix(method, "Model") {
 		var err error
@@ -206,13 +206,13 @@ func (c *grpcCall) receive() (message []byte, release func(), rejection *protoco
 	if prefix[0] == 0 {
 		return b.bytes, releaseBody, nil
 	}
-	var plain io.Reader
+	var decompressed io.Reader
 	var err error
 	switch c.encoding {
 	case "gzip":
-		plain, err = gzip.NewReader(bytes.NewReader(b.bytes))
+		decompressed, err = gzip.NewReader(bytes.NewReader(b.bytes))
 	case "deflate":
-		plain, err = zlib.NewReader(bytes.NewReader(b.bytes))
+		decompressed, err = zlib.NewReader(bytes.NewReader(b.bytes))
 	default:
 		return nil, releaseBody, protocol.Errorf(http.StatusNotImplemented, "unsupported compression %q; use gzip or deflate", c.encoding)
 	}
@@ -221,9 +221,9 @@ func (c *grpcCall) receive() (message []byte, release func(), rejection *protoco
 	}
 	compressed := b
 	b = body{limiter: compressed.limiter}
-	both := func() { compressed.release(false); b.release(true) }
-	rejection = b.read(plain, -1, limit)
-	return b.bytes, both, rejection
+	releaseBoth := func() { compressed.release(false); b.release(true) }
+	rejection = b.read(decompressed, -1, limit)
+	return b.bytes, releaseBoth, rejection
 }
 
 // send writes one message, compressed with gzip if the client uses gzip and the message is large enough.

@@ -8,13 +8,13 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
-// head holds the request line and the relevant headers of an HTTP/1.1 request.
-type head struct {
+// requestHead holds the request line and the relevant headers of an HTTP/1.1 request.
+type requestHead struct {
 	method, path                                 string // path excludes the query
 	length                                       int64  // Content-Length
 	contentType, contentEncoding, acceptEncoding string
 	jsonLength, key, token                       string
-	closes                                       bool // the client sent "Connection: close"
+	connectionClose                              bool // the client sent "Connection: close"
 }
 
 // The bytes that the fast path allows in a path, a header name and a host name.
@@ -26,10 +26,10 @@ var (
 
 type byteSet [256]bool
 
-func newByteSet(others string) (set byteSet) {
+func newByteSet(extra string) (set byteSet) {
 	for c := range set {
 		b := byte(c)
-		set[c] = b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || strings.IndexByte(others, b) >= 0
+		set[c] = b >= '0' && b <= '9' || b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || strings.IndexByte(extra, b) >= 0
 	}
 	return set
 }
@@ -44,23 +44,23 @@ func (set *byteSet) has(text []byte) bool {
 }
 
 var (
-	lineEnd  = []byte("\r\n")
-	methods  = map[string]string{"GET": "GET", "POST": "POST"}
-	versions = []byte(" HTTP/1.1")
+	lineEnd       = []byte("\r\n")
+	methods       = map[string]string{"GET": "GET", "POST": "POST"}
+	versionSuffix = []byte(" HTTP/1.1")
 )
 
 // parse parses a request head without its final blank line. It returns false for anything unusual, valid or not, which
 // the caller leaves to net/http.
-func (h *head) parse(text []byte) bool {
+func (h *requestHead) parse(text []byte) bool {
 	line, rest, _ := bytes.Cut(text, lineEnd)
-	line, plain := bytes.CutSuffix(line, versions)
+	line, ok := bytes.CutSuffix(line, versionSuffix)
 	method, path, _ := bytes.Cut(line, []byte{' '})
 	path, _, _ = bytes.Cut(path, []byte{'?'})
 	known := methods[string(method)]
-	if !plain || known == "" || len(path) == 0 || path[0] != '/' || bytes.HasPrefix(path, []byte("//")) || !pathBytes.has(path) || !isPrintable(line) {
+	if !ok || known == "" || len(path) == 0 || path[0] != '/' || bytes.HasPrefix(path, []byte("//")) || !pathBytes.has(path) || !isPrintable(line) {
 		return false
 	}
-	*h = head{method: known, path: string(path), length: -1}
+	*h = requestHead{method: known, path: string(path), length: -1}
 	hasHost := false
 	for len(rest) > 0 {
 		line, rest, _ = bytes.Cut(rest, lineEnd)
@@ -79,7 +79,7 @@ func (h *head) parse(text []byte) bool {
 				return false
 			}
 		case equalFold(name, "connection"):
-			if h.closes = equalFold(value, "close"); !h.closes && !equalFold(value, "keep-alive") {
+			if h.connectionClose = equalFold(value, "close"); !h.connectionClose && !equalFold(value, "keep-alive") {
 				return false
 			}
 		case equalFold(name, "transfer-encoding"), equalFold(name, "expect"), equalFold(name, "upgrade"), equalFold(name, "trailer"), equalFold(name, "te"):
@@ -110,7 +110,7 @@ func setFirst(field *string, value []byte) {
 }
 
 // setLength parses a Content-Length that consists only of digits.
-func (h *head) setLength(digits []byte) bool {
+func (h *requestHead) setLength(digits []byte) bool {
 	h.length = 0
 	for _, d := range digits {
 		if d < '0' || d > '9' || h.length > math.MaxInt32 {

@@ -25,7 +25,7 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 		if strings.Contains(text, headEnd) {
 			return
 		}
-		var h head
+		var h requestHead
 		if !h.parse([]byte(text)) {
 			return
 		}
@@ -33,10 +33,10 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 		if err != nil {
 			t.Fatalf("the fast path accepted %q, which net/http rejects: %v", text, err)
 		}
-		want := head{
+		want := requestHead{
 			method: r.Method, path: r.URL.EscapedPath(), length: r.ContentLength, contentType: r.Header.Get("Content-Type"),
 			contentEncoding: r.Header.Get("Content-Encoding"), acceptEncoding: r.Header.Get("Accept-Encoding"),
-			jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey), closes: r.Close,
+			jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey), connectionClose: r.Close,
 		}
 		if h != want {
 			t.Errorf("%q\ngot  %+v\nwant %+v", text, h, want)
@@ -46,7 +46,7 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 
 func TestCommonHeadsTakeFastPath(t *testing.T) {
 	for _, text := range heads {
-		if !new(head).parse([]byte(text)) {
+		if !new(requestHead).parse([]byte(text)) {
 			t.Errorf("the fast path rejected %q", text)
 		}
 	}

@@ -32,11 +32,11 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	body := body{limiter: s.cfg.Limiter}
 	inUse := false // whether the handler may still read the body after it returns
 	defer func() { body.release(inUse) }()
-	request, a := newRequest(&head{
+	request, a := newRequest(&requestHead{
 		method: r.Method, path: r.URL.EscapedPath(), contentType: r.Header.Get("Content-Type"), contentEncoding: r.Header.Get("Content-Encoding"),
 		acceptEncoding: r.Header.Get("Accept-Encoding"), jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey),
 	})
-	visitor, rejection := s.admitRequest(r)
+	identity, rejection := s.admitRequest(r)
 	if rejection != nil {
 		a = rejection
 	}
@@ -44,7 +44,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		a = errorResponse(body.read(r.Body, r.ContentLength, s.cfg.MaxBodyBytes))
 	}
 	if a == nil {
-		request.Body, request.Visitor = body.bytes, visitor
+		request.Body, request.Visitor = body.bytes, identity
 		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.ResponseTimeout)
 		defer cancel()
 		a = s.cfg.Handler.Answer(ctx, request)
@@ -56,7 +56,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // newRequest converts a head to a request without a body, or returns an error response.
-func newRequest(h *head) (*mux.Request, *mux.Answer) {
+func newRequest(h *requestHead) (*mux.Request, *mux.Answer) {
 	deployment, version, path, ok := parsePath(h.path)
 	if !ok {
 		return nil, protocol.NoEndpoint(h.path).Response()
@@ -74,11 +74,11 @@ func newRequest(h *head) (*mux.Request, *mux.Answer) {
 }
 
 // errorResponse converts an error to a response, and nil to nil.
-func errorResponse(r *protocol.StatusError) *mux.Answer {
-	if r == nil {
+func errorResponse(statusErr *protocol.StatusError) *mux.Answer {
+	if statusErr == nil {
 		return nil
 	}
-	return r.Response()
+	return statusErr.Response()
 }
 
 // setHeaders calls set for each response header. r is nil if the request could not be parsed.
@@ -161,9 +161,9 @@ func parseV1(path string) (deployment, version, rest string) {
 		path, rest = path[:i], path[i:]
 	}
 	deployment, after, _ := strings.Cut(path, "/")
-	for _, by := range []string{"versions/", "labels/"} {
-		if named, found := strings.CutPrefix(after, by); found {
-			return deployment, named, rest
+	for _, prefix := range []string{"versions/", "labels/"} {
+		if version, found := strings.CutPrefix(after, prefix); found {
+			return deployment, version, rest
 		}
 	}
 	if after != "" {

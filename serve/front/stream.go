@@ -28,11 +28,11 @@ func (c *grpcCall) stream(ctx context.Context) {
 		release  func()
 	}
 	queue := make(chan *exchange, maxStreamed)
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
-		defer close(ended)
+		defer close(done)
 		for e := range queue {
 			<-e.done
 			if ctx.Err() == nil && c.send(encodeStreamResponse(e.id, e.response)) == nil {
@@ -61,7 +61,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 		}()
 	}
 	close(queue)
-	<-ended
+	<-done
 	c.finish(code, problem)
 }
 

@@ -62,31 +62,31 @@ func (w *watchdog) run(ctx context.Context, s *Server) {
 				continue
 			}
 			seen.ticks++
-			s.enforceTimeout(t, phase(seen.state%uint64(phases)), seen.ticks*watchInterval)
+			s.enforceTimeout(t, phase(seen.state%uint64(numPhases)), seen.ticks*watchInterval)
 		}
 		w.mu.Unlock()
 	}
 }
 
 // enforceTimeout aborts a connection's current phase if it has lasted too long or the client has disconnected.
-func (s *Server) enforceTimeout(t *fastConn, now phase, since time.Duration) {
-	switch now {
-	case idle:
-		if since > idleTimeout || s.draining.Load() && since > drainIdleTime {
+func (s *Server) enforceTimeout(t *fastConn, current phase, elapsed time.Duration) {
+	switch current {
+	case phaseIdle:
+		if elapsed > idleTimeout || s.draining.Load() && elapsed > drainIdleTime {
 			_ = t.conn.Close() // No request is in flight.
 		}
-	case reading:
-		if since > s.cfg.ReadTimeout {
+	case phaseReading:
+		if elapsed > s.cfg.ReadTimeout {
 			_ = t.conn.SetReadDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 		}
-	case handling:
-		if since > s.cfg.ResponseTimeout {
+	case phaseHandling:
+		if elapsed > s.cfg.ResponseTimeout {
 			t.ctx.Load().Cancel(os.ErrDeadlineExceeded)
 		} else if isDisconnected(t.conn) {
 			t.ctx.Load().Cancel(context.Canceled)
 		}
-	case writing:
-		if since > s.cfg.ReadTimeout {
+	case phaseWriting:
+		if elapsed > s.cfg.ReadTimeout {
 			_ = t.conn.Close() // The client is not reading.
 		}
 	}
@@ -104,7 +104,7 @@ func (w *watchdog) closeAll() {
 
 // isDisconnected reports whether the client has closed the connection. It peeks at the socket and consumes no data.
 func isDisconnected(conn net.Conn) bool {
-	_, encrypted := conn.(*tls.Conn)
+	_, isTLS := conn.(*tls.Conn)
 	sysConn, ok := socketOf(conn).(syscall.Conn)
 	if !ok {
 		return false
@@ -113,14 +113,14 @@ func isDisconnected(conn net.Conn) bool {
 	if err != nil {
 		return true
 	}
-	left := false
+	disconnected := false
 	err = raw.Control(func(fd uintptr) {
 		next := make([]byte, len(tlsCloseNotify))
 		n, _, err := unix.Recvfrom(int(fd), next, unix.MSG_PEEK|unix.MSG_DONTWAIT)
-		left = n == 0 && err == nil || err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR) ||
-			encrypted && bytes.Equal(next, tlsCloseNotify)
+		disconnected = n == 0 && err == nil || err != nil && !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EINTR) ||
+			isTLS && bytes.Equal(next, tlsCloseNotify)
 	})
-	return left || err != nil
+	return disconnected || err != nil
 }
 
 // tlsCloseNotify is the header of a TLS 1.3 close_notify record: 19 encrypted bytes, made up of a 2-byte alert, the

@@ -28,8 +28,8 @@ const (
 // are being replaced, the request waits until ctx is done. If all are overloaded and the deployment can scale up, it
 // waits for up to scaleUpTime.
 func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
-	entered := g.load.enter(d.Name)
-	defer entered.leave()
+	tracked := g.load.enter(d.Name)
+	defer tracked.leave()
 	backoff := minBackoff
 	scaleUpDeadline := time.Now().Add(scaleUpTime)
 	for {
@@ -38,26 +38,26 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 			a = nil
 		}
 		if a != nil {
-			entered.addComputeTime(a.Took)
+			tracked.addComputeTime(a.Took)
 			return a
 		}
 		if ctx.Err() != nil {
 			break
 		}
-		entered.wait()
-		change := g.routes.change()
+		tracked.beginWait()
+		changed := g.routes.changeChan()
 		if next := g.routes.table(); next != t {
 			t = next
 		} else {
 			select {
-			case <-change:
+			case <-changed:
 				t = g.routes.table()
 			case <-time.After(backoff):
 				backoff = min(2*backoff, maxBackoff)
 			case <-ctx.Done():
 			}
 		}
-		entered.work()
+		tracked.endWait()
 		next, err := t.find(r)
 		if err != nil {
 			return protocol.Errorf(http.StatusNotFound, "%v", err).Response()
@@ -84,7 +84,7 @@ func (d *destination) mayScaleUp() bool {
 		return false
 	}
 	return maxReplicas > desired || int(desired) > len(d.processes) ||
-		slices.ContainsFunc(d.processes[:d.holders], (*process).isNew)
+		slices.ContainsFunc(d.processes[:d.numHolders], (*process).isNew)
 }
 
 // forward tries the processes in turn. It returns the last rejection if all reject the request, and nil if none
@@ -93,7 +93,7 @@ func (d *destination) forward(ctx context.Context, r *mux.Request) *mux.Answer {
 	var triedSpace [4]*process
 	tried := triedSpace[:0]
 	var rejection *mux.Answer
-	rejections := 0
+	numRejections := 0
 	for ctx.Err() == nil && len(tried) < len(d.processes) {
 		p := d.choose(tried)
 		if p == nil {
@@ -105,7 +105,7 @@ func (d *destination) forward(ctx context.Context, r *mux.Request) *mux.Answer {
 		}
 		if err == nil {
 			rejection = a
-			if rejections++; rejections == maxRejections || a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.holders {
+			if numRejections++; numRejections == maxRejections || a.Code == http.StatusTooManyRequests && len(tried)+1 >= d.numHolders {
 				break // The remaining processes would first have to load the model.
 			}
 		}
@@ -138,13 +138,13 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 	ctx, cancel := context.WithTimeout(ctx, minVersionTimeout)
 	defer cancel()
 	for {
-		change := g.routes.change()
-		if newest := g.routes.table(); newest != t {
-			next, err := newest.find(r)
+		changed := g.routes.changeChan()
+		if latest := g.routes.table(); latest != t {
+			next, err := latest.find(r)
 			if err != nil {
 				return t, d, protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 			}
-			t, d, r.Version = newest, next, next.Route.GetVersion()
+			t, d, r.Version = latest, next, next.Route.GetVersion()
 		}
 		now, _ := model.ParsePoint(r.Version.GetPoint())
 		if now.Run != minValue.Run || now.Step != minValue.Step {
@@ -155,7 +155,7 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 			return t, d, nil
 		}
 		select {
-		case <-change:
+		case <-changed:
 		case <-ctx.Done():
 			return t, d, retryLater("%s is serving checkpoint %s and has not loaded %s yet", d.Name, r.Version.Point, text)
 		}

@@ -35,7 +35,7 @@ func TestRequestsWaitForTheirCheckpoint(t *testing.T) {
 			}
 		}
 	}()
-	next := served("live", 360) // The training job rolled back, so this is a new lineage.
+	next := servedVersion("live", 360) // The training job rolled back, so this is a new lineage.
 	next.Point = "17.2.360"
 	live.Version = next
 	c.publish()

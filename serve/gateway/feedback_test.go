@@ -17,10 +17,10 @@ import (
 func TestFeedbackBecomesAVerdict(t *testing.T) {
 	c := start(t)
 	c.process(echo)
-	trial := &weirv1.Trial{Id: "t1", Version: served("flats", 2), Share: 5000, Secret: []byte("secret"), Ready: true, Plan: `{"test":{"metric":"sold","window":"1h"}}`}
-	c.deploy("flats", 1, 1).Trial = trial
+	rollout := &weirv1.Trial{Id: "t1", Version: servedVersion("flats", 2), Share: 5000, Secret: []byte("secret"), Ready: true, Plan: `{"test":{"metric":"sold","window":"1h"}}`}
+	c.deploy("flats", 1, 1).Trial = rollout
 	c.publish()
-	begin := time.Now()
+	start := time.Now()
 	c.await("/v2/models/flats/versions/1/infer", "flats infer 1 ")
 	const users = 40
 	for i := range users {
@@ -57,7 +57,7 @@ func TestFeedbackBecomesAVerdict(t *testing.T) {
 	if err := feedback.Upload(t.Context(), filepath.Join(c.dir, feedback.DirName), store, "node"); err != nil {
 		t.Fatal(err)
 	}
-	v, err := feedback.NewBoard(store).Verdict(t.Context(), trial, begin, time.Now().Add(2*time.Hour))
+	v, err := feedback.NewBoard(store).Verdict(t.Context(), rollout, start, time.Now().Add(2*time.Hour))
 	a, b := v.Sums.Control, v.Sums.Treatment
 	if err != nil || a.Keys+b.Keys != users || a.Replied+b.Replied != users/2 || a.Keys == 0 || b.Keys == 0 {
 		t.Errorf("%+v, %v", v, err)

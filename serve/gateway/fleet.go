@@ -21,9 +21,9 @@ type backend interface {
 // process is the gateway's view of a serving process.
 type process struct {
 	backend
-	// inFlight counts this gateway's requests at the process. others is the remaining load that the process reported in
-	// its last response.
-	inFlight, others atomic.Int32
+	// inFlight counts this gateway's requests at the process. otherLoad is the remaining load that the process reported
+	// in its last response.
+	inFlight, otherLoad atomic.Int32
 	// failedAt is the Unix time in nanoseconds of the last connection failure, or 0 if the process has responded since.
 	failedAt atomic.Int64
 	// startedAt is the Unix time in nanoseconds of the first response. It is 0 while the process has only rejected
@@ -33,21 +33,21 @@ type process struct {
 
 // isNew reports whether the process is starting or started within scaleUpTime.
 func (p *process) isNew() bool {
-	began := p.startedAt.Load()
-	return began == 0 || time.Since(time.Unix(0, began)) < scaleUpTime
+	startedAt := p.startedAt.Load()
+	return startedAt == 0 || time.Since(time.Unix(0, startedAt)) < scaleUpTime
 }
 
 // suspectTime is how long a process is tried last after a connection failure.
 const suspectTime = time.Second
 
 func (p *process) isSuspect() bool {
-	broken := p.failedAt.Load()
-	return broken != 0 && time.Since(time.Unix(0, broken)) < suspectTime
+	failedAt := p.failedAt.Load()
+	return failedAt != 0 && time.Since(time.Unix(0, failedAt)) < suspectTime
 }
 
 // load returns the number of requests at the process, with a large penalty if it is suspect.
 func (p *process) load() int32 {
-	load := p.inFlight.Load() + p.others.Load()
+	load := p.inFlight.Load() + p.otherLoad.Load()
 	if p.isSuspect() {
 		load += 1 << 20
 	}
@@ -64,7 +64,7 @@ func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, err
 		if !a.Untouched && p.startedAt.Load() == 0 {
 			p.startedAt.Store(time.Now().UnixNano())
 		}
-		p.others.Store(max(int32(a.Working+a.Waiting)-inFlight, 0))
+		p.otherLoad.Store(max(int32(a.Working+a.Waiting)-inFlight, 0))
 		if p.failedAt.Load() != 0 {
 			p.failedAt.Store(0)
 		}
@@ -93,7 +93,7 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	named := make(map[*weirv1.ServingProcess]*process)
+	bySpec := make(map[*weirv1.ServingProcess]*process)
 	current := make(map[string]*process)
 	for _, pool := range routes.GetPools() {
 		for _, p := range pool.GetProcesses() {
@@ -102,7 +102,7 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 			if known == nil {
 				known = &process{backend: f.newBackend(p)}
 			}
-			named[p], current[key] = known, known
+			bySpec[p], current[key] = known, known
 		}
 	}
 	for key, p := range f.processes {
@@ -116,7 +116,7 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 		}
 	}
 	f.processes = current
-	return named
+	return bySpec
 }
 
 func (f *fleet) newBackend(p *weirv1.ServingProcess) backend {

@@ -89,33 +89,33 @@ func (g *Gateway) rules() *auth.Rules {
 // requests.
 func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() error) error {
 	server := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Rules: g.rules, TLS: g.certificate.config})
-	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	backgroundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { g.routes.run(background) })
-	wg.Go(func() { _ = g.journal.Run(background) }) // Run logs its own errors.
+	wg.Go(func() { g.routes.run(backgroundCtx) })
+	wg.Go(func() { _ = g.journal.Run(backgroundCtx) }) // Run logs its own errors.
 	if control, err := listenControl(g.cfg.Dir); err != nil {
 		g.cfg.Logger.Error("cannot open the socket that reports load to the agent; autoscaling is disabled", "folder", g.cfg.Dir, "error", err)
 	} else {
-		wg.Go(func() { g.serveControl(background, control, listener) })
+		wg.Go(func() { g.serveControl(backgroundCtx, control, listener) })
 	}
 	for range shadowWorkers {
-		wg.Go(func() { g.runShadows(background) })
+		wg.Go(func() { g.runShadows(backgroundCtx) })
 	}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(listener) }() // returns on Shutdown
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- server.Serve(listener) }() // returns on Shutdown
 	if err := ready(); err != nil {
 		g.cfg.Logger.Error("cannot announce the gateway's address", "error", err)
 	}
 	var err error
 	select {
-	case err = <-served:
+	case err = <-serveErr:
 	case <-ctx.Done():
-		drainCtx, cancel := context.WithTimeout(background, g.cfg.DrainTimeout)
+		drainCtx, cancel := context.WithTimeout(backgroundCtx, g.cfg.DrainTimeout)
 		if server.Shutdown(drainCtx) != nil {
 			g.cfg.Logger.Warn("drain timed out; in-flight requests were aborted", "after", g.cfg.DrainTimeout)
 		}
 		cancel()
-		err = <-served
+		err = <-serveErr
 	}
 	stop()
 	wg.Wait()
@@ -125,9 +125,9 @@ func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() e
 
 // Answer routes a request and returns the response.
 func (g *Gateway) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
-	began := time.Now()
+	start := time.Now()
 	a := g.route(ctx, r)
-	g.metrics.record(r, a, time.Since(began))
+	g.metrics.record(r, a, time.Since(start))
 	return a
 }
 
@@ -158,7 +158,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if r.Path == protocol.PathFeedback && r.Protocol == mux.HTTP {
 		return g.feedback(ctx, d, r)
 	}
-	trial := d.Route.GetTrial()
+	rollout := d.Route.GetTrial()
 	if r.Version = d.Version; r.Version == nil {
 		r.Version = d.Route.GetVersion()
 	}
@@ -170,21 +170,21 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		if d.sharesName {
 			return protocol.Errorf(http.StatusForbidden, "%s: statistics are not available to your team", d.Name).Response()
 		}
-		return g.statistics(ctx, d.processes[:d.holders], r)
+		return g.statistics(ctx, d.processes[:d.numHolders], r)
 	}
 	if !r.IsPrediction() {
 		return g.dispatch(ctx, t, d, r)
 	}
 	r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog()
 	var prediction *traffic.Prediction
-	inRollout := trial != nil && d.Version == nil && trial.GetReady()
-	if inRollout && !trial.GetShadow() {
-		prediction = assign(trial, r)
+	inRollout := rollout != nil && d.Version == nil && rollout.GetReady()
+	if inRollout && !rollout.GetShadow() {
+		prediction = assign(rollout, r)
 		if prediction.Arm == traffic.Treatment {
-			r.Version = trial.GetVersion()
+			r.Version = rollout.GetVersion()
 		}
 		prediction.Version = r.Version.GetVersion()
-		r.Prediction = traffic.Sign(trial, *prediction)
+		r.Prediction = traffic.Sign(rollout, *prediction)
 	}
 	if d.Version == nil && r.Version.GetPoint() != "" {
 		var rejection *mux.Answer
@@ -202,9 +202,9 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if a.Code < http.StatusBadRequest {
 		switch {
 		case prediction != nil:
-			g.journal.RecordPrediction(trial, *prediction)
-		case inRollout && rand.Uint32N(traffic.FullShare) < trial.GetShare():
-			g.mirror(d, trial, r, a, time.Since(began))
+			g.journal.RecordPrediction(rollout, *prediction)
+		case inRollout && rand.Uint32N(traffic.FullShare) < rollout.GetShare():
+			g.mirror(d, rollout, r, a, time.Since(began))
 		}
 	}
 	if d.isLegacy {

@@ -64,13 +64,13 @@ func start(t *testing.T) *cluster {
 	}
 	c.address = listener.Addr().String()
 	ctx, cancel := context.WithCancel(t.Context())
-	ended, ready := make(chan error, 1), make(chan struct{})
-	go func() { ended <- g.Run(ctx, listener, func() error { close(ready); return nil }) }()
+	done, ready := make(chan error, 1), make(chan struct{})
+	go func() { done <- g.Run(ctx, listener, func() error { close(ready); return nil }) }()
 	<-ready
 	c.stop = sync.OnceFunc(func() {
 		c.client.CloseIdleConnections()
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
@@ -86,8 +86,8 @@ func (c *cluster) process(body handler) (kill func()) {
 		c.t.Fatal(err)
 	}
 	server := front.New(front.Config{Handler: body, Logger: slog.New(slog.DiscardHandler), Frames: true})
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		if err := server.Serve(listener); err != nil {
 			c.t.Error(err)
 		}
@@ -98,7 +98,7 @@ func (c *cluster) process(body handler) (kill func()) {
 		if err := server.Shutdown(now); !errors.Is(err, context.Canceled) && err != nil {
 			c.t.Error(err)
 		}
-		serving.Wait()
+		wg.Wait()
 	})
 	c.t.Cleanup(kill)
 	pool := c.routes.Pools[0]
@@ -124,12 +124,12 @@ func (c *cluster) publish() {
 
 // deploy adds the route of a deployment.
 func (c *cluster) deploy(name string, version uint64, replicas uint32) *weirv1.Route {
-	r := &weirv1.Route{Name: name, Version: served(name, version), Pool: route.Shared, Replicas: replicas}
+	r := &weirv1.Route{Name: name, Version: servedVersion(name, version), Pool: route.Shared, Replicas: replicas}
 	c.routes.Routes = append(c.routes.Routes, r)
 	return r
 }
 
-func served(name string, version uint64) *weirv1.ServedVersion {
+func servedVersion(name string, version uint64) *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: name, Version: version, Digest: fmt.Sprintf("%s%d", name, version), Prefix: fmt.Sprintf("models/%s/%d", name, version)}
 }
 
@@ -184,7 +184,7 @@ func TestRoutingByNameAndVersion(t *testing.T) {
 	}
 	c.process(echo)
 	c.deploy("digits", 3, 1)
-	c.routes.Models = []*weirv1.ServedModel{{Name: "digits", Versions: []*weirv1.ServedVersion{served("digits", 2), served("digits", 3)}, Aliases: map[string]uint64{"old": 2}}}
+	c.routes.Models = []*weirv1.ServedModel{{Name: "digits", Versions: []*weirv1.ServedVersion{servedVersion("digits", 2), servedVersion("digits", 3)}, Aliases: map[string]uint64{"old": 2}}}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 3 ")
 	for _, q := range []struct {
@@ -330,7 +330,7 @@ func TestOverloadRejectionReachesClient(t *testing.T) {
 func TestRolloutSplitsKeysConsistently(t *testing.T) {
 	c := start(t)
 	c.process(echo)
-	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 5000, Secret: []byte("secret"), Ready: true}
+	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: servedVersion("digits", 2), Share: 5000, Secret: []byte("secret"), Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/versions/1/infer", "digits infer 1 ")
 	tried := 0
@@ -371,7 +371,7 @@ func TestCandidateRejectionFallsBackToCurrentVersion(t *testing.T) {
 		}
 		return echo(ctx, r)
 	})
-	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 9999, Secret: []byte("secret"), Ready: true}
+	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: servedVersion("digits", 2), Share: 9999, Secret: []byte("secret"), Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/versions/1/infer", "digits infer 1 ")
 	const requests = 20
@@ -405,7 +405,7 @@ func TestShadowsGetCopies(t *testing.T) {
 		}
 		return echo(ctx, r)
 	})
-	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: served("digits", 2), Share: 10_000, Shadow: true, Ready: true}
+	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: servedVersion("digits", 2), Share: 10_000, Shadow: true, Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
 	for range 200 { // more than the shadow queue holds
@@ -428,7 +428,7 @@ func TestShutdownResetsNoConnection(t *testing.T) {
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
 	var wg sync.WaitGroup
 	const clients = 8
-	begun := make(chan struct{}, clients)
+	started := make(chan struct{}, clients)
 	for range clients {
 		wg.Go(func() {
 			client := http.Client{Transport: &http.Transport{}}
@@ -438,7 +438,7 @@ func TestShutdownResetsNoConnection(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 					if first {
-						begun <- struct{}{}
+						started <- struct{}{}
 					}
 					return
 				}
@@ -448,7 +448,7 @@ func TestShutdownResetsNoConnection(t *testing.T) {
 					t.Errorf("%d %v", response.StatusCode, err)
 				}
 				if first {
-					begun <- struct{}{}
+					started <- struct{}{}
 				}
 				if response.Close { // The gateway asked the client to reconnect.
 					return
@@ -457,7 +457,7 @@ func TestShutdownResetsNoConnection(t *testing.T) {
 		})
 	}
 	for range clients {
-		<-begun
+		<-started
 	}
 	c.stop()
 	wg.Wait()

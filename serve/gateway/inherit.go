@@ -53,7 +53,7 @@ func Listen(ctx context.Context, dir, address string) (socket *os.File, inherite
 
 // Inherit returns the listening socket of the running gateway of dir, if that listens on address.
 func Inherit(dir, address string) (socket *os.File, err error) {
-	wanted, err := net.ResolveTCPAddr("tcp", address)
+	wantAddr, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -90,16 +90,16 @@ func Inherit(dir, address string) (socket *os.File, err error) {
 	if err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
-	var at net.TCPAddr
+	var boundAddr net.TCPAddr
 	switch name := name.(type) {
 	case *unix.SockaddrInet4:
-		at = net.TCPAddr{IP: name.Addr[:], Port: name.Port}
+		boundAddr = net.TCPAddr{IP: name.Addr[:], Port: name.Port}
 	case *unix.SockaddrInet6:
-		at = net.TCPAddr{IP: name.Addr[:], Port: name.Port}
+		boundAddr = net.TCPAddr{IP: name.Addr[:], Port: name.Port}
 	}
-	everywhere := len(wanted.IP) == 0 || wanted.IP.IsUnspecified()
-	if at.Port != wanted.Port || at.IP.IsUnspecified() != everywhere || !everywhere && !at.IP.Equal(wanted.IP) {
-		return nil, errors.Join(fmt.Errorf("the running gateway listens on %v, not on the requested address", &at), socket.Close())
+	isWildcard := len(wantAddr.IP) == 0 || wantAddr.IP.IsUnspecified()
+	if boundAddr.Port != wantAddr.Port || boundAddr.IP.IsUnspecified() != isWildcard || !isWildcard && !boundAddr.IP.Equal(wantAddr.IP) {
+		return nil, errors.Join(fmt.Errorf("the running gateway listens on %v, not on the requested address", &boundAddr), socket.Close())
 	}
 	return socket, nil
 }
@@ -107,8 +107,8 @@ func Inherit(dir, address string) (socket *os.File, err error) {
 // sendSocket passes the listener's descriptor to the client over the Unix socket.
 func sendSocket(w http.ResponseWriter, listener net.Listener) error {
 	socket, ok := listener.(syscall.Conn)
-	hijacker, can := w.(http.Hijacker)
-	if !ok || !can {
+	hijacker, canHijack := w.(http.Hijacker)
+	if !ok || !canHijack {
 		return errors.ErrUnsupported
 	}
 	conn, _, err := hijacker.Hijack()

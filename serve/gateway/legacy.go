@@ -42,14 +42,14 @@ func newLegacyBackend(address string) *legacyBackend {
 	return p
 }
 
-func (p *legacyBackend) Close() {
-	p.client.CloseIdleConnections()
-	_ = p.conn.Close() // No request is in flight.
+func (b *legacyBackend) Close() {
+	b.client.CloseIdleConnections()
+	_ = b.conn.Close() // No request is in flight.
 }
 
-func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (b *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	if r.Protocol == mux.GRPC {
-		return p.forwardGRPC(ctx, r)
+		return b.forwardGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
 		return protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment).Response(), nil
@@ -64,7 +64,7 @@ func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 			path += "/" + r.Path
 		}
 	}
-	request, err := http.NewRequestWithContext(ctx, r.Method, "http://"+p.address+path, bytes.NewReader(r.Body))
+	request, err := http.NewRequestWithContext(ctx, r.Method, "http://"+b.address+path, bytes.NewReader(r.Body))
 	if err != nil {
 		return protocol.Errorf(http.StatusBadRequest, "%v", err).Response(), nil
 	}
@@ -78,7 +78,7 @@ func (p *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 	if r.Header.JSONBytes >= 0 {
 		request.Header.Set(front.HeaderLength, strconv.Itoa(r.Header.JSONBytes))
 	}
-	response, err := p.client.Do(request)
+	response, err := b.client.Do(request)
 	if err != nil {
 		return nil, connectionError(ctx, err)
 	}
@@ -105,9 +105,9 @@ func connectionError(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", mux.ErrBroken, err)
 }
 
-func (p *legacyBackend) forwardGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (b *legacyBackend) forwardGRPC(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	var response []byte
-	err := p.conn.Invoke(ctx, "/inference.GRPCInferenceService/"+r.Path, r.Body, &response)
+	err := b.conn.Invoke(ctx, "/inference.GRPCInferenceService/"+r.Path, r.Body, &response)
 	if err == nil {
 		return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: response}, nil
 	}

@@ -16,20 +16,20 @@ import (
 // load accumulates the load of each deployment between two reports to the agent.
 type load struct {
 	mu          sync.Mutex // guards all fields, including those of each deploymentLoad
-	since       time.Time
+	periodStart time.Time
 	deployments map[string]*deploymentLoad
 }
 
 // deploymentLoad is the load of one deployment in the current period.
 type deploymentLoad struct {
-	load             *load
-	arrived          uint64
-	waiting, working int
-	// worked is the total time that requests spent at processes, up to the time in changed. busy is the part spent
+	load              *load
+	arrivals          uint64
+	waiting, inFlight int
+	// inFlightTime is the total time that requests spent at processes, up to changedAt. computeTime is the part spent
 	// computing.
-	worked, busy time.Duration
-	changed      time.Time
-	versions     map[versionKey]*weirv1.VersionLoad
+	inFlightTime, computeTime time.Duration
+	changedAt                 time.Time
+	versions                  map[versionKey]*weirv1.VersionLoad
 }
 
 type versionKey struct {
@@ -39,14 +39,14 @@ type versionKey struct {
 }
 
 func (l *load) reset(now time.Time) {
-	l.since, l.deployments = now, make(map[string]*deploymentLoad)
+	l.periodStart, l.deployments = now, make(map[string]*deploymentLoad)
 }
 
 // deployment returns the load of a deployment, creating it if necessary. The caller holds mu.
 func (l *load) deployment(name string) *deploymentLoad {
 	d := l.deployments[name]
 	if d == nil {
-		d = &deploymentLoad{load: l, changed: l.since, versions: make(map[versionKey]*weirv1.VersionLoad)}
+		d = &deploymentLoad{load: l, changedAt: l.periodStart, versions: make(map[versionKey]*weirv1.VersionLoad)}
 		l.deployments[name] = d
 	}
 	return d
@@ -54,8 +54,8 @@ func (l *load) deployment(name string) *deploymentLoad {
 
 // advance integrates the number of in-flight requests up to now. The caller holds mu.
 func (d *deploymentLoad) advance(now time.Time) {
-	d.worked += time.Duration(d.working) * now.Sub(d.changed)
-	d.changed = now
+	d.inFlightTime += time.Duration(d.inFlight) * now.Sub(d.changedAt)
+	d.changedAt = now
 }
 
 // enter counts a request as in flight until leave is called.
@@ -65,25 +65,25 @@ func (l *load) enter(name string) *deploymentLoad {
 	defer l.mu.Unlock()
 	d := l.deployment(name)
 	d.advance(now)
-	d.working++
-	d.arrived++
+	d.inFlight++
+	d.arrivals++
 	return d
 }
 
-func (d *deploymentLoad) adjust(working, waiting int) {
+func (d *deploymentLoad) adjust(inFlight, waiting int) {
 	now := time.Now()
 	d.load.mu.Lock()
 	defer d.load.mu.Unlock()
 	d.advance(now)
-	d.working += working
+	d.inFlight += inFlight
 	d.waiting += waiting
 }
 
 func (d *deploymentLoad) leave() { d.adjust(-1, 0) }
 
-// wait marks a request as waiting for a process, until work is called.
-func (d *deploymentLoad) wait() { d.adjust(-1, 1) }
-func (d *deploymentLoad) work() { d.adjust(1, -1) }
+// beginWait marks a request as waiting for a process, until work is called.
+func (d *deploymentLoad) beginWait() { d.adjust(-1, 1) }
+func (d *deploymentLoad) endWait()   { d.adjust(1, -1) }
 
 // waiting returns the number of requests that are waiting for a process.
 func (l *load) waiting() float64 {
@@ -97,14 +97,14 @@ func (l *load) waiting() float64 {
 }
 
 // addComputeTime adds the computation time that a process reported.
-func (d *deploymentLoad) addComputeTime(took time.Duration) {
+func (d *deploymentLoad) addComputeTime(elapsed time.Duration) {
 	d.load.mu.Lock()
 	defer d.load.mu.Unlock()
-	d.busy += took
+	d.computeTime += elapsed
 }
 
 // recordResponse counts a response by version and outcome.
-func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, took time.Duration) {
+func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, elapsed time.Duration) {
 	message := ""
 	if isClientError(a) {
 		message = mux.ErrorMessage(a)
@@ -122,7 +122,7 @@ func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, took t
 		v.Failed++
 	case a.Code < http.StatusBadRequest:
 		v.Answered++
-		i := traffic.TimesIndex(took)
+		i := traffic.TimesIndex(elapsed)
 		if i >= len(v.Times) {
 			v.Times = append(v.Times, make([]uint64, i+1-len(v.Times))...)
 		}
@@ -152,23 +152,23 @@ func (l *load) version(name string, r *mux.Request) *weirv1.VersionLoad {
 func (l *load) report(now time.Time) *weirv1.ServingLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	period := max(now.Sub(l.since), time.Millisecond)
+	period := max(now.Sub(l.periodStart), time.Millisecond)
 	report := &weirv1.ServingLoad{Milliseconds: uint64(period.Milliseconds())}
 	for _, name := range slices.Sorted(maps.Keys(l.deployments)) {
 		d := l.deployments[name]
 		d.advance(now)
-		one := &weirv1.DeploymentLoad{
-			Name: name, Arrived: d.arrived, Waiting: uint32(d.waiting), Working: d.worked.Seconds() / period.Seconds(), Busy: d.busy.Seconds() / period.Seconds(),
+		entry := &weirv1.DeploymentLoad{
+			Name: name, Arrived: d.arrivals, Waiting: uint32(d.waiting), Working: d.inFlightTime.Seconds() / period.Seconds(), Busy: d.computeTime.Seconds() / period.Seconds(),
 			Versions: slices.SortedFunc(maps.Values(d.versions), func(a, b *weirv1.VersionLoad) int { return strings.Compare(a.Digest, b.Digest) }),
 		}
-		if one.Working > 0 || one.Waiting > 0 || len(one.Versions) > 0 {
-			report.Deployments = append(report.Deployments, one)
+		if entry.Working > 0 || entry.Waiting > 0 || len(entry.Versions) > 0 {
+			report.Deployments = append(report.Deployments, entry)
 		}
-		if d.worked, d.busy, d.arrived = 0, 0, 0; d.waiting+d.working == 0 {
+		if d.inFlightTime, d.computeTime, d.arrivals = 0, 0, 0; d.waiting+d.inFlight == 0 {
 			delete(l.deployments, name)
 		}
 		clear(d.versions)
 	}
-	l.since = now
+	l.periodStart = now
 	return report
 }

@@ -37,13 +37,13 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 }
 
 // record counts a response.
-func (m *metrics) record(r *mux.Request, a *mux.Answer, took time.Duration) {
+func (m *metrics) record(r *mux.Request, a *mux.Answer, elapsed time.Duration) {
 	if a.Code != http.StatusOK {
 		m.responses.WithLabelValues(strconv.Itoa(a.Code)).Inc()
 		return
 	}
 	m.succeeded.Inc()
 	if r.IsPrediction() {
-		m.seconds.Observe(took.Seconds())
+		m.seconds.Observe(elapsed.Seconds())
 	}
 }

@@ -15,16 +15,16 @@ import (
 )
 
 // assign picks the rollout arm for a request by its routing key, or at random if it has none.
-func assign(trial *weirv1.Trial, r *mux.Request) *traffic.Prediction {
+func assign(rollout *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 	name, found := r.Key, r.Key != ""
-	if !found && trial.GetBy() != "" {
-		name, found = protocol.Key(r, trial.GetBy())
+	if !found && rollout.GetBy() != "" {
+		name, found = protocol.Key(r, rollout.GetBy())
 	}
 	key := traffic.RandomKey(rand.Uint64())
 	if found {
-		key = traffic.NewKey(trial, name)
+		key = traffic.NewKey(rollout, name)
 	}
-	return &traffic.Prediction{Arm: traffic.Assign(trial, key), Key: key, Time: time.Now()}
+	return &traffic.Prediction{Arm: traffic.Assign(rollout, key), Key: key, Time: time.Now()}
 }
 
 // isClientError reports whether a response rejects the request as invalid.
@@ -36,14 +36,14 @@ func isClientError(a *mux.Answer) bool {
 // rejection counts as a failure of the candidate and the client gets the current version's response. The key stays in
 // its arm, which preserves the traffic split.
 func (g *Gateway) fallBack(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, rejection *mux.Answer) *mux.Answer {
-	tried := *r
+	original := *r
 	r.Version = d.Route.GetVersion()
 	a := g.dispatch(ctx, t, d, r)
 	if a.Code >= http.StatusBadRequest {
-		r.Version = tried.Version
+		r.Version = original.Version
 		return rejection
 	}
-	g.load.recordResponse(d.Name, &tried, &mux.Answer{Code: http.StatusInternalServerError}, 0)
+	g.load.recordResponse(d.Name, &original, &mux.Answer{Code: http.StatusInternalServerError}, 0)
 	p.Version = r.Version.GetVersion()
 	r.Prediction = traffic.Sign(d.Route.GetTrial(), *p)
 	return a
@@ -60,19 +60,19 @@ const (
 // shadowRequest is a copy of a request for a shadow candidate, with the current version's response.
 type shadowRequest struct {
 	destination *destination
-	trial       *weirv1.Trial
+	rollout     *weirv1.Trial
 	request     mux.Request
 	control     feedback.Response
 }
 
 // mirror queues a copy of a request for the shadow candidate, or drops it if the queue is full.
-func (g *Gateway) mirror(d *destination, trial *weirv1.Trial, r *mux.Request, a *mux.Answer, took time.Duration) {
+func (g *Gateway) mirror(d *destination, rollout *weirv1.Trial, r *mux.Request, a *mux.Answer, elapsed time.Duration) {
 	if len(g.shadows) == cap(g.shadows) {
-		g.load.recordDropped(d.Name, &mux.Request{Version: trial.GetVersion(), Shadow: true})
+		g.load.recordDropped(d.Name, &mux.Request{Version: rollout.GetVersion(), Shadow: true})
 		return
 	}
-	c := shadowRequest{destination: d, trial: trial, request: *r, control: feedbackResponse(r, a, took)}
-	c.request.Version, c.request.Shadow, c.request.Keep = trial.GetVersion(), true, false
+	c := shadowRequest{destination: d, rollout: rollout, request: *r, control: feedbackResponse(r, a, elapsed)}
+	c.request.Version, c.request.Shadow, c.request.Keep = rollout.GetVersion(), true, false
 	c.request.Body = bytes.Clone(r.Body) // The original's buffer is reused.
 	select {
 	case g.shadows <- c:
@@ -89,11 +89,11 @@ func (g *Gateway) runShadows(ctx context.Context) {
 			return
 		case c := <-g.shadows:
 			shadowCtx, cancel := context.WithTimeout(ctx, shadowTimeout)
-			began := time.Now()
+			start := time.Now()
 			if p := c.destination.choose(nil); p != nil {
 				if a, err := p.forward(shadowCtx, &c.request); err == nil {
-					g.load.recordResponse(c.destination.Name, &c.request, a, time.Since(began))
-					g.journal.Compare(c.trial, c.control, feedbackResponse(&c.request, a, time.Since(began)))
+					g.load.recordResponse(c.destination.Name, &c.request, a, time.Since(start))
+					g.journal.Compare(c.rollout, c.control, feedbackResponse(&c.request, a, time.Since(start)))
 				}
 			}
 			cancel()
@@ -101,9 +101,9 @@ func (g *Gateway) runShadows(ctx context.Context) {
 	}
 }
 
-func feedbackResponse(r *mux.Request, a *mux.Answer, took time.Duration) feedback.Response {
+func feedbackResponse(r *mux.Request, a *mux.Answer, elapsed time.Duration) feedback.Response {
 	return feedback.Response{
 		Code: a.Code, GRPC: r.Protocol == mux.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
-		Body: a.Body, Took: took,
+		Body: a.Body, Took: elapsed,
 	}
 }

@@ -40,60 +40,60 @@ type routeWatcher struct {
 }
 
 // table returns the current routing table, or nil if there is none yet.
-func (f *routeWatcher) table() *table { return f.current.Load() }
+func (w *routeWatcher) table() *table { return w.current.Load() }
 
-// change returns a channel that is closed when the table is next replaced.
-func (f *routeWatcher) change() <-chan struct{} {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.changed
+// changeChan returns a channel that is closed when the table is next replaced.
+func (w *routeWatcher) changeChan() <-chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.changed
 }
 
 // run polls the file until ctx is done.
-func (f *routeWatcher) run(ctx context.Context) {
+func (w *routeWatcher) run(ctx context.Context) {
 	ticks := time.Tick(pollInterval)
 	for wait.Tick(ctx, ticks) {
-		f.poll()
+		w.poll()
 	}
 }
 
 // poll reloads the table if the file has changed. If the file is unreadable, the previous table stays in effect. Polls
 // are throttled, so that a large table that changes constantly takes at most 10% of a CPU.
-func (f *routeWatcher) poll() {
-	f.pollMu.Lock()
-	defer f.pollMu.Unlock()
-	began := time.Now()
-	if began.Before(f.next) {
+func (w *routeWatcher) poll() {
+	w.pollMu.Lock()
+	defer w.pollMu.Unlock()
+	start := time.Now()
+	if start.Before(w.next) {
 		return
 	}
-	defer func() { f.next = time.Now().Add(9 * time.Since(began)) }()
-	info, err := os.Stat(f.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && f.last != nil &&
-		os.SameFile(info, f.last) && info.ModTime().Equal(f.last.ModTime()) && info.Size() == f.last.Size() {
+	defer func() { w.next = time.Now().Add(9 * time.Since(start)) }()
+	info, err := os.Stat(w.path)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && w.last != nil &&
+		os.SameFile(info, w.last) && info.ModTime().Equal(w.last.ModTime()) && info.Size() == w.last.Size() {
 		return
 	}
 	routes := new(weirv1.Routes)
 	if err == nil {
-		f.last = info
+		w.last = info
 		var content []byte
-		if content, err = os.ReadFile(f.path); err == nil {
+		if content, err = os.ReadFile(w.path); err == nil {
 			err = proto.Unmarshal(content, routes)
 		}
 	}
 	if err != nil {
-		f.logger.Warn("cannot read the routing table; keeping the previous one", "file", f.path, "error", err)
+		w.logger.Warn("cannot read the routing table; keeping the previous one", "file", w.path, "error", err)
 		return
 	}
-	f.install(routes)
+	w.install(routes)
 }
 
 // install makes routes the current table and wakes the requests that wait for a change.
-func (f *routeWatcher) install(routes *weirv1.Routes) {
-	f.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: f.fleet.update(routes)})
-	f.mu.Lock()
-	close(f.changed)
-	f.changed = make(chan struct{})
-	f.mu.Unlock()
+func (w *routeWatcher) install(routes *weirv1.Routes) {
+	w.current.Store(&table{routes: routes, rules: auth.New(routes.GetDoors()), pools: w.fleet.update(routes)})
+	w.mu.Lock()
+	close(w.changed)
+	w.changed = make(chan struct{})
+	w.mu.Unlock()
 }
 
 // propagationTime is how long a request for an unknown name waits for a newer table. A client may use a deployment
@@ -102,7 +102,7 @@ const propagationTime = time.Second
 
 // find looks up a request in t, and then in each table that arrives within propagationTime. It also returns the last
 // table that it tried.
-func (f *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
+func (w *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
 	if t != nil {
 		if d, err := t.find(r); err == nil {
 			return t, d, nil
@@ -111,9 +111,9 @@ func (f *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*tab
 	ctx, cancel := context.WithTimeout(ctx, propagationTime)
 	defer cancel()
 	for {
-		change := f.change()
-		if newest := f.table(); newest != nil {
-			t = newest
+		changed := w.changeChan()
+		if latest := w.table(); latest != nil {
+			t = latest
 		}
 		var err error
 		if t != nil {
@@ -123,7 +123,7 @@ func (f *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*tab
 			}
 		}
 		select {
-		case <-change:
+		case <-changed:
 		case <-ctx.Done():
 			return t, nil, err
 		}
@@ -145,9 +145,9 @@ func (t *table) processes() []*process { return slices.Collect(maps.Values(t.poo
 // destination is the result of looking up a name and version.
 type destination struct {
 	route.Target
-	// processes are the pool's processes in rendezvous order. The first holders of them have the model loaded.
-	processes []*process
-	holders   int
+	// processes are the pool's processes in rendezvous order. The first numHolders of them have the model loaded.
+	processes  []*process
+	numHolders int
 	// isLegacy is set if a process is of the first release and so chooses the version itself.
 	isLegacy bool
 	// sharesName is set for a model that has the name of another team's deployment. Processes key their statistics by
@@ -182,7 +182,7 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 		d.processes = append(d.processes, t.pools[p])
 		d.isLegacy = d.isLegacy || !p.GetFrames()
 	}
-	d.holders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
+	d.numHolders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
 	if target.Unverified {
 		return d, nil
 	}
@@ -194,14 +194,14 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 // choose returns the next process to try: the least loaded of those that have the model, and then the others in order.
 // It returns nil if all have been tried.
 func (d *destination) choose(tried []*process) *process {
-	if d.holders == 1 && len(tried) == 0 && !d.processes[0].isSuspect() {
+	if d.numHolders == 1 && len(tried) == 0 && !d.processes[0].isSuspect() {
 		return d.processes[0]
 	}
 	var best *process
 	minValue := int32(-1)
-	turn := int(d.roundRobin.Add(1))
-	for i := range d.holders {
-		p := d.processes[(i+turn)%d.holders] // Break ties round-robin.
+	offset := int(d.roundRobin.Add(1))
+	for i := range d.numHolders {
+		p := d.processes[(i+offset)%d.numHolders] // Break ties round-robin.
 		if load := p.load(); !slices.Contains(tried, p) && (best == nil || load < minValue) {
 			best, minValue = p, load
 		}
@@ -209,7 +209,7 @@ func (d *destination) choose(tried []*process) *process {
 	if best != nil && !best.isSuspect() {
 		return best
 	}
-	for _, p := range d.processes[d.holders:] {
+	for _, p := range d.processes[d.numHolders:] {
 		if !slices.Contains(tried, p) && (best == nil || !p.isSuspect()) {
 			return p
 		}

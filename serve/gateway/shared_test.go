@@ -16,7 +16,7 @@ func TestSharedModelIsServedDespiteOwnersDeployment(t *testing.T) {
 	deployment := c.deploy("first", 2, 1)
 	deployment.Team, deployment.Pool = "vision", route.DedicatedPool("first")
 	c.routes.Models = []*weirv1.ServedModel{{
-		Name: "first", Teams: []string{"vision", "speech"}, Versions: []*weirv1.ServedVersion{served("first", 1), served("first", 2)},
+		Name: "first", Teams: []string{"vision", "speech"}, Versions: []*weirv1.ServedVersion{servedVersion("first", 1), servedVersion("first", 2)},
 	}}
 	c.routes.Doors = &weirv1.Doors{Closed: true}
 	for _, team := range []string{"speech", "text"} {

@@ -149,13 +149,13 @@ func merge(name string, a, b any) any {
 			}
 			return first
 		}
-		if _, has := first["drift_since"].(string); has && fieldOf(first, "drift_records") >= fieldOf(b, "drift_records") {
+		if _, hasDrift := first["drift_since"].(string); hasDrift && fieldOf(first, "drift_records") >= fieldOf(b, "drift_records") {
 			delete(b, "drift_since") // Keep the time that belongs to the larger count.
 		}
 		for key, value := range b {
 			first[key] = merge(key, first[key], value)
 		}
-		if mean, is := first["mean"]; is && !isObject(mean) { // An object here is a custom metric named "mean".
+		if mean, hasMean := first["mean"]; hasMean && !isObject(mean) { // An object here is a custom metric named "mean".
 			first["mean"] = meanOf(first["sum"], first["count"])
 		}
 		return first

@@ -35,8 +35,8 @@ func TestMeansAreWeightedByCount(t *testing.T) {
 
 func TestDriftWindowMatchesReportedCount(t *testing.T) {
 	const busy = `{"model_stats":[{"name":"flats","version":"1","weir":{"drift_records":900,"drift_since":"2027-01-05T09:00:00Z"}}]}`
-	const moved = `{"model_stats":[{"name":"flats","version":"1","weir":{"drift_since":"2027-01-05T09:30:00Z"}}]}`
-	for _, responses := range [][][]byte{{[]byte(busy), []byte(moved)}, {[]byte(moved), []byte(busy)}} {
+	const drifted = `{"model_stats":[{"name":"flats","version":"1","weir":{"drift_since":"2027-01-05T09:30:00Z"}}]}`
+	for _, responses := range [][][]byte{{[]byte(busy), []byte(drifted)}, {[]byte(drifted), []byte(busy)}} {
 		if got, err := sumJSON(responses); err != nil || string(got) != busy {
 			t.Errorf("got %s (%v), want %s", got, err, busy)
 		}

@@ -42,24 +42,24 @@ type supervisor struct {
 	dir    string
 	logger *slog.Logger
 	socket *os.File
-	// life is the write end of a pipe and is held only by this process. Children read from lifeEnd, and get EOF when
-	// the supervisor exits.
-	life, lifeEnd *os.File
+	// lifePipeWriter is the write end of a pipe and is held only by this process. Children read from lifePipeReader,
+	// and get EOF when the supervisor exits.
+	lifePipeWriter, lifePipeReader *os.File
 }
 
 // childProcess is a running child.
 type childProcess struct {
 	*os.Process
-	ended chan struct{} // closed when the process has exited
+	exited chan struct{} // closed when the process has exited
 }
 
 func watchChild(p *os.Process) *childProcess {
-	watched := &childProcess{Process: p, ended: make(chan struct{})}
+	child := &childProcess{Process: p, exited: make(chan struct{})}
 	go func() { // returns when the process exits
 		_, _ = p.Wait() // The child is restarted whatever its exit status.
-		close(watched.ended)
+		close(child.exited)
 	}()
-	return watched
+	return child
 }
 
 // Supervise listens on address and keeps a child gateway running until ctx is done. On SIGHUP it switches to the
@@ -78,7 +78,7 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 	}
 	backoff := time.Duration(0)
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		if child == nil {
 			if child, err = g.start(ctx); err != nil {
 				logger.Error("cannot start the gateway process", "folder", dir, "error", err)
@@ -86,7 +86,7 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 		}
 		if child != nil {
 			select {
-			case <-child.ended:
+			case <-child.exited:
 			case <-replace:
 				child = g.replace(ctx, child)
 				continue
@@ -98,7 +98,7 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 			child = nil
 			logger.Warn("gateway process exited; restarting it")
 		}
-		if backoff = min(max(2*backoff, minRestartBackoff), maxRestartBackoff); time.Since(began) > time.Second {
+		if backoff = min(max(2*backoff, minRestartBackoff), maxRestartBackoff); time.Since(startedAt) > time.Second {
 			backoff = 0 // A child that started successfully is restarted immediately.
 		}
 		if !wait.Sleep(ctx, backoff) {
@@ -108,8 +108,8 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 }
 
 // listen creates the life pipe and opens the listening socket.
-func (g *supervisor) listen(ctx context.Context, dir, address string) (err error) {
-	if g.lifeEnd, g.life, err = os.Pipe(); err != nil {
+func (s *supervisor) listen(ctx context.Context, dir, address string) (err error) {
+	if s.lifePipeReader, s.lifePipeWriter, err = os.Pipe(); err != nil {
 		return err
 	}
 	// If the previous supervisor was killed, its child is still serving and hands over the socket.
@@ -118,22 +118,22 @@ func (g *supervisor) listen(ctx context.Context, dir, address string) (err error
 		return err
 	}
 	if inherited {
-		g.logger.Info("took over the address from another gateway", "address", address)
+		s.logger.Info("took over the address from another gateway", "address", address)
 	}
-	g.socket = socket
+	s.socket = socket
 	return nil
 }
 
 // program returns the path of the binary to run. After an upgrade, the agent's binary may be at a different path from
 // this one.
-func (g *supervisor) program() (string, error) {
-	own, err := os.Executable()
-	return discovery.Program(g.dir, own), err
+func (s *supervisor) program() (string, error) {
+	self, err := os.Executable()
+	return discovery.Program(s.dir, self), err
 }
 
 // start starts a child and waits until it is ready.
-func (g *supervisor) start(ctx context.Context) (*childProcess, error) {
-	executable, err := g.program()
+func (s *supervisor) start(ctx context.Context) (*childProcess, error) {
+	executable, err := s.program()
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (g *supervisor) start(ctx context.Context) (*childProcess, error) {
 	command := exec.Command(executable, os.Args[1:]...)
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), childVariable+"=1")
-	command.ExtraFiles = []*os.File{g.socket, ready, g.lifeEnd}
+	command.ExtraFiles = []*os.File{s.socket, ready, s.lifePipeReader}
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must reach only the supervisor.
 	err = errors.Join(command.Start(), ready.Close())
 	if err != nil {
@@ -171,50 +171,50 @@ func (g *supervisor) start(ctx context.Context) (*childProcess, error) {
 func (p *childProcess) stop(timeout time.Duration) {
 	_ = p.Signal(syscall.SIGTERM) // fails only if it has exited
 	select {
-	case <-p.ended:
+	case <-p.exited:
 	case <-time.After(timeout):
 		_ = p.Kill()
-		<-p.ended
+		<-p.exited
 	}
 }
 
 // replace switches to the current binary: it starts a new child and then re-executes the supervisor. It returns only on
 // failure, with the child that is serving.
-func (g *supervisor) replace(ctx context.Context, before *childProcess) *childProcess {
-	next, err := g.start(ctx)
+func (s *supervisor) replace(ctx context.Context, old *childProcess) *childProcess {
+	next, err := s.start(ctx)
 	if err == nil {
 		select {
-		case <-next.ended:
+		case <-next.exited:
 			err = errors.New("exited immediately")
 		default:
 		}
 	}
 	if err != nil {
-		g.logger.Error("new gateway binary failed to start; the old one keeps serving", "error", err)
-		return before
+		s.logger.Error("new gateway binary failed to start; the old one keeps serving", "error", err)
+		return old
 	}
-	_ = before.Signal(syscall.SIGTERM) // The old child drains, and the new supervisor reaps it.
+	_ = old.Signal(syscall.SIGTERM) // The old child drains, and the new supervisor reaps it.
 	inherited := []string{}
-	for _, f := range []*os.File{g.socket, g.life, g.lifeEnd} {
+	for _, f := range []*os.File{s.socket, s.lifePipeWriter, s.lifePipeReader} {
 		fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD, 0) // The duplicate has no close-on-exec flag.
 		if err != nil {
-			g.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
+			s.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
 			return next
 		}
 		inherited = append(inherited, strconv.Itoa(fd))
 	}
-	inherited = append(inherited, strconv.Itoa(next.Pid), strconv.Itoa(before.Pid))
-	executable, err := g.program()
+	inherited = append(inherited, strconv.Itoa(next.Pid), strconv.Itoa(old.Pid))
+	executable, err := s.program()
 	if err == nil {
 		err = syscall.Exec(executable, os.Args, append(os.Environ(), inheritedVariable+"="+strings.Join(inherited, ",")))
 	}
-	g.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
+	s.logger.Error("cannot switch the gateway's parent process to the new binary", "error", err)
 	return next
 }
 
 // inherit restores the state that replace passed across exec, and returns the serving child. It returns nil on a normal
 // start.
-func (g *supervisor) inherit() (*childProcess, error) {
+func (s *supervisor) inherit() (*childProcess, error) {
 	text := os.Getenv(inheritedVariable)
 	if text == "" {
 		return nil, nil
@@ -233,7 +233,7 @@ func (g *supervisor) inherit() (*childProcess, error) {
 	for _, fd := range numbers[:3] {
 		syscall.CloseOnExec(fd)
 	}
-	g.socket, g.life, g.lifeEnd = os.NewFile(uintptr(numbers[0]), "socket"), os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
+	s.socket, s.lifePipeWriter, s.lifePipeReader = os.NewFile(uintptr(numbers[0]), "socket"), os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
 	var children [2]*childProcess
 	for i, pid := range numbers[3:] {
 		process, err := os.FindProcess(pid)
@@ -278,10 +278,10 @@ func RunChild(ctx context.Context, cfg Config, recordMetrics func(context.Contex
 	if err != nil {
 		return err
 	}
-	recording, stop := context.WithCancel(ctx)
-	var recorded sync.WaitGroup
-	recorded.Go(func() { recordMetrics(recording) })
-	defer recorded.Wait()
+	recordCtx, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { recordMetrics(recordCtx) })
+	defer wg.Wait()
 	defer stop()
 	info := discovery.GatewayInfo{Address: listener.Addr().String(), PID: pid, Version: cfg.Version}
 	return g.Run(ctx, listener, func() error {

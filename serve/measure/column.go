@@ -73,18 +73,18 @@ func Columns(s *model.Signature) []Column {
 func (c *Column) Value(r *Record, kind formula.Kind) formula.Value {
 	switch c.part {
 	case numbersPart:
-		return ofNumber(r.Numbers[c.index], kind)
+		return fromNumber(r.Numbers[c.index], kind)
 	case stringsPart:
-		return ofText(r.Strings[c.index][r.Index], kind)
+		return fromString(r.Strings[c.index][r.Index], kind)
 	case outputsPart:
-		return ofNumber(r.Outputs[c.index], kind)
+		return fromNumber(r.Outputs[c.index], kind)
 	case probabilityPart:
-		return ofNumber(r.Outputs[model.Class(r.Outputs)], kind)
+		return fromNumber(r.Outputs[model.Class(r.Outputs)], kind)
 	}
-	return ofText(c.classes[model.Class(r.Outputs)], kind)
+	return fromString(c.classes[model.Class(r.Outputs)], kind)
 }
 
-func ofNumber(x float32, kind formula.Kind) formula.Value {
+func fromNumber(x float32, kind formula.Kind) formula.Value {
 	if x != x || math.IsInf(float64(x), 0) {
 		return formula.Value{}
 	}
@@ -111,7 +111,7 @@ func shortestDecimal(x float32) float64 {
 	return number
 }
 
-func ofText(text string, kind formula.Kind) formula.Value {
+func fromString(text string, kind formula.Kind) formula.Value {
 	if text == "" {
 		return formula.Value{}
 	}

@@ -67,9 +67,9 @@ type group struct {
 	means         []mean
 }
 
-// New returns empty Measures. metrics maps names to formulas, and by lists the columns to slice on. Formulas and slices
-// that refer to a column that the model lacks are skipped.
-func New(metrics map[string]string, by []string, signature *model.Signature) *Measures {
+// New returns empty Measures. metrics maps names to formulas, and sliceColumns lists the columns to slice on. Formulas
+// and slices that refer to a column that the model lacks are skipped.
+func New(metrics map[string]string, sliceColumns []string, signature *model.Signature) *Measures {
 	columns := Columns(signature)
 	find := func(name string) *Column {
 		if i := slices.IndexFunc(columns, func(c Column) bool { return c.Name == name }); i >= 0 {
@@ -93,7 +93,7 @@ func New(metrics map[string]string, by []string, signature *model.Signature) *Me
 	}
 	slices.SortFunc(m.metrics, func(a, b metric) int { return cmp.Compare(a.name, b.name) })
 	m.means, m.values = make([]mean, len(m.metrics)), make([]formula.Value, len(m.metrics))
-	for _, name := range by {
+	for _, name := range sliceColumns {
 		if column := find(name); column != nil {
 			m.slices = append(m.slices, slice{column: column, indexes: make(map[formula.Value]int)})
 		}

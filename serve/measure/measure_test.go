@@ -10,12 +10,12 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// flats is the signature of a model with two numbers, a category and two classes.
-var flats = &model.Signature{
+// apartments is the signature of a model with two numbers, a category and two classes.
+var apartments = &model.Signature{
 	Inputs: []model.Port{{Name: "price"}, {Name: "rate"}, {Name: "city"}}, Numbers: 2, Classes: []string{"kept", "sold"},
 }
 
-func flat(price, rate float32, city string, sold float32) *Record {
+func apartment(price, rate float32, city string, sold float32) *Record {
 	return &Record{Numbers: []float32{price, rate}, Strings: [][]string{{"another", city}}, Index: 1, Outputs: []float32{1 - sold, sold}}
 }
 
@@ -24,13 +24,13 @@ func TestMeansOfFormulas(t *testing.T) {
 	m := New(map[string]string{
 		"expensive": "price > 100000", "price": "price", "low": "rate == 0.1", "sure": "weir_probability_sold >= 0.75 and weir_prediction == \"sold\"",
 		"Rome": `city == "Rome"`, "other model": "rooms > 2", "text": "city + \"\"",
-	}, []string{"city", "rate", "floor"}, flats)
+	}, []string{"city", "rate", "floor"}, apartments)
 	if got := strings.Join(m.Names(), ", "); got != "Rome, expensive, low, price, sure" {
 		t.Errorf("metrics %s", got)
 	}
-	m.Add(flat(200000, 0.1, "Rome", 0.75), 0.75)
-	m.Add(flat(100000, 0.2, "Rome", 0.25), 0.25)
-	m.Add(flat(missing, 0.1, "", 0.5), 0.5)
+	m.Add(apartment(200000, 0.1, "Rome", 0.75), 0.75)
+	m.Add(apartment(100000, 0.2, "Rome", 0.25), 0.25)
+	m.Add(apartment(missing, 0.1, "", 0.5), 0.5)
 	report := m.Report()
 	check := func(name string, got Mean, count uint64, want float64) {
 		t.Helper()
@@ -57,13 +57,13 @@ func TestMeansOfFormulas(t *testing.T) {
 
 // Frequent values are found in bounded memory, regardless of the column's cardinality.
 func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
-	m := New(nil, []string{"city"}, flats)
+	m := New(nil, []string{"city"}, apartments)
 	for i := range 20000 {
 		city := fmt.Sprintf("village %d %s", i, strings.Repeat("ü", 500))
 		if i%4 == 0 {
 			city = fmt.Sprintf("city %d", i/4%5)
 		}
-		m.Add(flat(1, 1, city, 0.5), 0.5)
+		m.Add(apartment(1, 1, city, 0.5), 0.5)
 	}
 	values := m.Report().Slices["city"]
 	for i := range 5 {
@@ -82,9 +82,9 @@ func TestFrequentValuesAreFoundAmongMany(t *testing.T) {
 }
 
 func TestInfiniteSumsAreLeftOut(t *testing.T) {
-	m := New(map[string]string{"huge": "price ** 8"}, nil, flats)
+	m := New(map[string]string{"huge": "price ** 8"}, nil, apartments)
 	for range 3 {
-		m.Add(flat(3e38, 1, "", 0), 0) // 6.6e307: the third would overflow the sum
+		m.Add(apartment(3e38, 1, "", 0), 0) // 6.6e307: the third would overflow the sum
 	}
 	if huge := m.Report().Metrics["huge"]; huge.Count != 2 || math.IsInf(huge.Sum, 0) {
 		t.Errorf("%+v", huge)
@@ -92,8 +92,8 @@ func TestInfiniteSumsAreLeftOut(t *testing.T) {
 }
 
 func TestKnownValuesDoNotAllocate(t *testing.T) {
-	m := New(map[string]string{"expensive": "price > 100000.5", "low": "rate < 0.3"}, []string{"city"}, flats)
-	r := flat(200000.25, 0.1, "Rome", 0.75)
+	m := New(map[string]string{"expensive": "price > 100000.5", "low": "rate < 0.3"}, []string{"city"}, apartments)
+	r := apartment(200000.25, 0.1, "Rome", 0.75)
 	if n := testing.AllocsPerRun(100, func() { m.Add(r, 0.75) }); n != 0 {
 		t.Errorf("got %v allocations per record, want 0", n)
 	}

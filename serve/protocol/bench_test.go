@@ -29,9 +29,9 @@ func BenchmarkRequest(b *testing.B) {
 		for i := range values {
 			values[i] = random.Float32()
 		}
-		for name, form := range map[string]string{"JSON": "JSON", "binary": "binary", "gRPC": "gRPC, raw", "V1": "rows", "columns": "JSON"} {
+		for name, format := range map[string]string{"JSON": "JSON", "binary": "binary", "gRPC": "gRPC, raw", "V1": "rows", "columns": "JSON"} {
 			b.Run(fmt.Sprintf("%s/pixels=%d", name, pixels), func(b *testing.B) {
-				r := image.write(b, m, random, form, name != "columns")
+				r := image.write(b, m, random, format, name != "columns")
 				q := new(Query)
 				b.SetBytes(int64(len(r.Body)))
 				b.ReportAllocs()

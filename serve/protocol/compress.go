@@ -15,7 +15,7 @@ func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 	errTooLarge := func() error {
 		return Errorf(codeTooLarge, "the request is larger than %d bytes; send fewer records per request", maxBytes)
 	}
-	var plain io.Reader
+	var decompressed io.Reader
 	var err error
 	switch encoding := strings.ToLower(strings.TrimSpace(r.Header.ContentEncoding)); encoding {
 	case "", "identity":
@@ -24,15 +24,15 @@ func (r *Request) decompressedBody(maxBytes int) ([]byte, error) {
 		}
 		return r.Body, nil
 	case "gzip", "x-gzip":
-		plain, err = gzip.NewReader(bytes.NewReader(r.Body))
+		decompressed, err = gzip.NewReader(bytes.NewReader(r.Body))
 	case "deflate": // which means zlib, RFC 9110 §8.4.1.2
-		plain, err = zlib.NewReader(bytes.NewReader(r.Body))
+		decompressed, err = zlib.NewReader(bytes.NewReader(r.Body))
 	default:
 		return nil, Errorf(codeUnsupported, "Content-Encoding %q is not supported; use gzip, deflate or none", encoding)
 	}
 	var content []byte
 	if err == nil {
-		content, err = io.ReadAll(io.LimitReader(plain, int64(maxBytes)+1))
+		content, err = io.ReadAll(io.LimitReader(decompressed, int64(maxBytes)+1))
 	}
 	if len(content) > maxBytes {
 		return nil, errTooLarge()

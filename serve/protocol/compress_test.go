@@ -11,10 +11,10 @@ import (
 )
 
 func TestRequestAndResponseCompression(t *testing.T) {
-	m := houses(t)
+	m := houseModel(t)
 	const records = 200
 	body := `{"inputs":[{"name":"features","shape":[200,2],"datatype":"FP32","data":[` + strings.Repeat("3,75.5,", records-1) + `3,75.5]}]}`
-	plain := respond(t, m, infer(body)).Body
+	plain := respond(t, m, inferRequest(body)).Body
 	for encoding, c := range map[string]struct {
 		compress   func(io.Writer) io.WriteCloser
 		decompress func(io.Reader) (io.ReadCloser, error)
@@ -33,7 +33,7 @@ func TestRequestAndResponseCompression(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range c.names {
-			r := infer(compressed.String())
+			r := inferRequest(compressed.String())
 			r.Header.ContentEncoding, r.Header.AcceptEncoding = name, "br;q=1, "+strings.ToUpper(encoding)+"; q=0.5"
 			a := respond(t, m, r)
 			if a.Header.ContentEncoding != encoding || len(a.Body) >= len(plain) {
@@ -47,14 +47,14 @@ func TestRequestAndResponseCompression(t *testing.T) {
 				t.Errorf("%s: %v, unexpected response: %.100q", name, err, got)
 			}
 		}
-		r := infer(compressed.String())
+		r := inferRequest(compressed.String())
 		r.Header.ContentEncoding = encoding
 		statusErr := (*StatusError)(nil)
 		if err := m.Decode(r, len(body)-1, new(Query)); !errors.As(err, &statusErr) || statusErr.Code != codeTooLarge {
 			t.Errorf("%s: oversized body: %v", encoding, err)
 		}
 	}
-	r := infer(body)
+	r := inferRequest(body)
 	r.Header.ContentEncoding = "br"
 	if a := respond(t, m, r); a.Code != codeUnsupported {
 		t.Errorf("unsupported encoding: %d %s", a.Code, a.Body)

@@ -100,10 +100,10 @@ func (q *Query) encodeV2(r *Request, result *Result, outputs []output) (body []b
 
 // appendParameters appends the response's parameters object, unless it would be empty.
 func (q *Query) appendParameters(b []byte, r *Request, u *Unknown) []byte {
-	first := len(b)
+	start := len(b)
 	add := func(name string) {
 		separator := `,"parameters":{"`
-		if len(b) > first {
+		if len(b) > start {
 			separator = `,"`
 		}
 		b = append(append(append(b, separator...), name...), `":`...)
@@ -126,7 +126,7 @@ func (q *Query) appendParameters(b []byte, r *Request, u *Unknown) []byte {
 		add(parameterUnknownShare)
 		b = appendFloat(b, share, 64)
 	}
-	if len(b) > first {
+	if len(b) > start {
 		b = append(b, '}')
 	}
 	return b

@@ -27,17 +27,17 @@ type StatusError struct {
 	Message string
 }
 
-func (r *StatusError) Error() string { return r.Message }
+func (e *StatusError) Error() string { return e.Message }
 
 // maxErrorBytes bounds an error message, which may quote a long request.
 const maxErrorBytes = 1 << 10
 
 // Errorf returns a StatusError with a formatted message, truncated if necessary.
 func Errorf(code int, format string, args ...any) *StatusError {
-	const cut = "…"
+	const ellipsis = "…"
 	message := fmt.Sprintf(format, args...)
 	if len(message) > maxErrorBytes {
-		message = strings.ToValidUTF8(message[:maxErrorBytes-len(cut)], "") + cut
+		message = strings.ToValidUTF8(message[:maxErrorBytes-len(ellipsis)], "") + ellipsis
 	}
 	return &StatusError{Code: code, Message: message}
 }
@@ -48,12 +48,12 @@ func NoEndpoint(path string) *StatusError {
 }
 
 // Response returns the error as a JSON response. For gRPC, package front converts that to a status.
-func (r *StatusError) Response() *Answer {
-	body, err := json.Marshal(map[string]string{"error": r.Message})
+func (e *StatusError) Response() *Answer {
+	body, err := json.Marshal(map[string]string{"error": e.Message})
 	if err != nil {
 		panic(err) // a string always marshals
 	}
-	return &Answer{Code: r.Code, Header: Header{ContentType: contentJSON, JSONBytes: -1}, Body: body}
+	return &Answer{Code: e.Code, Header: Header{ContentType: contentJSON, JSONBytes: -1}, Body: body}
 }
 
 // Content types.

@@ -9,9 +9,9 @@ import (
 
 // fields calls visit for each non-null member of an object. Names are lowercased, because Go clients may capitalize
 // them.
-func (r *reader) fields(what string, visit func(field string) error) error {
+func (r *reader) fields(subject string, visit func(field string) error) error {
 	if r.peek() != '{' {
-		return r.mustBe(what, "an object")
+		return r.mustBe(subject, "an object")
 	}
 	return r.object(func(name []byte) error {
 		if r.skipNull() {
@@ -37,15 +37,15 @@ var fieldNames = func() map[string]string {
 // mustBe returns the error for a field of the wrong type, quoting the next value.
 func (r *reader) mustBe(field, want string) error {
 	r.peek()
-	first := r.at
+	start := r.pos
 	if err := r.skip(); err != nil {
 		return err
 	}
-	value, cut := r.text[first:r.at], ""
+	value, ellipsis := r.text[start:r.pos], ""
 	if len(value) > 60 {
-		value, cut = value[:60], "…"
+		value, ellipsis = value[:60], "…"
 	}
-	return Errorf(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, cut)
+	return Errorf(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, ellipsis)
 }
 
 // stringField reads a field that must be a string.
@@ -69,12 +69,12 @@ func (r *reader) boolField(field string) (bool, error) {
 	return false, r.mustBe(field, "true or false")
 }
 
-// natural reads a non-negative integer, such as a dimension. It consumes nothing if it fails.
-func (r *reader) natural() (int64, bool) {
-	before := r.at
+// nonNegativeInt reads a non-negative integer, such as a dimension. It consumes nothing if it fails.
+func (r *reader) nonNegativeInt() (int64, bool) {
+	start := r.pos
 	n, err := strconv.ParseInt(string(r.digits()), 10, 64)
 	if err != nil || n < 0 {
-		r.at = before
+		r.pos = start
 		return 0, false
 	}
 	return n, true

@@ -15,11 +15,11 @@ import (
 // FuzzDecode checks that a request either gets a helpful error or decodes to records that round-trip through every
 // encoding. Allocations must be proportional to the request's size, whatever lengths it declares.
 func FuzzDecode(f *testing.F) {
-	m := houses(f, "city", "hour(seen)", "each(tags)")
+	m := houseModel(f, "city", "hour(seen)", "each(tags)")
 	transports := []string{PathInfer, PathPredictV1, "ModelInfer"}
 	random := rand.New(rand.NewPCG(7, 7))
-	for _, form := range forms {
-		r := randomTable(m, random).write(f, m, random, form, true)
+	for _, format := range requestFormats {
+		r := randomTable(m, random).write(f, m, random, format, true)
 		for i, path := range transports {
 			if path == r.Path {
 				f.Add(i, r.Header.JSONBytes, r.Body)
@@ -32,7 +32,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(0, -1, []byte(`{"inputs":[{"name":"`+strings.Repeat("é", maxErrorBytes)+`"}]}`))
 	f.Add(1, -1, []byte(`{"instances":`+strings.Repeat("[", 2*maxDepth)))
 	f.Fuzz(func(t *testing.T, transport, jsonBytes int, body []byte) {
-		r := infer(string(body))
+		r := inferRequest(string(body))
 		r.Path, r.Header.JSONBytes = transports[uint(transport)%uint(len(transports))], max(jsonBytes, -1)
 		if r.Path == "ModelInfer" {
 			r.Protocol = GRPC
@@ -47,14 +47,14 @@ func FuzzDecode(f *testing.F) {
 		}
 		table := tableOf(q)
 		want := fmt.Sprintf("%q", q)
-		for _, form := range forms {
-			if q.Records.Count == 0 || !utf8.ValidString(q.String()) && form != "binary" && form != "gRPC, raw" {
+		for _, format := range requestFormats {
+			if q.Records.Count == 0 || !utf8.ValidString(q.String()) && format != "binary" && format != "gRPC, raw" {
 				continue // JSON cannot represent invalid UTF-8, and an empty list of rows names no inputs.
 			}
-			again := new(Query)
+			reused := new(Query)
 			random := rand.New(rand.NewPCG(1, 1))
-			if err := m.Decode(table.write(t, m, random, form, true), 1<<24, again); err != nil || fmt.Sprintf("%q", again) != want {
-				t.Errorf("%s: got %q, want %s, error %v", form, again, want, err)
+			if err := m.Decode(table.write(t, m, random, format, true), 1<<24, reused); err != nil || fmt.Sprintf("%q", reused) != want {
+				t.Errorf("%s: got %q, want %s, error %v", format, reused, want, err)
 			}
 		}
 	})

@@ -34,8 +34,8 @@ func (q *Query) decodeGRPC(body []byte) error {
 			h.coding = coding
 		}
 		t, elements, err := q.openInput(&h)
-		if only := q.soleInput(); err == nil && t == nil && len(inputs) == 1 && only != nil {
-			t, elements, err = q.openInput(only)
+		if sole := q.soleInput(); err == nil && t == nil && len(inputs) == 1 && sole != nil {
+			t, elements, err = q.openInput(sole)
 		}
 		if err != nil {
 			return err
@@ -76,21 +76,21 @@ type contents struct {
 func contentsOf(c *inferencev2.InferTensorContents) contents {
 	switch {
 	case len(c.GetFp32Contents()) > 0:
-		return contents{len(c.GetFp32Contents()), func(i int) value { return value{kind: kindFloat, bits: 32, real: float64(c.GetFp32Contents()[i])} }}
+		return contents{len(c.GetFp32Contents()), func(i int) value { return value{kind: kindFloat, bits: 32, float: float64(c.GetFp32Contents()[i])} }}
 	case len(c.GetBytesContents()) > 0:
 		return contents{len(c.GetBytesContents()), func(i int) value { return value{kind: kindString, text: c.GetBytesContents()[i]} }}
 	case len(c.GetFp64Contents()) > 0:
-		return contents{len(c.GetFp64Contents()), func(i int) value { return value{kind: kindFloat, bits: 64, real: c.GetFp64Contents()[i]} }}
+		return contents{len(c.GetFp64Contents()), func(i int) value { return value{kind: kindFloat, bits: 64, float: c.GetFp64Contents()[i]} }}
 	case len(c.GetInt64Contents()) > 0:
 		return contents{len(c.GetInt64Contents()), func(i int) value { return intValue(c.GetInt64Contents()[i]) }}
 	case len(c.GetIntContents()) > 0:
 		return contents{len(c.GetIntContents()), func(i int) value { return intValue(int64(c.GetIntContents()[i])) }}
 	case len(c.GetUintContents()) > 0:
-		return contents{len(c.GetUintContents()), func(i int) value { return value{kind: kindInt, whole: uint64(c.GetUintContents()[i])} }}
+		return contents{len(c.GetUintContents()), func(i int) value { return value{kind: kindInt, intBits: uint64(c.GetUintContents()[i])} }}
 	case len(c.GetUint64Contents()) > 0:
-		return contents{len(c.GetUint64Contents()), func(i int) value { return value{kind: kindInt, whole: c.GetUint64Contents()[i]} }}
+		return contents{len(c.GetUint64Contents()), func(i int) value { return value{kind: kindInt, intBits: c.GetUint64Contents()[i]} }}
 	}
-	return contents{len(c.GetBoolContents()), func(i int) value { return value{kind: kindBool, flag: c.GetBoolContents()[i]} }}
+	return contents{len(c.GetBoolContents()), func(i int) value { return value{kind: kindBool, boolean: c.GetBoolContents()[i]} }}
 }
 
 // encodeGRPC returns a ModelInferResponse.
@@ -150,19 +150,19 @@ func (o *output) contents() *inferencev2.InferTensorContents {
 		v := d.read(data)
 		switch o.datatype {
 		case "BOOL":
-			c.BoolContents = append(c.BoolContents, v.flag)
+			c.BoolContents = append(c.BoolContents, v.boolean)
 		case "INT8", "INT16", "INT32":
-			c.IntContents = append(c.IntContents, int32(v.whole))
+			c.IntContents = append(c.IntContents, int32(v.intBits))
 		case "INT64":
-			c.Int64Contents = append(c.Int64Contents, int64(v.whole))
+			c.Int64Contents = append(c.Int64Contents, int64(v.intBits))
 		case "UINT8", "UINT16", "UINT32":
-			c.UintContents = append(c.UintContents, uint32(v.whole))
+			c.UintContents = append(c.UintContents, uint32(v.intBits))
 		case "UINT64":
-			c.Uint64Contents = append(c.Uint64Contents, v.whole)
+			c.Uint64Contents = append(c.Uint64Contents, v.intBits)
 		case "FP64":
-			c.Fp64Contents = append(c.Fp64Contents, v.real)
+			c.Fp64Contents = append(c.Fp64Contents, v.float)
 		default:
-			c.Fp32Contents = append(c.Fp32Contents, float32(v.real))
+			c.Fp32Contents = append(c.Fp32Contents, float32(v.float))
 		}
 	}
 	return c

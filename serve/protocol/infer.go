@@ -12,7 +12,7 @@ type tensorHead struct {
 	hasShape       bool
 	coding         string // encoding of its strings; see inputTensor.decode
 	size           int64  // binary_data_size, or -1
-	dataAt         int    // offset of the data field in the JSON, or -1
+	dataPos        int    // offset of the data field in the JSON, or -1
 }
 
 func (h *tensorHead) isComplete() bool { return h.name != "" && h.datatype != "" && h.hasShape }
@@ -38,7 +38,7 @@ func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 		body, raw = body[:jsonBytes], body[jsonBytes:]
 	}
 	r := &q.reader
-	r.text, r.at, r.depth, r.interned = body, 0, 0, q.model.interned
+	r.text, r.pos, r.depth, r.interned = body, 0, 0, q.model.interned
 	var binaryInputs []binaryInput
 	hasInputs, isV1, isRecord := false, false, false
 	err := r.fields("the body", func(field string) (err error) {
@@ -88,11 +88,11 @@ func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 	if isRecord && !hasInputs {
 		return errPlainRecord
 	}
-	if only := q.soleInput(); only != nil && len(binaryInputs) == 0 {
-		r.at = only.dataAt
-		return q.readData(only)
-	} else if only != nil {
-		if binaryInputs[0].tensor, binaryInputs[0].elements, err = q.openInput(only); err != nil {
+	if sole := q.soleInput(); sole != nil && len(binaryInputs) == 0 {
+		r.pos = sole.dataPos
+		return q.readData(sole)
+	} else if sole != nil {
+		if binaryInputs[0].tensor, binaryInputs[0].elements, err = q.openInput(sole); err != nil {
 			return err
 		}
 	}
@@ -115,7 +115,7 @@ func (q *Query) soleInput() *tensorHead {
 // readTensor reads one input. It returns a binaryInput if the values follow the JSON.
 func (q *Query) readTensor() (*binaryInput, error) {
 	r := &q.reader
-	h, isRead := tensorHead{size: -1, dataAt: -1}, false
+	h, isRead := tensorHead{size: -1, dataPos: -1}, false
 	err := r.fields("each input", func(field string) (err error) {
 		switch field {
 		case "name":
@@ -131,7 +131,7 @@ func (q *Query) readTensor() (*binaryInput, error) {
 			}
 		case "data":
 			r.peek()
-			h.dataAt = r.at
+			h.dataPos = r.pos
 			if isRead = h.isComplete() && h.size < 0; isRead {
 				return q.readData(&h)
 			}
@@ -148,18 +148,18 @@ func (q *Query) readTensor() (*binaryInput, error) {
 		return nil, Errorf(codeBadRequest, "an input of the request has no name")
 	case !h.hasShape:
 		return nil, Errorf(codeBadRequest, "input %q has no shape", h.name)
-	case h.dataAt >= 0 && h.size >= 0:
+	case h.dataPos >= 0 && h.size >= 0:
 		return nil, Errorf(codeBadRequest, "input %q has both data and a binary_data_size", h.name)
 	case h.size >= 0:
 		t, elements, err := q.openInput(&h)
 		return &binaryInput{t, h, elements}, err
-	case h.dataAt < 0:
+	case h.dataPos < 0:
 		return nil, Errorf(codeBadRequest, "input %q has no data", h.name)
 	case !isRead: // The data came before the metadata, so read it again.
-		end := r.at
-		r.at = h.dataAt
+		end := r.pos
+		r.pos = h.dataPos
 		err = q.readData(&h)
-		r.at = end
+		r.pos = end
 	}
 	return nil, err
 }
@@ -169,7 +169,7 @@ func (r *reader) tensorParameters(h *tensorHead) error {
 	return r.fields("the parameters of an input", func(field string) (err error) {
 		switch {
 		case field == "binary_data_size":
-			n, ok := r.natural()
+			n, ok := r.nonNegativeInt()
 			if h.size = n; !ok {
 				err = r.mustBe("parameter binary_data_size", "a number of bytes")
 			}
@@ -191,11 +191,11 @@ func (r *reader) shape() ([]int64, error) {
 	if r.peek() != '[' {
 		return nil, r.mustBe("the shape of an input", want)
 	}
-	first, shape := r.at, r.dimensions[:0]
+	start, shape := r.pos, r.dimensions[:0]
 	err := r.list(func() error {
-		n, ok := r.natural()
+		n, ok := r.nonNegativeInt()
 		if !ok {
-			r.at = first
+			r.pos = start
 			return r.mustBe("the shape of an input", want)
 		}
 		shape = append(shape, n)
@@ -241,12 +241,12 @@ func (q *Query) readData(h *tensorHead) error {
 		return r.mustBe(fmt.Sprintf("the data of input %q", h.name), "a list")
 	}
 	if !t.isString && !t.isImported { // A value takes at least two bytes, which bounds the allocation if the declared shape is too large (Y4).
-		t.numbers = slices.Grow(t.numbers, min(elements, (len(r.text)-r.at)/2))
+		t.numbers = slices.Grow(t.numbers, min(elements, (len(r.text)-r.pos)/2))
 	}
-	first := r.at
-	r.at++
+	first := r.pos
+	r.pos++
 	isNested := r.peek() == '['
-	r.at = first
+	r.pos = first
 	if !isNested {
 		n, err := q.readValues(t, 0)
 		if err == nil && n != elements {
@@ -280,23 +280,23 @@ func (q *Query) readNested(t *inputTensor, shape []int64, n *int) error {
 	return err
 }
 
-// readValues reads a flat list of values and returns its length. before is the number of the tensor's values that
+// readValues reads a flat list of values and returns its length. offset is the number of the tensor's values that
 // precede it.
-func (q *Query) readValues(t *inputTensor, before int) (n int, err error) {
+func (q *Query) readValues(t *inputTensor, offset int) (n int, err error) {
 	r := &q.reader
 	isNumber := !t.isString && !t.isImported
-	r.at++
+	r.pos++
 	if r.peek() == ']' {
-		r.at++
+		r.pos++
 		return 0, nil
 	}
 	for {
 		if c := r.peek(); !isNumber || c == '"' {
-			err = q.readValue(t, before+n)
+			err = q.readValue(t, offset+n)
 		} else if x, ok := r.float(); ok {
 			t.numbers = append(t.numbers, x)
 		} else {
-			err = q.readValue(t, before+n)
+			err = q.readValue(t, offset+n)
 		}
 		if err != nil {
 			return n, err
@@ -304,9 +304,9 @@ func (q *Query) readValues(t *inputTensor, before int) (n int, err error) {
 		n++
 		switch r.peek() {
 		case ',':
-			r.at++
+			r.pos++
 		case ']':
-			r.at++
+			r.pos++
 			return n, nil
 		default:
 			return n, r.syntaxError("a comma or ]")

@@ -10,7 +10,7 @@ import (
 // emits.
 type reader struct {
 	text  []byte
-	at    int
+	pos   int
 	depth int
 	// unescaped is the buffer for the last string that needed unescaping.
 	unescaped []byte
@@ -24,8 +24,8 @@ const maxDepth = 1000
 
 // peek skips whitespace and returns the next byte without consuming it, or 0 at the end.
 func (r *reader) peek() byte {
-	for ; r.at < len(r.text); r.at++ {
-		if c := r.text[r.at]; c > ' ' || c != ' ' && c != '\n' && c != '\r' && c != '\t' {
+	for ; r.pos < len(r.text); r.pos++ {
+		if c := r.text[r.pos]; c > ' ' || c != ' ' && c != '\n' && c != '\r' && c != '\t' {
 			return c
 		}
 	}
@@ -36,15 +36,15 @@ func (r *reader) peek() byte {
 func (r *reader) syntaxError(want string) error {
 	r.peek()
 	found := "end of input"
-	if r.at < len(r.text) {
-		found = fmt.Sprintf("%q", r.text[r.at:min(r.at+20, len(r.text))])
+	if r.pos < len(r.text) {
+		found = fmt.Sprintf("%q", r.text[r.pos:min(r.pos+20, len(r.text))])
 	}
-	return Errorf(codeBadRequest, "the request is not valid JSON: at byte %d, expected %s, got %s", r.at+1, want, found)
+	return Errorf(codeBadRequest, "the request is not valid JSON: at byte %d, expected %s, got %s", r.pos+1, want, found)
 }
 
 // end returns an error if any input remains.
 func (r *reader) end() error {
-	if r.peek() != 0 || r.at < len(r.text) {
+	if r.peek() != 0 || r.pos < len(r.text) {
 		return r.syntaxError("end of input")
 	}
 	return nil
@@ -52,13 +52,13 @@ func (r *reader) end() error {
 
 // elements calls visit for each element of the list or object whose opening bracket is next.
 func (r *reader) elements(closing byte, visit func() error) error {
-	r.at++
+	r.pos++
 	if r.depth++; r.depth > maxDepth {
 		return Errorf(codeBadRequest, "the request is nested more than %d levels deep", maxDepth)
 	}
 	defer func() { r.depth-- }()
 	if r.peek() == closing {
-		r.at++
+		r.pos++
 		return nil
 	}
 	for {
@@ -67,9 +67,9 @@ func (r *reader) elements(closing byte, visit func() error) error {
 		}
 		switch r.peek() {
 		case ',':
-			r.at++
+			r.pos++
 		case closing:
-			r.at++
+			r.pos++
 			return nil
 		default:
 			return r.syntaxError("a comma or " + string(closing))
@@ -93,7 +93,7 @@ func (r *reader) object(visit func(name []byte) error) error {
 		if r.peek() != ':' {
 			return r.syntaxError("a colon")
 		}
-		r.at++
+		r.pos++
 		return visit(name)
 	})
 }
@@ -108,37 +108,37 @@ func (r *reader) list(visit func() error) error {
 
 // string reads the string whose opening quote is next. The result is valid until the next call.
 func (r *reader) string() ([]byte, error) {
-	r.at++
-	first := r.at
-	for i := first; i < len(r.text); i++ {
+	r.pos++
+	start := r.pos
+	for i := start; i < len(r.text); i++ {
 		switch c := r.text[i]; {
 		case c == '"':
-			r.at = i + 1
-			return r.text[first:i], nil
+			r.pos = i + 1
+			return r.text[start:i], nil
 		case c < ' ':
-			r.at = i
+			r.pos = i
 			return nil, r.syntaxError("a closing quote")
 		case c == '\\' || c >= utf8.RuneSelf:
-			return r.unescape(first, i)
+			return r.unescape(start, i)
 		}
 	}
-	r.at = len(r.text)
+	r.pos = len(r.text)
 	return nil, r.syntaxError("a closing quote")
 }
 
-// unescape is the slow path for a string that starts at first and has an escape or a non-ASCII byte at i.
-func (r *reader) unescape(first, i int) ([]byte, error) {
-	dst := append(r.unescaped[:0], r.text[first:i]...)
+// unescape is the slow path for a string that begins at start and has an escape or a non-ASCII byte at i.
+func (r *reader) unescape(start, i int) ([]byte, error) {
+	dst := append(r.unescaped[:0], r.text[start:i]...)
 	for i < len(r.text) {
 		switch c := r.text[i]; {
 		case c == '"':
-			r.at, r.unescaped = i+1, dst
+			r.pos, r.unescaped = i+1, dst
 			return dst, nil
 		case c < ' ':
-			r.at = i
+			r.pos = i
 			return nil, r.syntaxError("a closing quote")
 		case c == '\\':
-			r.at = i
+			r.pos = i
 			var n int
 			if dst, n = appendEscaped(dst, r.text[i+1:]); n == 0 {
 				return nil, r.syntaxError(`an escape such as \n or \u00e9`)
@@ -148,12 +148,12 @@ func (r *reader) unescape(first, i int) ([]byte, error) {
 			dst = append(dst, c)
 			i++
 		default: // Invalid UTF-8 becomes U+FFFD.
-			letter, n := utf8.DecodeRune(r.text[i:])
-			dst = utf8.AppendRune(dst, letter)
+			char, n := utf8.DecodeRune(r.text[i:])
+			dst = utf8.AppendRune(dst, char)
 			i += n
 		}
 	}
-	r.at = len(r.text)
+	r.pos = len(r.text)
 	return nil, r.syntaxError("a closing quote")
 }
 
@@ -177,29 +177,29 @@ func appendEscaped(dst, text []byte) ([]byte, int) {
 	case 't':
 		return append(dst, '\t'), 1
 	case 'u':
-		letter, ok := hexadecimal(text[1:])
+		char, ok := parseHex4(text[1:])
 		if !ok {
 			return dst, 0
 		}
 		n := 5
-		if utf16.IsSurrogate(letter) {
+		if utf16.IsSurrogate(char) {
 			pair := rune(utf8.RuneError)
 			if len(text) > n+1 && text[n] == '\\' && text[n+1] == 'u' {
-				if second, ok := hexadecimal(text[n+2:]); ok {
-					pair = utf16.DecodeRune(letter, second)
+				if second, ok := parseHex4(text[n+2:]); ok {
+					pair = utf16.DecodeRune(char, second)
 				}
 			}
-			if letter = pair; pair != utf8.RuneError {
+			if char = pair; pair != utf8.RuneError {
 				n += 6
 			}
 		}
-		return utf8.AppendRune(dst, letter), n
+		return utf8.AppendRune(dst, char), n
 	}
 	return dst, 0
 }
 
-// hexadecimal parses four hex digits.
-func hexadecimal(text []byte) (rune, bool) {
+// parseHex4 parses four hex digits.
+func parseHex4(text []byte) (rune, bool) {
 	if len(text) < 4 {
 		return 0, false
 	}
@@ -232,18 +232,18 @@ func (r *reader) constant() string {
 	case 'I':
 		word = "Infinity"
 	}
-	if end := r.at + len(word); word == "" || end > len(r.text) || string(r.text[r.at:end]) != word {
+	if end := r.pos + len(word); word == "" || end > len(r.text) || string(r.text[r.pos:end]) != word {
 		return ""
 	}
-	r.at += len(word)
+	r.pos += len(word)
 	return word
 }
 
 // digits consumes a JSON number and returns its literal, or nil if no number is next.
 func (r *reader) digits() []byte {
 	r.peek()
-	text, i := r.text[r.at:], 0
-	several := func() bool {
+	text, i := r.text[r.pos:], 0
+	skipDigits := func() bool {
 		first := i
 		for i < len(text) && text[i]-'0' <= 9 {
 			i++
@@ -254,11 +254,11 @@ func (r *reader) digits() []byte {
 		i++
 	}
 	first := i
-	if !several() || text[first] == '0' && i > first+1 {
+	if !skipDigits() || text[first] == '0' && i > first+1 {
 		return nil
 	}
 	if i < len(text) && text[i] == '.' {
-		if i++; !several() {
+		if i++; !skipDigits() {
 			return nil
 		}
 	}
@@ -266,11 +266,11 @@ func (r *reader) digits() []byte {
 		if i++; i < len(text) && (text[i] == '+' || text[i] == '-') {
 			i++
 		}
-		if !several() {
+		if !skipDigits() {
 			return nil
 		}
 	}
-	r.at += i
+	r.pos += i
 	return text[:i]
 }
 
@@ -299,8 +299,8 @@ func (r *reader) value() (value, error) {
 		if text := r.digits(); text != nil {
 			return value{kind: kindDecimal, text: text}, nil
 		}
-		if rest := r.text[r.at:]; len(rest) > len(minusInfinity) && string(rest[:len(minusInfinity)]) == minusInfinity {
-			r.at += len(minusInfinity)
+		if rest := r.text[r.pos:]; len(rest) > len(minusInfinity) && string(rest[:len(minusInfinity)]) == minusInfinity {
+			r.pos += len(minusInfinity)
 			return value{kind: kindString, text: []byte(minusInfinity)}, nil
 		}
 	case c == '[' || c == '{':
@@ -310,7 +310,7 @@ func (r *reader) value() (value, error) {
 	case "":
 		return value{}, r.syntaxError("a value")
 	case "true", "false":
-		return value{kind: kindBool, flag: word == "true"}, nil
+		return value{kind: kindBool, boolean: word == "true"}, nil
 	case "Infinity":
 		return value{kind: kindString, text: []byte(word)}, nil
 	}

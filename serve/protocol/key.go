@@ -94,21 +94,21 @@ func (s *keyScanner) member() (found *value, err error) {
 		if string(name) != s.input {
 			return s.skip()
 		}
-		first := s.at
-		v, err := s.first()
+		start := s.pos
+		v, err := s.firstScalar()
 		if err != nil {
 			return err
 		}
-		found, s.at = v, first
+		found, s.pos = v, start
 		return s.skip()
 	})
 	return found, err
 }
 
-// first returns the next scalar, descending into lists.
-func (s *keyScanner) first() (*value, error) {
+// firstScalar returns the next scalar, descending into lists.
+func (s *keyScanner) firstScalar() (*value, error) {
 	for s.peek() == '[' {
-		s.at++
+		s.pos++
 	}
 	v, err := s.value()
 	v.text = append([]byte(nil), v.text...) // The reader reuses its string buffer.
@@ -131,7 +131,7 @@ func (s *keyScanner) tensor() error {
 		case "parameters":
 			err = s.fields(field, func(field string) error {
 				if field == "binary_data_size" {
-					if n, ok := s.natural(); ok {
+					if n, ok := s.nonNegativeInt(); ok {
 						size = n
 						return nil
 					}
@@ -140,7 +140,7 @@ func (s *keyScanner) tensor() error {
 			})
 		case "data":
 			s.peek()
-			dataAt = s.at
+			dataAt = s.pos
 			err = s.skip()
 		default:
 			err = s.skip()
@@ -157,8 +157,8 @@ func (s *keyScanner) tensor() error {
 		s.found = firstElement(datatype, s.raw)
 		return errStopScan
 	}
-	s.at = dataAt
-	s.found, err = s.first()
+	s.pos = dataAt
+	s.found, err = s.firstScalar()
 	return errors.Join(err, errStopScan)
 }
 
@@ -259,15 +259,15 @@ func parameterValue(entry []byte) *value {
 		var v value
 		switch choice := p.GetParameterChoice().(type) {
 		case *inferencev2.InferParameter_BoolParam:
-			v = value{kind: kindBool, flag: choice.BoolParam}
+			v = value{kind: kindBool, boolean: choice.BoolParam}
 		case *inferencev2.InferParameter_Int64Param:
 			v = intValue(choice.Int64Param)
 		case *inferencev2.InferParameter_StringParam:
 			v = value{kind: kindString, text: []byte(choice.StringParam)}
 		case *inferencev2.InferParameter_DoubleParam:
-			v = value{kind: kindFloat, bits: 64, real: choice.DoubleParam}
+			v = value{kind: kindFloat, bits: 64, float: choice.DoubleParam}
 		case *inferencev2.InferParameter_Uint64Param:
-			v = value{kind: kindInt, whole: choice.Uint64Param}
+			v = value{kind: kindInt, intBits: choice.Uint64Param}
 		}
 		return &v
 	}

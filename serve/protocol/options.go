@@ -54,7 +54,7 @@ func (q *Query) readOutputRequest() error {
 					w.binary, err = r.boolField("parameter binary_data")
 					w.isBinarySet = true
 				case "classification":
-					n, ok := r.natural()
+					n, ok := r.nonNegativeInt()
 					if w.classes = int(min(n, math.MaxInt32)); !ok {
 						err = r.mustBe("parameter classification", "a number of classes")
 					}

@@ -144,7 +144,7 @@ func (o *output) isFinite() bool {
 		return true
 	}
 	for i := 0; i < len(o.data); i += d.size {
-		if v := d.read(o.data[i:]); math.IsNaN(v.real) || math.IsInf(v.real, 0) {
+		if v := d.read(o.data[i:]); math.IsNaN(v.float) || math.IsInf(v.float, 0) {
 			return false
 		}
 	}
@@ -186,11 +186,11 @@ func (o *output) length() int {
 	return n
 }
 
-// appendList appends the values in [first, end) as a flat JSON list.
-func (o *output) appendList(b []byte, first, end int) []byte {
+// appendList appends the values in [start, end) as a flat JSON list.
+func (o *output) appendList(b []byte, start, end int) []byte {
 	b = append(b, '[')
-	for i := first; i < end; i++ {
-		if i > first {
+	for i := start; i < end; i++ {
+		if i > start {
 			b = append(b, ',')
 		}
 		b = o.appendValue(b, i)
@@ -210,7 +210,7 @@ func (o *output) appendValue(b []byte, i int) []byte {
 	d := datatypes[o.datatype]
 	v := d.read(o.data[i*d.size:])
 	if v.kind == kindFloat {
-		return appendFloat(b, v.real, v.bits)
+		return appendFloat(b, v.float, v.bits)
 	}
 	return append(b, v.String()...)
 }

@@ -40,8 +40,8 @@ func newModel(tb testing.TB, schema model.Schema) *Model {
 	return New(s, p)
 }
 
-// houses returns a model with two numeric features, of which the second is optional, and the given categories.
-func houses(tb testing.TB, categories ...string) *Model {
+// houseModel returns a model with two numeric features, of which the second is optional, and the given categories.
+func houseModel(tb testing.TB, categories ...string) *Model {
 	mean := float32(80)
 	return newModel(tb, model.Schema{
 		Edition: edition.Newest, Features: []model.Feature{{Name: "rooms", Scale: 1}, {Name: "area", Scale: 1, Missing: &mean}},
@@ -49,8 +49,8 @@ func houses(tb testing.TB, categories ...string) *Model {
 	})
 }
 
-// infer returns a V2 HTTP request with the given body.
-func infer(body string) *Request {
+// inferRequest returns a V2 HTTP request with the given body.
+func inferRequest(body string) *Request {
 	return &Request{Deployment: "houses", Version: &weirv1.ServedVersion{Version: 3}, Path: PathInfer, Header: Header{JSONBytes: -1}, Body: []byte(body)}
 }
 
@@ -72,7 +72,7 @@ func (q *Query) String() string {
 }
 
 func TestDecodeV2(t *testing.T) {
-	numbers, mixed := houses(t), houses(t, "city", "hour(seen)", "each(tags)")
+	numbers, mixed := houseModel(t), houseModel(t, "city", "hour(seen)", "each(tags)")
 	for _, c := range []struct {
 		model      *Model
 		name, body string
@@ -124,7 +124,7 @@ func TestDecodeV2(t *testing.T) {
 		{numbers, "a shape that is too large", `{"inputs":[{"name":"features","shape":[4294967296,4294967296],"datatype":"FP32","data":[1]}]}`, `cannot have the shape [4294967296, 4294967296]`},
 	} {
 		q := new(Query)
-		err := c.model.Decode(infer(c.body), 1<<20, q)
+		err := c.model.Decode(inferRequest(c.body), 1<<20, q)
 		if err == nil && c.want != q.String() {
 			t.Errorf("%s: got records %q, want %q", c.name, q, c.want)
 		}
@@ -137,7 +137,7 @@ func TestDecodeV2(t *testing.T) {
 
 // Binary tensors of every datatype decode to the same values.
 func TestAllDatatypesAreRead(t *testing.T) {
-	m := houses(t)
+	m := houseModel(t)
 	for datatype, data := range map[string]string{
 		"UINT8": "\x03\x01", "UINT16": "\x03\x00\x01\x00", "UINT32": "\x03\x00\x00\x00\x01\x00\x00\x00", "UINT64": "\x03\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00",
 		"INT8": "\x03\x01", "INT16": "\x03\x00\x01\x00", "INT32": "\x03\x00\x00\x00\x01\x00\x00\x00", "INT64": "\x03\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00",
@@ -145,7 +145,7 @@ func TestAllDatatypesAreRead(t *testing.T) {
 		"BYTES": "\x03\x00\x00\x003.0\x01\x00\x00\x001",
 	} {
 		head := fmt.Sprintf(`{"inputs":[{"name":"features","shape":[1,2],"datatype":%q,"parameters":{"binary_data_size":%d}}]}`, datatype, len(data))
-		r := infer(head + data)
+		r := inferRequest(head + data)
 		r.Header.JSONBytes = len(head)
 		q := new(Query)
 		if err := m.Decode(r, 1<<20, q); err != nil || q.String() != "3 1" {
@@ -169,7 +169,7 @@ func TestImportedModelDatatypeConversion(t *testing.T) {
 		ports := []model.Port{{Name: "x", Datatype: datatype}}
 		m := New(&model.Signature{Inputs: ports, Outputs: ports}, nil)
 		send := func(value string) string {
-			a := respond(t, m, infer(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
+			a := respond(t, m, inferRequest(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
 			return string(a.Body)
 		}
 		if got := send(c.valid); !strings.Contains(got, `"data":[`+strings.Replace(c.valid, "1e39", "1e+39", 1)+`]`) {

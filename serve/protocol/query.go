@@ -42,7 +42,7 @@ type inputTensor struct {
 	coding  string // codingJSON, codingBase64 or empty
 }
 
-type span struct{ begin, end int }
+type span struct{ start, end int }
 
 // start resets the query for a request to m.
 func (q *Query) start(m *Model) {
@@ -117,9 +117,9 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 	case t.isImported:
 		t.raw, err = v.appendRaw(t.raw, t.columns[0].Datatype)
 	case t.isString:
-		begin := len(q.stringData)
+		start := len(q.stringData)
 		q.stringData, err = v.appendText(q.stringData, q.model.edition, t.isName)
-		t.spans = append(t.spans, span{begin, len(q.stringData)})
+		t.spans = append(t.spans, span{start, len(q.stringData)})
 	default:
 		var x float32
 		x, err = v.number(&q.model.markers)
@@ -222,7 +222,7 @@ func (q *Query) finish() error {
 		}
 		column := sparse.Resize(q.Records.Columns[t.first-m.signature.Numbers], t.count)
 		for i, s := range t.spans {
-			column[i] = values[s.begin:s.end]
+			column[i] = values[s.start:s.end]
 		}
 		q.Records.Columns[t.first-m.signature.Numbers] = column
 	}

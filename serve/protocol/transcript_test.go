@@ -36,7 +36,7 @@ func TestTranscripts(t *testing.T) {
 			Edition: edition.Newest, Features: []model.Feature{{Name: "age", Scale: 0.01}, {Name: "income", Scale: 1e-5, Missing: new(float32)}},
 			Categories: []string{"city", "hour(when)"}, Label: "approved", Classes: []string{"no", "yes"},
 		}),
-		"echo": New(&model.Signature{Inputs: echoed, Outputs: echoed}, nil),
+		"echo": New(&model.Signature{Inputs: echoPorts, Outputs: echoPorts}, nil),
 	}
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
@@ -63,8 +63,8 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// echoed are the inputs and outputs of an imported model that echoes its request.
-var echoed = []model.Port{
+// echoPorts are the inputs and outputs of an imported model that echoes its request.
+var echoPorts = []model.Port{
 	{Name: "x", Datatype: "FP32", Shape: []int64{3}}, {Name: "t", Datatype: "BYTES"}, {Name: "i", Datatype: "INT64"}, {Name: "b", Datatype: "BOOL"},
 }
 

@@ -9,7 +9,7 @@ import "slices"
 // decodeV1 reads a V1 predict request.
 func (q *Query) decodeV1(body []byte) error {
 	r := &q.reader
-	r.text, r.at, r.depth = body, 0, 0
+	r.text, r.pos, r.depth = body, 0, 0
 	if r.peek() != '{' {
 		return r.mustBe("the body", "an object")
 	}
@@ -67,10 +67,10 @@ func (q *Query) readColumn(name []byte) error {
 
 // peekWidth returns 2 if a list of lists is next, and otherwise 1. It consumes nothing.
 func (r *reader) peekWidth() int64 {
-	before := r.at
-	defer func() { r.at = before }()
+	start := r.pos
+	defer func() { r.pos = start }()
 	if r.peek() == '[' {
-		if r.at++; r.peek() == '[' {
+		if r.pos++; r.peek() == '[' {
 			return 2
 		}
 	}
@@ -81,7 +81,7 @@ func (r *reader) peekWidth() int64 {
 // values that all examples share.
 func (q *Query) decodeExamples(body []byte) error {
 	r, examples, context := &q.reader, -1, -1
-	r.text, r.at, r.depth = body, 0, 0
+	r.text, r.pos, r.depth = body, 0, 0
 	if m := q.model; m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses) {
 		return Errorf(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
 	}
@@ -89,9 +89,9 @@ func (q *Query) decodeExamples(body []byte) error {
 		next := r.peek()
 		switch {
 		case string(name) == "examples" && next == '[':
-			examples = r.at
+			examples = r.pos
 		case string(name) == "context" && next == '{':
-			context = r.at
+			context = r.pos
 		}
 		return r.skip()
 	})
@@ -104,23 +104,23 @@ func (q *Query) decodeExamples(body []byte) error {
 	if examples < 0 {
 		return Errorf(codeBadRequest, `the request needs "examples", a list of objects`)
 	}
-	r.at = examples
+	r.pos = examples
 	return q.readRows(context)
 }
 
 // readRows reads a list of records. context is the offset of an object whose members are added to each record, or -1.
 func (q *Query) readRows(context int) error {
 	r, rows := &q.reader, 0
-	named := make(map[string]*inputTensor) // nil for names that the model lacks
+	byName := make(map[string]*inputTensor) // nil for names that the model lacks
 	var inOrder []*inputTensor
 	return r.list(func() (err error) {
 		if rows++; r.peek() == '{' && !r.isBase64() {
-			member := func(name []byte) error { return q.readMember(named, name) }
+			member := func(name []byte) error { return q.readMember(byName, name) }
 			if err = r.object(member); err == nil && context >= 0 {
-				end := r.at
-				r.at = context
+				end := r.pos
+				r.pos = context
 				err = r.object(member)
-				r.at = end
+				r.pos = end
 			}
 		} else {
 			if inOrder == nil {
@@ -140,10 +140,10 @@ func (q *Query) readRows(context int) error {
 	})
 }
 
-// readMember reads one member of a record. named caches the tensors by name.
-func (q *Query) readMember(named map[string]*inputTensor, name []byte) (err error) {
+// readMember reads one member of a record. byName caches the tensors by name.
+func (q *Query) readMember(byName map[string]*inputTensor, name []byte) (err error) {
 	r := &q.reader
-	t, isKnown := named[string(name)]
+	t, isKnown := byName[string(name)]
 	if !isKnown {
 		width := int64(1)
 		if r.peek() == '[' {
@@ -154,7 +154,7 @@ func (q *Query) readMember(named map[string]*inputTensor, name []byte) (err erro
 				return err
 			}
 		}
-		named[string(name)] = t
+		byName[string(name)] = t
 	}
 	switch {
 	case t != nil:

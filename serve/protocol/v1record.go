@@ -8,7 +8,7 @@ import (
 
 // readRecord reads the next record's value for one input.
 func (q *Query) readRecord(t *inputTensor) error {
-	r, before := &q.reader, t.count*t.width
+	r, oldLen := &q.reader, t.count*t.width
 	t.count++
 	isList := r.peek() == '['
 	switch {
@@ -19,11 +19,11 @@ func (q *Query) readRecord(t *inputTensor) error {
 	case isList && t.isString && t.columns[0].Kind == model.KindList:
 		return q.readJoined(t)
 	case !isList && t.width == 1:
-		return q.readValue(t, before)
+		return q.readValue(t, oldLen)
 	case !isList:
 		return r.mustBe("each "+t.name, "a list of numbers")
 	}
-	n, err := q.readValues(t, before)
+	n, err := q.readValues(t, oldLen)
 	if err == nil && n != t.width {
 		err = Errorf(codeBadRequest, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
 	}
@@ -33,13 +33,13 @@ func (q *Query) readRecord(t *inputTensor) error {
 // readJoined reads a list of strings and joins them with "|", as in a data file.
 func (q *Query) readJoined(t *inputTensor) error {
 	const separator = '|'
-	r, begin := &q.reader, len(q.stringData)
+	r, start := &q.reader, len(q.stringData)
 	err := r.list(func() error {
 		v, err := r.value()
 		if err != nil {
 			return err
 		}
-		if len(q.stringData) > begin {
+		if len(q.stringData) > start {
 			q.stringData = append(q.stringData, separator)
 		}
 		if q.stringData, err = v.appendText(q.stringData, q.model.edition, false); err != nil {
@@ -47,15 +47,15 @@ func (q *Query) readJoined(t *inputTensor) error {
 		}
 		return nil
 	})
-	t.spans = append(t.spans, span{begin, len(q.stringData)})
+	t.spans = append(t.spans, span{start, len(q.stringData)})
 	return err
 }
 
 // isBase64 reports whether the next object is a binary value, {"b64": "…"}. It consumes nothing.
 func (r *reader) isBase64() bool {
-	before := r.at
-	defer func() { r.at = before }()
-	r.at++
+	before := r.pos
+	defer func() { r.pos = before }()
+	r.pos++
 	if r.peek() != '"' {
 		return false
 	}
@@ -111,14 +111,14 @@ func (q *Query) readImported(t *inputTensor) error {
 // peekShape returns the lengths of the next nested lists, following first elements to at most depth levels. It consumes
 // nothing.
 func (r *reader) peekShape(depth int) (shape []int64, err error) {
-	before := r.at
-	defer func() { r.at = before }()
+	before := r.pos
+	defer func() { r.pos = before }()
 	for r.peek() == '[' && len(shape) < depth {
-		first, n := r.at, int64(0)
+		start, n := r.pos, int64(0)
 		if err := r.list(func() error { n++; return r.skip() }); err != nil {
 			return nil, err
 		}
-		r.at, shape = first+1, append(shape, n)
+		r.pos, shape = start+1, append(shape, n)
 	}
 	return shape, nil
 }

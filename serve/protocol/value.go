@@ -17,10 +17,10 @@ import (
 // identically in every encoding (Y2).
 type value struct {
 	kind     kind
-	flag     bool
+	boolean  bool
 	text     []byte  // for kindString and kindDecimal
-	whole    uint64  // for kindInt; two's complement if negative
-	real     float64 // for kindFloat
+	intBits  uint64  // for kindInt; two's complement if negative
+	float    float64 // for kindFloat
 	bits     int     // for kindFloat
 	negative bool    // The integer is negative.
 }
@@ -37,7 +37,7 @@ const (
 	kindNested // a list or an object
 )
 
-func intValue(n int64) value { return value{kind: kindInt, whole: uint64(n), negative: n < 0} }
+func intValue(n int64) value { return value{kind: kindInt, intBits: uint64(n), negative: n < 0} }
 
 // String formats the value for an error message.
 func (v *value) String() string {
@@ -47,14 +47,14 @@ func (v *value) String() string {
 	case kindDecimal:
 		return fmt.Sprintf("%.40s", v.text)
 	case kindBool:
-		return strconv.FormatBool(v.flag)
+		return strconv.FormatBool(v.boolean)
 	case kindInt:
 		if v.negative {
-			return strconv.FormatInt(int64(v.whole), 10)
+			return strconv.FormatInt(int64(v.intBits), 10)
 		}
-		return strconv.FormatUint(v.whole, 10)
+		return strconv.FormatUint(v.intBits, 10)
 	case kindFloat:
-		return strconv.FormatFloat(v.real, 'g', -1, v.bits)
+		return strconv.FormatFloat(v.float, 'g', -1, v.bits)
 	case kindNested:
 		return "a list"
 	}
@@ -63,30 +63,30 @@ func (v *value) String() string {
 
 // number converts the value to a numeric feature: the nearest float32, or NaN if it is missing.
 func (v *value) number(markers *model.Markers) (float32, error) {
-	var wide float64
+	var widened float64
 	switch v.kind {
 	case kindMissing:
 		return float32(math.NaN()), nil
 	case kindBool:
-		if v.flag {
+		if v.boolean {
 			return 1, nil
 		}
 		return 0, nil
 	case kindInt:
 		if v.negative {
-			return float32(int64(v.whole)), nil
+			return float32(int64(v.intBits)), nil
 		}
-		return float32(v.whole), nil
+		return float32(v.intBits), nil
 	case kindFloat:
-		wide = v.real
+		widened = v.float
 	case kindString, kindDecimal:
 		text := strings.TrimSpace(string(v.text))
 		if v.kind == kindString && markers.Missing(text, true) {
 			return float32(math.NaN()), nil
 		}
 		var err error
-		if wide, err = strconv.ParseFloat(text, 32); errors.Is(err, strconv.ErrSyntax) {
-			wide, err = strconv.ParseFloat(model.Amount(text), 32)
+		if widened, err = strconv.ParseFloat(text, 32); errors.Is(err, strconv.ErrSyntax) {
+			widened, err = strconv.ParseFloat(model.Amount(text), 32)
 		}
 		if errors.Is(err, strconv.ErrRange) {
 			return 0, errRange(v)
@@ -100,8 +100,8 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 	case kindNested:
 		return 0, errNested
 	}
-	x := float32(wide)
-	if math.IsInf(float64(x), 0) && !math.IsInf(wide, 0) {
+	x := float32(widened)
+	if math.IsInf(float64(x), 0) && !math.IsInf(widened, 0) {
 		return 0, errRange(v)
 	}
 	return x, nil
@@ -126,19 +126,19 @@ func (v *value) appendText(b []byte, e edition.Edition, isName bool) ([]byte, er
 		}
 		return append(b, text...), nil
 	case kindBool:
-		return strconv.AppendBool(b, v.flag), nil
+		return strconv.AppendBool(b, v.boolean), nil
 	case kindInt:
 		if v.negative {
-			return strconv.AppendInt(b, int64(v.whole), 10), nil
+			return strconv.AppendInt(b, int64(v.intBits), 10), nil
 		}
-		return strconv.AppendUint(b, v.whole, 10), nil
+		return strconv.AppendUint(b, v.intBits, 10), nil
 	case kindFloat:
 		if isName {
-			if err := model.CheckFloatName(e, v.real, v.bits); err != nil {
+			if err := model.CheckFloatName(e, v.float, v.bits); err != nil {
 				return b, err
 			}
 		}
-		return model.AppendFloat(b, v.real, v.bits), nil
+		return model.AppendFloat(b, v.float, v.bits), nil
 	case kindNested:
 		return b, errNested
 	}
@@ -157,11 +157,11 @@ type datatype struct {
 
 // datatypes maps the protocol's names to datatypes.
 var datatypes = map[string]*datatype{
-	"BOOL":   {size: 1, read: func(b []byte) value { return value{kind: kindBool, flag: b[0] != 0} }},
-	"UINT8":  {size: 1, high: math.MaxUint8, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(b[0])} }},
-	"UINT16": {size: 2, high: math.MaxUint16, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(binary.LittleEndian.Uint16(b))} }},
-	"UINT32": {size: 4, high: math.MaxUint32, read: func(b []byte) value { return value{kind: kindInt, whole: uint64(binary.LittleEndian.Uint32(b))} }},
-	"UINT64": {size: 8, high: math.MaxUint64, read: func(b []byte) value { return value{kind: kindInt, whole: binary.LittleEndian.Uint64(b)} }},
+	"BOOL":   {size: 1, read: func(b []byte) value { return value{kind: kindBool, boolean: b[0] != 0} }},
+	"UINT8":  {size: 1, high: math.MaxUint8, read: func(b []byte) value { return value{kind: kindInt, intBits: uint64(b[0])} }},
+	"UINT16": {size: 2, high: math.MaxUint16, read: func(b []byte) value { return value{kind: kindInt, intBits: uint64(binary.LittleEndian.Uint16(b))} }},
+	"UINT32": {size: 4, high: math.MaxUint32, read: func(b []byte) value { return value{kind: kindInt, intBits: uint64(binary.LittleEndian.Uint32(b))} }},
+	"UINT64": {size: 8, high: math.MaxUint64, read: func(b []byte) value { return value{kind: kindInt, intBits: binary.LittleEndian.Uint64(b)} }},
 	"INT8":   {size: 1, low: math.MinInt8, high: math.MaxInt8, read: func(b []byte) value { return intValue(int64(int8(b[0]))) }},
 	"INT16":  {size: 2, low: math.MinInt16, high: math.MaxInt16, read: func(b []byte) value { return intValue(int64(int16(binary.LittleEndian.Uint16(b)))) }},
 	"INT32":  {size: 4, low: math.MinInt32, high: math.MaxInt32, read: func(b []byte) value { return intValue(int64(int32(binary.LittleEndian.Uint32(b)))) }},
@@ -169,18 +169,18 @@ var datatypes = map[string]*datatype{
 	"FP16":   {size: 2, bits: 16, read: func(b []byte) value { return halfValue(b, kernel.FromFloat16) }},
 	"BF16":   {size: 2, bits: 16, read: func(b []byte) value { return halfValue(b, kernel.FromBFloat16) }},
 	"FP32": {size: 4, bits: 32, read: func(b []byte) value {
-		return value{kind: kindFloat, bits: 32, real: float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))}
+		return value{kind: kindFloat, bits: 32, float: float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))}
 	}},
 	"FP64": {size: 8, bits: 64, read: func(b []byte) value {
-		return value{kind: kindFloat, bits: 64, real: math.Float64frombits(binary.LittleEndian.Uint64(b))}
+		return value{kind: kindFloat, bits: 64, float: math.Float64frombits(binary.LittleEndian.Uint64(b))}
 	}},
 	"BYTES": {},
 }
 
 func halfValue(b []byte, widen func(dst []float32, src []uint16)) value {
-	var wide [1]float32
-	widen(wide[:], []uint16{binary.LittleEndian.Uint16(b)})
-	return value{kind: kindFloat, bits: 32, real: float64(wide[0])}
+	var widened [1]float32
+	widen(widened[:], []uint16{binary.LittleEndian.Uint16(b)})
+	return value{kind: kindFloat, bits: 32, float: float64(widened[0])}
 }
 
 // appendRaw appends the value in the binary encoding of a datatype, for an imported model. It fails if the datatype
@@ -230,14 +230,14 @@ func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
 func (v *value) float64() (float64, error) {
 	switch v.kind {
 	case kindFloat:
-		return v.real, nil
+		return v.float, nil
 	case kindInt:
 		if v.negative {
-			return float64(int64(v.whole)), nil
+			return float64(int64(v.intBits)), nil
 		}
-		return float64(v.whole), nil
+		return float64(v.intBits), nil
 	case kindBool:
-		if v.flag {
+		if v.boolean {
 			return 1, nil
 		}
 		return 0, nil
@@ -255,9 +255,9 @@ func (v *value) float64() (float64, error) {
 func (v *value) integer() (n uint64, isMinus, ok bool) {
 	switch v.kind {
 	case kindInt:
-		return v.whole, v.negative, true
+		return v.intBits, v.negative, true
 	case kindBool:
-		if v.flag {
+		if v.boolean {
 			n = 1
 		}
 		return n, false, true

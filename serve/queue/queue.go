@@ -36,10 +36,10 @@ type Item[K comparable, T any] struct {
 }
 
 type flow[K comparable, T any] struct {
-	items   []*Item[K, T]
-	time    time.Duration // total cost of its items
-	spent   time.Duration // virtual finish time of its work; raised to the queue's virtual time when the flow becomes active
-	running int
+	items       []*Item[K, T]
+	time        time.Duration // total cost of its items
+	virtualTime time.Duration // virtual finish time of its work; raised to the queue's virtual time when the flow becomes active
+	running     int
 }
 
 // maxIdleFlows is the number of idle flows that are kept to avoid reallocating them.
@@ -103,7 +103,7 @@ func (q *Queue[K, T]) put(f *flow[K, T], item *Item[K, T]) {
 // activate advances an idle flow to the virtual time, so that it earns no credit for having been idle.
 func (q *Queue[K, T]) activate(f *flow[K, T]) {
 	if f.running == 0 {
-		f.spent = max(f.spent, q.now)
+		f.virtualTime = max(f.virtualTime, q.now)
 	}
 }
 
@@ -115,7 +115,7 @@ func (q *Queue[K, T]) flow(key K) *flow[K, T] {
 		return f
 	}
 	if len(q.flows) > 2*(len(q.waiting)+q.running)+64 {
-		maps.DeleteFunc(q.flows, func(_ K, f *flow[K, T]) bool { return len(f.items) == 0 && f.running == 0 && f.spent <= q.now })
+		maps.DeleteFunc(q.flows, func(_ K, f *flow[K, T]) bool { return len(f.items) == 0 && f.running == 0 && f.virtualTime <= q.now })
 	}
 	f = new(flow[K, T])
 	q.flows[key] = f
@@ -157,7 +157,7 @@ func (q *Queue[K, T]) Next(batch []*Item[K, T], count func(first *Item[K, T], wa
 	var next *flow[K, T]
 	n := 0
 	for _, f := range q.waiting {
-		if next != nil && f.spent >= next.spent {
+		if next != nil && f.virtualTime >= next.virtualTime {
 			continue
 		}
 		if c := count(f.items[0], len(f.items)); c > 0 {
@@ -167,10 +167,10 @@ func (q *Queue[K, T]) Next(batch []*Item[K, T], count func(first *Item[K, T], wa
 	if next == nil {
 		return nil
 	}
-	q.now = max(q.now, next.spent)
+	q.now = max(q.now, next.virtualTime)
 	batch = append(batch, next.items[:n]...)
 	for _, item := range batch {
-		next.spent += item.Cost
+		next.virtualTime += item.Cost
 	}
 	next.running++
 	q.running++
@@ -184,15 +184,15 @@ func (q *Queue[K, T]) Begin(key K, cost time.Duration) {
 	if len(f.items) == 0 {
 		q.activate(f)
 	}
-	f.spent += cost
+	f.virtualTime += cost
 	f.running++
 	q.running++
 }
 
 // Done completes one Next or Begin, and corrects the flow's spent time from the expected to the actual cost.
-func (q *Queue[K, T]) Done(key K, expected, took time.Duration) {
+func (q *Queue[K, T]) Done(key K, expected, actual time.Duration) {
 	f := q.flows[key]
-	f.spent += took - expected
+	f.virtualTime += actual - expected
 	f.running--
 	q.running--
 	if q.running == 0 && q.length == 0 {
@@ -202,7 +202,7 @@ func (q *Queue[K, T]) Done(key K, expected, took time.Duration) {
 			clear(q.flows)
 		}
 		for _, f := range q.flows {
-			f.spent = 0
+			f.virtualTime = 0
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 type item = queue.Item[string, int]
 
-func one(*item, int) int { return 1 }
+func takeOne(*item, int) int { return 1 }
 
 // simulate keeps all flows backlogged for some rounds, and returns the time that each received.
 func simulate(q *queue.Queue[string, int], costs map[string]time.Duration, rounds int) map[string]time.Duration {
@@ -21,7 +21,7 @@ func simulate(q *queue.Queue[string, int], costs map[string]time.Duration, round
 				q.Add(&item{Flow: key, Cost: time.Millisecond})
 			}
 		}
-		batch := q.Next(nil, one)
+		batch := q.Next(nil, takeOne)
 		key := batch[0].Flow
 		q.Done(key, batch[0].Cost, costs[key])
 		got[key] += costs[key]
@@ -50,7 +50,7 @@ func TestLightFlowAlternatesWithFlood(t *testing.T) {
 	}
 	for range 1000 {
 		flood()
-		q.Next(nil, one)
+		q.Next(nil, takeOne)
 		q.Done("flood", time.Millisecond, time.Millisecond)
 	}
 	turns := map[string]int{}
@@ -59,7 +59,7 @@ func TestLightFlowAlternatesWithFlood(t *testing.T) {
 		if q.LenOf("single") == 0 {
 			q.Add(&item{Flow: "single", Cost: time.Millisecond})
 		}
-		batch := q.Next(nil, one)
+		batch := q.Next(nil, takeOne)
 		turns[batch[0].Flow]++
 		q.Done(batch[0].Flow, time.Millisecond, time.Millisecond)
 	}

@@ -14,41 +14,41 @@ var ErrGap = errors.New("received an incremental update for an unknown version o
 // Merge applies an update, which is either a full table or a delta, and returns the new table. It does not modify
 // table, which is nil before the first update. The result is incomplete and must not be used while its More field is
 // set.
-func Merge(table, part *weirv1.Routes) (*weirv1.Routes, error) {
-	if part.GetSince() == 0 {
-		return part, nil
+func Merge(table, update *weirv1.Routes) (*weirv1.Routes, error) {
+	if update.GetSince() == 0 {
+		return update, nil
 	}
-	if part.Since != table.GetIndex() {
+	if update.Since != table.GetIndex() {
 		return nil, ErrGap
 	}
 	return &weirv1.Routes{
-		Index: part.Index, More: part.More,
-		Routes: mergeEntries(table.Routes, part.Routes, part.Gone.GetRoutes()),
-		Pools:  mergeEntries(table.Pools, part.Pools, part.Gone.GetPools()),
-		Models: mergeEntries(table.Models, part.Models, part.Gone.GetModels()),
-		Doors:  cmp.Or(part.Doors, table.Doors),
+		Index: update.Index, More: update.More,
+		Routes: mergeEntries(table.Routes, update.Routes, update.Gone.GetRoutes()),
+		Pools:  mergeEntries(table.Pools, update.Pools, update.Gone.GetPools()),
+		Models: mergeEntries(table.Models, update.Models, update.Gone.GetModels()),
+		Doors:  cmp.Or(update.Doors, table.Doors),
 	}, nil
 }
 
-// mergeEntries merges two sorted lists and omits the names in gone. An entry of fresh replaces a known one of the same
-// name.
-func mergeEntries[E entry](known, fresh []E, gone []string) []E {
-	if len(fresh)+len(gone) == 0 {
-		return known
+// mergeEntries merges two sorted lists and omits the names in removed. An entry of updated replaces an old one of the
+// same name.
+func mergeEntries[E entry](old, updated []E, removed []string) []E {
+	if len(updated)+len(removed) == 0 {
+		return old
 	}
-	list := make([]E, 0, len(known)+len(fresh))
-	for len(known)+len(fresh) > 0 {
-		switch order := compareHeads(known, fresh); {
+	list := make([]E, 0, len(old)+len(updated))
+	for len(old)+len(updated) > 0 {
+		switch order := compareHeads(old, updated); {
 		case order < 0:
-			if _, left := slices.BinarySearch(gone, known[0].GetName()); !left {
-				list = append(list, known[0])
+			if _, isRemoved := slices.BinarySearch(removed, old[0].GetName()); !isRemoved {
+				list = append(list, old[0])
 			}
-			known = known[1:]
+			old = old[1:]
 		case order == 0:
-			known = known[1:]
+			old = old[1:]
 		default:
-			list = append(list, fresh[0])
-			fresh = fresh[1:]
+			list = append(list, updated[0])
+			updated = updated[1:]
 		}
 	}
 	return list

@@ -27,8 +27,8 @@ func DedicatedPool(deployment string) string { return dedicatedPrefix + deployme
 
 const dedicatedPrefix = "deployment/"
 
-// OwnerOf is the inverse of DedicatedPool. own is false for a shared pool.
-func OwnerOf(pool string) (deployment string, own bool) {
+// OwnerOf is the inverse of DedicatedPool. dedicated is false for a shared pool.
+func OwnerOf(pool string) (deployment string, dedicated bool) {
 	return strings.CutPrefix(pool, dedicatedPrefix)
 }
 
@@ -225,8 +225,8 @@ func Ranked(name string, processes []*weirv1.ServingProcess) []*weirv1.ServingPr
 	}
 	slices.SortFunc(candidates, best)
 	for i := range candidates {
-		for _, before := range candidates[:i] {
-			if before.process.GetNode() == candidates[i].process.GetNode() {
+		for _, earlier := range candidates[:i] {
+			if earlier.process.GetNode() == candidates[i].process.GetNode() {
 				candidates[i].round++
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func served(model string, version uint64) *weirv1.ServedVersion {
+func servedVersion(model string, version uint64) *weirv1.ServedVersion {
 	return &weirv1.ServedVersion{Model: model, Version: version, Digest: fmt.Sprintf("%s%d", model, version)}
 }
 
@@ -20,14 +20,14 @@ func table() *weirv1.Routes {
 	return &weirv1.Routes{
 		Index: 7,
 		Routes: []*weirv1.Route{
-			{Name: "alone", Version: served("digits", 1), Pool: DedicatedPool("alone")},
-			{Name: "digits", Version: served("digits", 2), Trial: &weirv1.Trial{Version: served("other", 9)}, Pool: Shared},
+			{Name: "alone", Version: servedVersion("digits", 1), Pool: DedicatedPool("alone")},
+			{Name: "digits", Version: servedVersion("digits", 2), Trial: &weirv1.Trial{Version: servedVersion("other", 9)}, Pool: Shared},
 			{Name: "loading", Pool: Shared},
 		},
 		Pools: []*weirv1.Pool{{Name: DedicatedPool("alone")}, {Name: Shared, Processes: []*weirv1.ServingProcess{{TaskId: "pool/shared/1/serve/0/1"}}}},
 		Models: []*weirv1.ServedModel{
-			{Name: "digits", Versions: []*weirv1.ServedVersion{served("digits", 1), served("digits", 2), served("digits", 3)}, Aliases: map[string]uint64{"champion": 1}},
-			{Name: "kept", Versions: []*weirv1.ServedVersion{served("kept", 4)}},
+			{Name: "digits", Versions: []*weirv1.ServedVersion{servedVersion("digits", 1), servedVersion("digits", 2), servedVersion("digits", 3)}, Aliases: map[string]uint64{"champion": 1}},
+			{Name: "kept", Versions: []*weirv1.ServedVersion{servedVersion("kept", 4)}},
 		},
 	}
 }
@@ -118,8 +118,8 @@ func TestMergeAppliesDeltas(t *testing.T) {
 	}
 }
 
-func processes(nodes, each int) (list []*weirv1.ServingProcess) {
-	for i := range nodes * each {
+func processes(nodes, perNode int) (list []*weirv1.ServingProcess) {
+	for i := range nodes * perNode {
 		list = append(list, &weirv1.ServingProcess{TaskId: fmt.Sprintf("pool/shared/1/serve/%d/1", i), Node: fmt.Sprint("n", i%nodes)})
 	}
 	return list
@@ -151,11 +151,11 @@ func TestAddingAProcessMovesFewModels(t *testing.T) {
 	const models = 6000
 	for i := range models {
 		name := fmt.Sprint("model", i)
-		was, is := Holders(name, 1, before)[0], Holders(name, 1, after)[0]
-		if was.TaskId != is.TaskId {
+		oldHolder, newHolder := Holders(name, 1, before)[0], Holders(name, 1, after)[0]
+		if oldHolder.TaskId != newHolder.TaskId {
 			moved++
-			if is.TaskId != after[5].TaskId {
-				t.Fatalf("%s moved from %s to the existing process %s", name, was.TaskId, is.TaskId)
+			if newHolder.TaskId != after[5].TaskId {
+				t.Fatalf("%s moved from %s to the existing process %s", name, oldHolder.TaskId, newHolder.TaskId)
 			}
 		}
 	}
@@ -166,8 +166,8 @@ func TestAddingAProcessMovesFewModels(t *testing.T) {
 	successor[2].TaskId = "pool/shared/1/serve/2/7"
 	for i := range models {
 		name := fmt.Sprint("model", i)
-		if was, is := Holders(name, 1, before)[0], Holders(name, 1, successor)[0]; taskSlot(was.TaskId) != taskSlot(is.TaskId) {
-			t.Fatalf("%s moved from %s to %s when another process was replaced", name, was.TaskId, is.TaskId)
+		if oldHolder, newHolder := Holders(name, 1, before)[0], Holders(name, 1, successor)[0]; taskSlot(oldHolder.TaskId) != taskSlot(newHolder.TaskId) {
+			t.Fatalf("%s moved from %s to %s when another process was replaced", name, oldHolder.TaskId, newHolder.TaskId)
 		}
 	}
 }

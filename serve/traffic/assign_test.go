@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/wording"
 )
 
-func trial(id string, share uint32) *weirv1.Trial {
+func newRollout(id string, share uint32) *weirv1.Trial {
 	return &weirv1.Trial{Id: id, Share: share, Secret: []byte("a secret of " + id)}
 }
 
@@ -23,8 +23,8 @@ func TestRaisingShareOnlyMovesKeysToCandidate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		small := rapid.Uint32Range(0, FullShare).Draw(t, "small")
 		large := rapid.Uint32Range(small, FullShare).Draw(t, "large")
-		key := NewKey(trial("a", 0), rapid.String().Draw(t, "key"))
-		before, after := Assign(trial("a", small), key), Assign(trial("a", large), key)
+		key := NewKey(newRollout("a", 0), rapid.String().Draw(t, "key"))
+		before, after := Assign(newRollout("a", small), key), Assign(newRollout("a", large), key)
 		if before == Treatment && after == Control {
 			t.Fatalf("raising the share moved key %v to the current version", key)
 		}
@@ -34,25 +34,25 @@ func TestRaisingShareOnlyMovesKeysToCandidate(t *testing.T) {
 func TestKeysAreDistributedUniformly(t *testing.T) {
 	const users = 100_000
 	for _, share := range []uint32{0, 100, 5000, FullShare} {
-		here, both := 0, 0
+		inFirst, inBoth := 0, 0
 		for i := range users {
 			name := fmt.Sprintf("user-%d", i)
-			one, other := trial("one", share), trial("other", share)
+			one, other := newRollout("one", share), newRollout("other", share)
 			if Assign(one, NewKey(one, name)) == Treatment {
-				here++
+				inFirst++
 				if Assign(other, NewKey(other, name)) == Treatment {
-					both++
+					inBoth++
 				}
 			}
 		}
 		part := float64(share) / FullShare
 		// Allow five standard deviations of the binomial distribution.
-		if d := float64(here) - part*users; d*d > 25*users*part*(1-part) {
-			t.Errorf("a share of %v got %d of %d users", part, here, users)
+		if d := float64(inFirst) - part*users; d*d > 25*users*part*(1-part) {
+			t.Errorf("a share of %v got %d of %d users", part, inFirst, users)
 		}
 		// Assignments in different rollouts are independent.
-		if d := float64(both) - part*part*users; d*d > 25*users*part*part*(1-part*part) {
-			t.Errorf("with shares of %v, two rollouts have %d of %d users in common", part, both, users)
+		if d := float64(inBoth) - part*part*users; d*d > 25*users*part*part*(1-part*part) {
+			t.Errorf("with shares of %v, two rollouts have %d of %d users in common", part, inBoth, users)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestTokens(t *testing.T) {
 			Key:     Key{Hash: rapid.Uint64().Draw(t, "key"), Random: rapid.Bool().Draw(t, "random")},
 			Time:    time.UnixMicro(rapid.Int64Range(0, 1<<55).Draw(t, "time")).UTC(),
 		}
-		mine, other := trial("a", 1), trial("b", 1)
+		mine, other := newRollout("a", 1), newRollout("b", 1)
 		token := Sign(mine, p)
 		if got, err := Verify(mine, token); err != nil || got != p {
 			t.Fatalf("got %+v, %v, want %+v", got, err, p)
@@ -84,7 +84,7 @@ func TestTokens(t *testing.T) {
 		}
 	})
 	for _, text := range []string{"", "x", strings.Repeat("A", TokenLength), strings.Repeat("é", TokenLength/2)} {
-		if _, err := Verify(trial("a", 1), text); !errors.Is(err, ErrToken) {
+		if _, err := Verify(newRollout("a", 1), text); !errors.Is(err, ErrToken) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

@@ -76,12 +76,12 @@ func (c Canary) Test() Test {
 // statistically significant evidence, so one failure among few requests only delays the next stage.
 func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	waitReason := ""
-	for _, check := range []func(Canary, CanaryState) (broken, waiting string){checkErrors, checkTailLatency, checkMedianLatency, checkQuality} {
-		broken, waiting := check(c, s)
-		if broken != "" {
-			return Decision{Action: Rollback, Why: broken}
+	for _, check := range []func(Canary, CanaryState) (failure, pending string){checkErrors, checkTailLatency, checkMedianLatency, checkQuality} {
+		failure, pending := check(c, s)
+		if failure != "" {
+			return Decision{Action: Rollback, Why: failure}
 		}
-		waitReason = cmp.Or(waitReason, waiting)
+		waitReason = cmp.Or(waitReason, pending)
 	}
 	elapsed := now.Sub(s.Since)
 	switch {
@@ -90,7 +90,7 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	case elapsed < c.Pause.Duration():
 		waitReason = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - elapsed).Round(time.Second))
 	}
-	share := percent(float64(s.Share) / FullShare)
+	share := formatPercent(float64(s.Share) / FullShare)
 	if waitReason != "" {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate gets %s of requests: %s.", share, waitReason)}
 	}
@@ -103,11 +103,11 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	if c.Metric != "" && Share(next) == FullShare && s.Share < FullShare && !s.Verdict.Interval {
 		return Decision{Action: Continue, Why: fmt.Sprintf("The candidate stays at %s of requests until there is enough feedback on %s.", share, c.Metric)}
 	}
-	good := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.total()), share)
+	summary := fmt.Sprintf("%s requests at %s passed all checks", humanize.Count(s.Treatment.total()), share)
 	if i >= 0 {
-		return Decision{Action: Advance, Share: Share(next), Why: fmt.Sprintf("The candidate advances to %s of requests: %s.", percent(next), good)}
+		return Decision{Action: Advance, Share: Share(next), Why: fmt.Sprintf("The candidate advances to %s of requests: %s.", formatPercent(next), summary)}
 	}
-	return Decision{Action: Promote, Why: fmt.Sprintf("The candidate is promoted: %s.", good)}
+	return Decision{Action: Promote, Why: fmt.Sprintf("The candidate is promoted: %s.", summary)}
 }
 
 // guardErrors is how far any candidate's error rate may exceed the current version's.
@@ -116,35 +116,35 @@ const guardErrors = 0.05
 // Guard rolls back a rollout that has no canary checks if the candidate's error rate is significantly above the current
 // version's by more than guardErrors. Failed requests harm clients and yield no feedback.
 func Guard(s CanaryState) Decision {
-	broken, _ := checkErrors(Canary{Errors: guardErrors}, s)
-	if broken == "" {
+	failure, _ := checkErrors(Canary{Errors: guardErrors}, s)
+	if failure == "" {
 		return Decision{Action: Continue}
 	}
-	return Decision{Action: Rollback, Why: broken}
+	return Decision{Action: Rollback, Why: failure}
 }
 
 // checkErrors compares error rates. Like the other checks, it returns a reason to roll back if the limit is
 // significantly exceeded, or a reason to wait if it is exceeded but not significantly.
-func checkErrors(c Canary, s CanaryState) (broken, waiting string) {
+func checkErrors(c Canary, s CanaryState) (failure, pending string) {
 	n, failed := s.Treatment.total(), s.Treatment.Failed
 	if failed == 0 {
 		return "", ""
 	}
-	before := rate(s.Control.Failed, s.Control.total())
-	description := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), percent(rate(failed, n)), percent(before))
+	baseline := rate(s.Control.Failed, s.Control.total())
+	description := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), formatPercent(rate(failed, n)), formatPercent(baseline))
 	if excessEvidence(failed, n, highRate(s.Control.Failed, s.Control.total())+c.Errors) > 1/canaryAlpha {
 		return fmt.Sprintf("Too many errors: %s.", description), ""
 	}
-	if rate(failed, n) > before+c.Errors {
+	if rate(failed, n) > baseline+c.Errors {
 		return "", description
 	}
 	return "", ""
 }
 
-func checkTailLatency(c Canary, s CanaryState) (broken, waiting string) {
+func checkTailLatency(c Canary, s CanaryState) (failure, pending string) {
 	limit, reason := c.Latency.Duration(), "the limit"
-	if before := s.Control.Times.Quantile(1 - tailFraction); c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
-		relative := max(time.Duration(float64(before)*c.Slower), before+minLatencyIncrease)
+	if baseline := s.Control.Times.Quantile(1 - tailFraction); c.Slower > 0 && s.Control.Times.Count() >= uint64(c.Requests) {
+		relative := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
 		if limit == 0 || relative < limit {
 			limit, reason = relative, fmt.Sprintf("%.3g times the current version's p99", c.Slower)
 		}
@@ -152,12 +152,12 @@ func checkTailLatency(c Canary, s CanaryState) (broken, waiting string) {
 	if limit == 0 {
 		return "", ""
 	}
-	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
-	if excessEvidence(late, n, 2*tailFraction) > 1/canaryAlpha {
+	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
+	if excessEvidence(numSlow, n, 2*tailFraction) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", description), ""
 	}
-	if rate(late, n) > tailFraction {
+	if rate(numSlow, n) > tailFraction {
 		return "", description
 	}
 	return "", ""
@@ -165,24 +165,24 @@ func checkTailLatency(c Canary, s CanaryState) (broken, waiting string) {
 
 // checkMedianLatency compares p50 latencies. A candidate that saturates the CPUs also raises the current version's p99,
 // and so would pass the p99 check.
-func checkMedianLatency(c Canary, s CanaryState) (broken, waiting string) {
+func checkMedianLatency(c Canary, s CanaryState) (failure, pending string) {
 	if c.Slower == 0 || s.Control.Times.Count() < uint64(c.Requests) {
 		return "", ""
 	}
-	before := s.Control.Times.Quantile(0.5)
-	limit := max(time.Duration(float64(before)*c.Slower), before+minLatencyIncrease)
-	n, late := s.Treatment.Times.Count(), s.Treatment.Times.over(limit)
-	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(late), humanize.Count(n), limit.Round(10*time.Microsecond), before.Round(10*time.Microsecond))
-	if excessEvidence(late, n, 0.5) > 1/canaryAlpha {
+	baseline := s.Control.Times.Quantile(0.5)
+	limit := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
+	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), baseline.Round(10*time.Microsecond))
+	if excessEvidence(numSlow, n, 0.5) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", description), ""
 	}
-	if rate(late, n) > 0.5 {
+	if rate(numSlow, n) > 0.5 {
 		return "", description
 	}
 	return "", ""
 }
 
-func checkQuality(c Canary, s CanaryState) (broken, waiting string) {
+func checkQuality(c Canary, s CanaryState) (failure, pending string) {
 	if c.Metric != "" && s.Verdict == nil {
 		return "", "the feedback on " + c.Metric + " has not been read yet"
 	}
@@ -190,14 +190,14 @@ func checkQuality(c Canary, s CanaryState) (broken, waiting string) {
 		return "", ""
 	}
 	v := s.Verdict
-	best, worse := v.High, -1.0 // the upper bound of the improvement, and the sign of a regression
+	upperBound, regressionSign := v.High, -1.0 // the upper bound of the improvement, and the sign of a regression
 	if c.Goal == GoalLower {
-		best, worse = -v.Low, 1
+		upperBound, regressionSign = -v.Low, 1
 	}
 	switch {
-	case v.Interval && best < -c.Worse:
+	case v.Interval && upperBound < -c.Worse:
 		return v.Text, ""
-	case v.Winsorized != nil && !v.Interval, v.uncappedExceeds(worse, c.Worse, significantScore):
+	case v.Winsorized != nil && !v.Interval, v.uncappedExceeds(regressionSign, c.Worse, significantScore):
 		return "", "the extreme values of " + c.Metric + " make the capped and uncapped means disagree"
 	}
 	return "", ""

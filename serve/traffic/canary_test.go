@@ -28,12 +28,12 @@ func (v version) serve(r *rand.Rand, o *Observed) {
 }
 
 // runCanary simulates a canary at the given request rate until it ends. It returns the decisions and the elapsed time.
-func runCanary(seed uint64, c Canary, old, new version, persecond int) (steps []Decision, took time.Duration) {
+func runCanary(seed uint64, c Canary, old, new version, perSecond int) (steps []Decision, elapsed time.Duration) {
 	r := rand.New(rand.NewPCG(seed, 3))
-	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	s := CanaryState{Share: Share(c.Steps[0]), Since: begin}
-	for now := begin; ; now = now.Add(time.Second) {
-		for range persecond {
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	s := CanaryState{Share: Share(c.Steps[0]), Since: start}
+	for now := start; ; now = now.Add(time.Second) {
+		for range perSecond {
 			if r.IntN(FullShare) < int(s.Share) {
 				new.serve(r, &s.Treatment)
 			} else {
@@ -45,10 +45,10 @@ func runCanary(seed uint64, c Canary, old, new version, persecond int) (steps []
 			steps = append(steps, d)
 			s = CanaryState{Share: d.Share, Since: now}
 		case Promote, Rollback:
-			return append(steps, d), now.Sub(begin)
+			return append(steps, d), now.Sub(start)
 		}
-		if now.Sub(begin) > 24*time.Hour {
-			return steps, now.Sub(begin)
+		if now.Sub(start) > 24*time.Hour {
+			return steps, now.Sub(start)
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestCanaries(t *testing.T) {
 		new    version
 		want   Action
 		within time.Duration
-		why    string
+		reason string
 	}{
 		{"an equal version is promoted", good, Promote, 32 * time.Minute, "The candidate is promoted: "},
 		{"constant errors roll back immediately", version{errors: 1}, Rollback, 30 * time.Second, "Too many errors: "},
@@ -72,11 +72,11 @@ func TestCanaries(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			runs, wrong := numRuns(20, 500), 0
 			for seed := range runs {
-				steps, took := runCanary(uint64(seed), DefaultCanary(), good, c.new, 200)
+				steps, elapsed := runCanary(uint64(seed), DefaultCanary(), good, c.new, 200)
 				last := steps[len(steps)-1]
-				if last.Action != c.want || took > c.within || !strings.HasPrefix(last.Why, c.why) {
+				if last.Action != c.want || elapsed > c.within || !strings.HasPrefix(last.Why, c.reason) {
 					wrong++
-					t.Logf("seed %d: after %s %s", seed, took, last.Why)
+					t.Logf("seed %d: after %s %s", seed, elapsed, last.Why)
 				}
 			}
 			if wrong > runs/50 {
@@ -99,19 +99,19 @@ func TestCanarySteps(t *testing.T) {
 
 // A canary with no failed check still waits for enough requests, time and evidence.
 func TestCanaryWaits(t *testing.T) {
-	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
-		name   string
-		state  CanaryState
-		lasted time.Duration
-		want   string
+		name    string
+		state   CanaryState
+		elapsed time.Duration
+		want    string
 	}{
 		{"for requests", CanaryState{Treatment: Observed{Answered: 12}}, time.Hour, "The candidate gets 10% of requests: it has served 12 of the 100 requests that each step requires."},
 		{"for time", CanaryState{Treatment: Observed{Answered: 1200}}, 4 * time.Minute, "The candidate gets 10% of requests: the next step starts in 6m0s."},
 		{"for certainty", CanaryState{Treatment: Observed{Answered: 97, Failed: 3}, Control: Observed{Answered: 900}}, time.Hour, "The candidate gets 10% of requests: 3 of the candidate's 100 requests failed (3%), compared with 0% for the current version."},
 	} {
-		c.state.Share, c.state.Since = 1000, begin
-		if d := DecideCanary(DefaultCanary(), c.state, begin.Add(c.lasted)); d.Action != Continue || d.Why != c.want {
+		c.state.Share, c.state.Since = 1000, start
+		if d := DecideCanary(DefaultCanary(), c.state, start.Add(c.elapsed)); d.Action != Continue || d.Why != c.want {
 			t.Errorf("%s: %+v", c.name, d)
 		}
 	}
@@ -139,7 +139,7 @@ func TestCanaryEvaluatesFeedback(t *testing.T) {
 
 // A canary with a metric does not get all traffic until there is enough feedback.
 func TestCanaryWaitsForFeedback(t *testing.T) {
-	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, q := range []struct {
 		steps []float64
 		share float64
@@ -156,8 +156,8 @@ func TestCanaryWaitsForFeedback(t *testing.T) {
 		c := DefaultCanary()
 		c.Metric, c.Steps = "clicked", q.steps
 		v := Evaluate(c.Test(), Share(q.share), q.sums)
-		s := CanaryState{Share: Share(q.share), Since: begin, Treatment: Observed{Answered: 1000}, Verdict: &v}
-		if d := DecideCanary(c, s, begin.Add(time.Hour)); d.Action != q.want {
+		s := CanaryState{Share: Share(q.share), Since: start, Treatment: Observed{Answered: 1000}, Verdict: &v}
+		if d := DecideCanary(c, s, start.Add(time.Hour)); d.Action != q.want {
 			t.Errorf("steps %v at %v with %d keys: %+v", q.steps, q.share, q.sums.Control.Keys, d)
 		}
 	}
@@ -197,8 +197,8 @@ func TestTimes(t *testing.T) {
 		if d >= 128*time.Microsecond && d < time.Minute && (q <= d || q > d*5/4+time.Microsecond) || d < 128*time.Microsecond && q != 128*time.Microsecond {
 			t.Errorf("%s counts as %s", d, q)
 		}
-		if times.over(d) != 0 || d > time.Millisecond && d < time.Minute && times.over(d*3/4) != 1 {
-			t.Errorf("%s: %d requests above it, and %d above three quarters of it", d, times.over(d), times.over(d*3/4))
+		if times.countAbove(d) != 0 || d > time.Millisecond && d < time.Minute && times.countAbove(d*3/4) != 1 {
+			t.Errorf("%s: %d requests above it, and %d above three quarters of it", d, times.countAbove(d), times.countAbove(d*3/4))
 		}
 	}
 }

@@ -15,20 +15,20 @@ type Differences struct {
 	Text string                  `json:"text"`
 }
 
-// AddCompared adds more to sums.
-func AddCompared(sums, more *weirv1.AnswersCompared) {
-	sums.Requests += more.GetRequests()
-	sums.Records += more.GetRecords()
-	sums.Failed += more.GetFailed()
-	sums.Classes += more.GetClasses()
-	sums.Same += more.GetSame()
-	sums.Scores += more.GetScores()
-	sums.Distance += more.GetDistance()
-	sums.Shift += more.GetShift()
-	sums.Largest = max(sums.Largest, more.GetLargest())
-	sums.Passed += more.GetPassed()
-	sums.ControlTimes = addTimes(sums.ControlTimes, more.GetControlTimes())
-	sums.TreatmentTimes = addTimes(sums.TreatmentTimes, more.GetTreatmentTimes())
+// AddCompared adds other to sums.
+func AddCompared(sums, other *weirv1.AnswersCompared) {
+	sums.Requests += other.GetRequests()
+	sums.Records += other.GetRecords()
+	sums.Failed += other.GetFailed()
+	sums.Classes += other.GetClasses()
+	sums.Same += other.GetSame()
+	sums.Scores += other.GetScores()
+	sums.Distance += other.GetDistance()
+	sums.Shift += other.GetShift()
+	sums.Largest = max(sums.Largest, other.GetLargest())
+	sums.Passed += other.GetPassed()
+	sums.ControlTimes = addTimes(sums.ControlTimes, other.GetControlTimes())
+	sums.TreatmentTimes = addTimes(sums.TreatmentTimes, other.GetTreatmentTimes())
 }
 
 func addTimes(a, b []uint64) []uint64 {
@@ -50,7 +50,7 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 	}
 	d.Text = fmt.Sprintf("Both versions served %s requests.", humanize.Count(sums.Requests))
 	if sums.Classes > 0 {
-		d.Text += fmt.Sprintf(" The predicted class matches for %s of records.", percent(rate(sums.Same, sums.Classes)))
+		d.Text += fmt.Sprintf(" The predicted class matches for %s of records.", formatPercent(rate(sums.Same, sums.Classes)))
 	}
 	if sums.Scores > 0 {
 		n := float64(sums.Scores)

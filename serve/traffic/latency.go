@@ -55,18 +55,18 @@ func (t *Times) Quantile(q float64) time.Duration {
 	if total == 0 {
 		return 0
 	}
-	var below uint64
+	var cumulative uint64
 	for i, n := range t {
-		below += n
-		if float64(below) >= q*float64(total) {
+		cumulative += n
+		if float64(cumulative) >= q*float64(total) {
 			return timesBound(i)
 		}
 	}
 	return timesBound(timesLength - 1)
 }
 
-// over returns the number of requests in the buckets entirely above limit.
-func (t *Times) over(limit time.Duration) (n uint64) {
+// countAbove returns the number of requests in the buckets entirely above limit.
+func (t *Times) countAbove(limit time.Duration) (n uint64) {
 	for _, c := range t[TimesIndex(limit)+1:] {
 		n += c
 	}

@@ -33,18 +33,18 @@ func AddRejection(list []*weirv1.Rejection, status uint32, message string, reque
 	if len(list) <= maxRejections {
 		return list
 	}
-	rarest := slices.MinFunc(list, byRequests).Requests
+	minCount := slices.MinFunc(list, byRequests).Requests
 	for _, r := range list {
-		r.Requests -= rarest
+		r.Requests -= minCount
 	}
 	// Only one entry is removed, so an example remains even if all messages differ.
 	i := slices.IndexFunc(list, func(r *weirv1.Rejection) bool { return r.Requests == 0 })
 	return slices.Delete(list, i, i+1)
 }
 
-// MergeRejections adds the counts of more to list. The result shares no entries with more.
-func MergeRejections(list, more []*weirv1.Rejection) []*weirv1.Rejection {
-	for _, r := range more {
+// MergeRejections adds the counts of other to list. The result shares no entries with other.
+func MergeRejections(list, other []*weirv1.Rejection) []*weirv1.Rejection {
+	for _, r := range other {
 		list = AddRejection(list, r.GetStatus(), r.GetMessage(), r.GetRequests())
 	}
 	return list

@@ -50,17 +50,17 @@ type Scaler struct {
 	// queued.
 	throughput      float64
 	recommendations []recommendation // recent recommendations, oldest first
-	hold            time.Duration
-	// lowered is the time of the last scale-down, and before is the replica count that preceded it.
-	lowered time.Time
-	before  uint32
-	// started is the time of the first period, changed that of the last change to hold, and raised that of the last
-	// scale-up.
-	started, changed, raised time.Time
+	holdTime        time.Duration
+	// scaledDownAt is the time of the last scale-down, and beforeScaleDown is the replica count that preceded it.
+	scaledDownAt    time.Time
+	beforeScaleDown uint32
+	// startedAt is the time of the first period, holdChangedAt that of the last change to holdTime, and scaledUpAt that
+	// of the last scale-up.
+	startedAt, holdChangedAt, scaledUpAt time.Time
 }
 
 type recommendation struct {
-	at       time.Time
+	time     time.Time
 	replicas uint32
 }
 
@@ -68,68 +68,68 @@ type recommendation struct {
 // explain.
 type movingAverage float64
 
-func (m *movingAverage) update(x, noise, part float64) {
+func (m *movingAverage) update(x, noise, weight float64) {
 	if math.Abs(x-float64(*m)) > 4*noise {
-		part = 1
+		weight = 1
 	}
-	*m += (movingAverage(x) - *m) * movingAverage(part)
+	*m += (movingAverage(x) - *m) * movingAverage(weight)
 }
 
 // Decide returns the desired number of replicas, with a reason if that differs from replicas. Call it about once per
 // second.
-func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (wanted uint32, why string) {
-	if s.started.IsZero() {
-		s.started, s.changed, s.hold = now, now, minHold
+func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (desired uint32, reason string) {
+	if s.startedAt.IsZero() {
+		s.startedAt, s.holdChangedAt, s.holdTime = now, now, minHold
 	}
 	if d.Busy == 0 { // Processes of the first release do not report this. They compute one request at a time.
 		d.Busy = min(d.Working, float64(replicas))
 	}
-	s.learn(replicas, d, now)
+	s.updateEstimates(replicas, d, now)
 	load := s.load(d)
 	needed := s.replicasFor(r, load)
-	if d.idle() {
+	if d.isIdle() {
 		needed = r.Min
 	}
-	hold := max(s.hold, time.Duration(10*float64(s.cost)*float64(time.Second)))
-	for len(s.recommendations) > 0 && now.Sub(s.recommendations[0].at) >= hold {
+	hold := max(s.holdTime, time.Duration(10*float64(s.cost)*float64(time.Second)))
+	for len(s.recommendations) > 0 && now.Sub(s.recommendations[0].time) >= hold {
 		s.recommendations = s.recommendations[1:]
 	}
 	s.recommendations = append(s.recommendations, recommendation{now, needed})
-	if s.hold > minHold && now.Sub(s.changed) > 2*maxHold {
-		s.hold, s.changed = s.hold/2, now
+	if s.holdTime > minHold && now.Sub(s.holdChangedAt) > 2*maxHold {
+		s.holdTime, s.holdChangedAt = s.holdTime/2, now
 	}
 	if needed > replicas && (replicas < max(r.Min, 1) || load > scaleUpLoad*float64(replicas)) {
-		if needed <= s.before && now.Sub(s.lowered) < max(flapWindow, 2*s.hold) {
-			s.hold, s.changed, s.before = min(2*s.hold, maxHold), now, 0
+		if needed <= s.beforeScaleDown && now.Sub(s.scaledDownAt) < max(flapWindow, 2*s.holdTime) {
+			s.holdTime, s.holdChangedAt, s.beforeScaleDown = min(2*s.holdTime, maxHold), now, 0
 		}
-		s.raised = now
+		s.scaledUpAt = now
 		if replicas == 0 {
 			return needed, "a request arrived"
 		}
 		return needed, s.describeLoad(d)
 	}
-	most := needed
+	peak := needed
 	for _, n := range s.recommendations {
-		most = max(most, n.replicas)
+		peak = max(peak, n.replicas)
 	}
 	switch {
 	case replicas > r.Max:
 		return r.Max, fmt.Sprintf("the maximum is %d", r.Max)
-	case most >= replicas || now.Sub(s.started) < hold || now.Sub(s.raised) < 2*startTime:
+	case peak >= replicas || now.Sub(s.startedAt) < hold || now.Sub(s.scaledUpAt) < 2*startTime:
 		return replicas, ""
 	}
-	if now.Sub(s.lowered) > flapWindow {
-		s.before = 0
+	if now.Sub(s.scaledDownAt) > flapWindow {
+		s.beforeScaleDown = 0
 	}
-	s.before, s.lowered = max(s.before, replicas), now
-	if most == 0 {
+	s.beforeScaleDown, s.scaledDownAt = max(s.beforeScaleDown, replicas), now
+	if peak == 0 {
 		return 0, fmt.Sprintf("no requests for %s", hold)
 	}
-	return most, fmt.Sprintf("a replica count of %d would have been enough for the last %s", most, hold)
+	return peak, fmt.Sprintf("a replica count of %d would have been enough for the last %s", peak, hold)
 }
 
-// learn updates the estimates of the arrival rate, the service time and the throughput per replica.
-func (s *Scaler) learn(replicas uint32, d Demand, now time.Time) {
+// updateEstimates updates the estimates of the arrival rate, the service time and the throughput per replica.
+func (s *Scaler) updateEstimates(replicas uint32, d Demand, now time.Time) {
 	seconds := max(d.Period.Seconds(), 0.001)
 	arrived := float64(d.Arrived)
 	// Slow requests arrive rarely, so their rate is averaged over a longer time.
@@ -142,8 +142,8 @@ func (s *Scaler) learn(replicas uint32, d Demand, now time.Time) {
 	throughput := float64(d.Answered) / seconds / float64(replicas)
 	hadToWait := d.queue() > d.Busy+float64(replicas)
 	switch {
-	case now.Sub(s.lowered) <= startTime: // Replicas that are shutting down served some of these requests.
-	case throughput > s.throughput, hadToWait && now.Sub(s.raised) > startTime:
+	case now.Sub(s.scaledDownAt) <= startTime: // Replicas that are shutting down served some of these requests.
+	case throughput > s.throughput, hadToWait && now.Sub(s.scaledUpAt) > startTime:
 		s.throughput = throughput
 	}
 }
@@ -168,8 +168,8 @@ func (s *Scaler) replicasFor(r Range, load float64) uint32 {
 	return min(max(uint32(min(math.Ceil(load/targetLoad), 1e6)), r.Min, 1), r.Max)
 }
 
-// idle reports whether no request arrived, completed or is pending.
-func (d Demand) idle() bool { return d.Arrived+d.Answered == 0 && d.Waiting+d.Working == 0 }
+// isIdle reports whether no request arrived, completed or is pending.
+func (d Demand) isIdle() bool { return d.Arrived+d.Answered == 0 && d.Waiting+d.Working == 0 }
 
 // queue returns the number of requests waiting at gateways and processes.
 func (d Demand) queue() float64 { return d.Waiting + max(d.Working-d.Busy, 0) }

@@ -20,32 +20,32 @@ type fleet struct {
 	replicas    []*replica
 	held        []int // arrival times of the requests that wait at the gateway
 
-	arrived, completed, slowest int
+	arrived, completed, maxLatency int
 }
 
 type replica struct {
-	ready int
-	work  []span
-	queue []int // arrival times
-	until int   // when it stops accepting requests; 0 for never
+	ready  int
+	work   []span
+	queue  []int // arrival times
+	stopAt int   // when it stops accepting requests; 0 for never
 }
 
-func (r *replica) accepts(now int) bool { return r.until == 0 || now < r.until }
+func (r *replica) accepts(now int) bool { return r.stopAt == 0 || now < r.stopAt }
 
 // span is the start and end time of a request's computation.
-type span struct{ begin, end int }
+type span struct{ start, end int }
 
-func (f *fleet) scale(now, wanted int) {
+func (f *fleet) scale(now, desired int) {
 	n := 0
 	for _, r := range f.replicas {
-		if r.until > 0 {
+		if r.stopAt > 0 {
 			continue
 		}
-		if n++; n > wanted {
-			r.until = now + f.start // Gateways learn of removals with the same delay as of additions.
+		if n++; n > desired {
+			r.stopAt = now + f.start // Gateways learn of removals with the same delay as of additions.
 		}
 	}
-	for ; n < wanted; n++ {
+	for ; n < desired; n++ {
 		f.replicas = append(f.replicas, &replica{ready: now + f.start})
 	}
 }
@@ -81,7 +81,7 @@ func (f *fleet) step(now int, working, busy *int) {
 				running = append(running, w)
 			} else {
 				f.completed++
-				*busy += w.end - w.begin
+				*busy += w.end - w.start
 			}
 		}
 		r.work = running
@@ -90,7 +90,7 @@ func (f *fleet) step(now int, working, busy *int) {
 			if f.serial && len(r.work) > 0 {
 				end = r.work[len(r.work)-1].end + f.cost
 			}
-			f.slowest = max(f.slowest, end-r.queue[0])
+			f.maxLatency = max(f.maxLatency, end-r.queue[0])
 			r.work, r.queue = append(r.work, span{now, end}), r.queue[1:]
 		}
 		*working += len(r.work) + len(r.queue)
@@ -128,9 +128,9 @@ func runScaler(seed uint64, f fleet, bounds Range, load []float64) history {
 	h.start, f.start = 0, h.start
 	h.scale(0, int(replicas))
 	h.start = f.start
-	begin := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, rate := range load {
-		arrived, served, working, busy, waiting := h.arrived, h.completed, 0, 0, 0
+		arrived, served, working, busy, pending := h.arrived, h.completed, 0, 0, 0
 		for range 1000 {
 			now++
 			for range poisson(r, rate/1000) {
@@ -138,19 +138,19 @@ func runScaler(seed uint64, f fleet, bounds Range, load []float64) history {
 				h.held = append(h.held, now)
 			}
 			h.step(now, &working, &busy)
-			waiting += len(h.held)
+			pending += len(h.held)
 		}
-		wanted, why := s.Decide(bounds, replicas, Demand{
-			Period: time.Second, Waiting: float64(waiting) / 1000, Working: float64(working) / 1000, Busy: float64(busy) / 1000,
+		desired, reason := s.Decide(bounds, replicas, Demand{
+			Period: time.Second, Waiting: float64(pending) / 1000, Working: float64(working) / 1000, Busy: float64(busy) / 1000,
 			Arrived: uint64(h.arrived - arrived), Answered: uint64(h.completed - served),
-		}, begin.Add(time.Duration(now)*time.Millisecond))
-		if (wanted != replicas) != (why != "") || wanted < bounds.Min || wanted > bounds.Max {
-			panic(fmt.Sprintf("from %d to %d: %q", replicas, wanted, why))
+		}, start.Add(time.Duration(now)*time.Millisecond))
+		if (desired != replicas) != (reason != "") || desired < bounds.Min || desired > bounds.Max {
+			panic(fmt.Sprintf("from %d to %d: %q", replicas, desired, reason))
 		}
-		if wanted != replicas {
+		if desired != replicas {
 			h.changes++
-			replicas = wanted
-			h.scale(now, int(wanted))
+			replicas = desired
+			h.scale(now, int(desired))
 		}
 		h.replicas = append(h.replicas, int(replicas))
 	}
@@ -176,7 +176,7 @@ func seconds(pairs ...float64) (load []float64) {
 	return load
 }
 
-func wave(length, period int, low, high float64) (load []float64) {
+func loadWave(length, period int, low, high float64) (load []float64) {
 	for i := range length {
 		load = append(load, low+(high-low)*(1-math.Cos(2*math.Pi*float64(i)/float64(period)))/2)
 	}
@@ -199,8 +199,8 @@ func TestReplicasFollowTheLoad(t *testing.T) {
 		if n := h.replicas[60+4]; n != 0 {
 			t.Errorf("seed %d: %d replicas 5 s after the last request", seed, n)
 		}
-		if h.completed != h.arrived || h.slowest > 3000 {
-			t.Errorf("seed %d: %d of %d requests completed, and the slowest took %d ms", seed, h.completed, h.arrived, h.slowest)
+		if h.completed != h.arrived || h.maxLatency > 3000 {
+			t.Errorf("seed %d: %d of %d requests completed, and the slowest took %d ms", seed, h.completed, h.arrived, h.maxLatency)
 		}
 		if h.changes > 10 {
 			t.Errorf("seed %d: the number changed %d times: %v", seed, h.changes, &h)
@@ -211,26 +211,26 @@ func TestReplicasFollowTheLoad(t *testing.T) {
 // Under long-running loads, the number of scaling events, the worst latency and the mean replica count stay bounded.
 func TestScalerDoesNotFlap(t *testing.T) {
 	batches := fleet{cost: 20, concurrency: 16, start: 300}
-	taking := fleet{cost: 20, concurrency: 2, serial: true, start: 300}
+	serialized := fleet{cost: 20, concurrency: 2, serial: true, start: 300}
 	slow := fleet{cost: 2000, concurrency: 1, start: 1000}
 	for _, c := range []struct {
-		name    string
-		fleet   fleet
-		bounds  Range
-		load    []float64
-		changes int // at most
-		slowest int // ms
-		mean    float64
+		name       string
+		fleet      fleet
+		bounds     Range
+		load       []float64
+		changes    int // at most
+		maxLatency int // ms
+		mean       float64
 	}{
 		{"steady, between one and two replicas", twentyMS, Range{1, 8}, seconds(1200, 38), 8, 1500, 2},
 		{"steady, between three and four", twentyMS, Range{1, 8}, seconds(1200, 110), 8, 1500, 5},
-		{"waves of a minute", twentyMS, Range{0, 8}, wave(1200, 60, 0, 200), 50, 1500, 7},
-		{"waves of ten minutes", twentyMS, Range{0, 8}, wave(2400, 600, 10, 200), 60, 1500, 5},
+		{"waves of a minute", twentyMS, Range{0, 8}, loadWave(1200, 60, 0, 200), 50, 1500, 7},
+		{"waves of ten minutes", twentyMS, Range{0, 8}, loadWave(2400, 600, 10, 200), 60, 1500, 5},
 		{"sporadic requests", twentyMS, Range{0, 8}, seconds(1800, 0.1), 20, 1500, 1},
 		{"bursts each half minute", twentyMS, Range{0, 8}, repeat(40, seconds(25, 0, 5, 200)), 45, 3000, 8},
 		{"long silence", twentyMS, Range{0, 8}, seconds(10, 20, 900, 0, 10, 20), 4, 1500, 0.2},
 		{"a model that computes batches", batches, Range{1, 8}, seconds(300, 500), 2, 500, 2},
-		{"a model that serializes requests", taking, Range{1, 12}, seconds(60, 30, 600, 240), 12, 3000, 10},
+		{"a model that serializes requests", serialized, Range{1, 12}, seconds(60, 30, 600, 240), 12, 3000, 10},
 		{"a slow model", slow, Range{0, 16}, seconds(600, 2), 40, 15000, 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -241,8 +241,8 @@ func TestScalerDoesNotFlap(t *testing.T) {
 					sum += n
 				}
 				mean := float64(sum) / float64(len(h.replicas))
-				t.Logf("seed %d: %d changes, slowest %d ms, %.2g replicas on average", seed, h.changes, h.slowest, mean)
-				if h.changes > c.changes || h.slowest > c.slowest || mean > c.mean {
+				t.Logf("seed %d: %d changes, slowest %d ms, %.2g replicas on average", seed, h.changes, h.maxLatency, mean)
+				if h.changes > c.changes || h.maxLatency > c.maxLatency || mean > c.mean {
 					t.Errorf("seed %d: %v", seed, &h)
 				}
 			}
@@ -278,7 +278,7 @@ func TestReplicasFollowARecording(t *testing.T) {
 		load = append(load, n)
 	}
 	h := runScaler(1, twentyMS, Range{0, 16}, load)
-	t.Logf("%d changes in %d s, %d requests completed, the slowest took %d ms:%v", h.changes, len(load), h.completed, h.slowest, &h)
+	t.Logf("%d changes in %d s, %d requests completed, the slowest took %d ms:%v", h.changes, len(load), h.completed, h.maxLatency, &h)
 }
 
 // The load rises just as most replicas are removed. The requests that these still complete must not inflate the

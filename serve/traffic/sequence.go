@@ -15,8 +15,8 @@ const optimalSampleSize = 10_000
 func halfWidth(n, variance, alpha float64) float64 {
 	logTerm := -2 * math.Log(alpha)
 	rho := (logTerm + math.Log(logTerm) + 1) / optimalSampleSize // ρ² in the paper
-	grown := n*rho + 1
-	return math.Sqrt(variance * 2 * grown / (n * n * rho) * math.Log(math.Sqrt(grown)/alpha))
+	scaledN := n*rho + 1
+	return math.Sqrt(variance * 2 * scaledN / (n * n * rho) * math.Log(math.Sqrt(scaledN)/alpha))
 }
 
 // splitEvidence returns an e-value for a sample ratio mismatch, where share is the treatment's expected fraction. If

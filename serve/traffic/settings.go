@@ -181,15 +181,15 @@ func (c Canary) Validate() error {
 	if len(c.Steps) == 0 {
 		return errors.New("canary.steps must have at least one share, such as 0.1")
 	}
-	before := 0.0
+	previous := 0.0
 	for _, share := range c.Steps {
-		if !(share > before && share <= 1) {
+		if !(share > previous && share <= 1) {
 			return fmt.Errorf("canary.steps must be shares that grow, from above 0 to at most 1, got %v", c.Steps)
 		}
 		if Share(share) == 0 {
 			return fmt.Errorf("canary.steps: the least share is %v, got %v", 1.0/FullShare, share)
 		}
-		before = share
+		previous = share
 	}
 	switch {
 	case c.Pause < 0:

@@ -49,27 +49,27 @@ func (c Canary) Step(share uint32) int {
 // Conditions lists the requirements for a canary's next stage and the state of each. DecideCanary uses the same checks.
 func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCondition) {
 	add := func(text, state string) { list = append(list, &weirv1.TrialCondition{Text: text, State: state}) }
-	until := func(done bool) string {
+	stateOf := func(done bool) string {
 		if done {
 			return conditionMet
 		}
 		return conditionPending
 	}
-	check := func(text string, checks ...func(Canary, CanaryState) (broken, waiting string)) {
+	check := func(text string, checks ...func(Canary, CanaryState) (failure, pending string)) {
 		state := conditionMet
-		for _, one := range checks {
-			if failure, waiting := one(c, s); failure != "" {
+		for _, fn := range checks {
+			if failure, pending := fn(c, s); failure != "" {
 				state = conditionFailed
-			} else if waiting != "" && state == conditionMet {
+			} else if pending != "" && state == conditionMet {
 				state = conditionPending
 			}
 		}
 		add(text, state)
 	}
 	served := s.Treatment.total()
-	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(served, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), until(served >= uint64(c.Requests)))
-	if left := c.Pause.Duration() - now.Sub(s.Since); left > 0 {
-		add(fmt.Sprintf("%s of %s left", formatDuration(left.Round(time.Second)), formatDuration(c.Pause.Duration())), conditionPending)
+	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(served, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), stateOf(served >= uint64(c.Requests)))
+	if remaining := c.Pause.Duration() - now.Sub(s.Since); remaining > 0 {
+		add(fmt.Sprintf("%s of %s left", formatDuration(remaining.Round(time.Second)), formatDuration(c.Pause.Duration())), conditionPending)
 	} else {
 		add(formatDuration(c.Pause.Duration())+" elapsed", conditionMet)
 	}
@@ -128,15 +128,15 @@ func Brief(c *weirv1.TrialComparison) string {
 	case !c.GetHasInterval():
 		return "not enough data for a verdict"
 	case outcome == Equal:
-		return "equivalent to the current version: " + estimate(c)
+		return "equivalent to the current version: " + formatEstimate(c)
 	case outcome == NotYet:
-		return "not significant yet: " + estimate(c)
+		return "not significant yet: " + formatEstimate(c)
 	}
-	return c.GetOutcome() + ": " + estimate(c)
+	return c.GetOutcome() + ": " + formatEstimate(c)
 }
 
-// estimate formats the difference with its interval. Differences of rates are percentage points.
-func estimate(c *weirv1.TrialComparison) string {
+// formatEstimate formats the difference with its interval. Differences of rates are percentage points.
+func formatEstimate(c *weirv1.TrialComparison) string {
 	isRate := func(mean float64) bool { return mean >= 0 && mean <= 1 }
 	scale, unit := 1.0, ""
 	switch {
@@ -146,7 +146,7 @@ func estimate(c *weirv1.TrialComparison) string {
 		scale, unit = 100, " points"
 	}
 	format := func(x float64) string { return formatSigned(scale*x, scale*(c.High-c.Low)/2) }
-	return fmt.Sprintf("%s%s (%s CI %s to %s)", format(c.Difference), unit, percent(c.Confidence), format(c.Low), format(c.High))
+	return fmt.Sprintf("%s%s (%s CI %s to %s)", format(c.Difference), unit, formatPercent(c.Confidence), format(c.Low), format(c.High))
 }
 
 // Checks describes what a canary checks. Without a metric it also warns that a version with wrong predictions passes.

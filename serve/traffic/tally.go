@@ -11,17 +11,19 @@ import (
 )
 
 const (
-	// grace is the time allowed for events to reach the tally. A key is counted this long after its window closes.
-	grace = 30 * time.Second
+	// eventGrace is the time allowed for events to reach the tally. A key is counted this long after its window closes.
+	eventGrace = 30 * time.Second
 	// A node is reported as silent if it has sent nothing for silenceTimeout without marking the rollout done.
 	silenceTimeout = 3 * time.Minute
 	// maxKeys bounds the tracked keys. Each time it is exceeded, the sampling rate is halved.
 	maxKeys = 1 << 21
 )
 
-// Sampled reports whether a key is in the sample when one in every keys is kept. every is a power of two, or 0 to keep
-// all.
-func Sampled(key uint64, every uint32) bool { return every < 2 || uint32(key>>32)&(every-1) == 0 }
+// Sampled reports whether a key is in the sample when one in sampleEvery keys is kept. sampleEvery is a power of two,
+// or 0 to keep all.
+func Sampled(key uint64, sampleEvery uint32) bool {
+	return sampleEvery < 2 || uint32(key>>32)&(sampleEvery-1) == 0
+}
 
 // Tally aggregates gateway events into the Sums of a test (J5). Each key is one observation: the mean of the feedback
 // that arrives within the window after its first prediction, or Test.Otherwise if there is none. A key is counted only
@@ -29,12 +31,12 @@ func Sampled(key uint64, every uint32) bool { return every < 2 || uint32(key>>32
 //
 // Events may be duplicated or reordered. Events for a key that has been counted do not change its observation.
 type Tally struct {
-	test  Test
-	share uint32
-	since int64 // Unix µs; predictions before this time are ignored
-	every uint32
-	sums  Sums
-	keys  map[uint64]keyState
+	test        Test
+	share       uint32
+	since       int64 // Unix µs; predictions before this time are ignored
+	sampleEvery uint32
+	sums        Sums
+	keys        map[uint64]keyState
 	// feedback is pending for keys that are not counted yet. It may arrive before the key's first prediction does.
 	feedback    map[uint64][]feedbackValue
 	nodes       map[string]int64
@@ -54,12 +56,12 @@ const (
 	flagMask               = flagTreatment | flagCounted | flagRandom
 )
 
-func (m keyState) time() int64 { return int64(m >> 3) }
+func (s keyState) time() int64 { return int64(s >> 3) }
 
 // feedbackValue is the latest feedback for one prediction.
 type feedbackValue struct {
-	predicted, at int64
-	value         float64
+	predictedAt, at int64
+	value           float64
 }
 
 // NewTally returns an empty Tally for a rollout with the given share. It ignores predictions before since.
@@ -86,7 +88,7 @@ func (t *Tally) Add(events *weirv1.TrialNews) {
 		for name := range f.Values {
 			t.addMetricName(name)
 		}
-		if value, ok := f.Values[t.test.Metric]; ok && Sampled(f.Key, t.every) && int64(f.Predicted) >= t.since {
+		if value, ok := f.Values[t.test.Metric]; ok && Sampled(f.Key, t.sampleEvery) && int64(f.Predicted) >= t.since {
 			t.addFeedback(f.Key, feedbackValue{int64(f.Predicted), int64(f.Time), value})
 		}
 	}
@@ -125,7 +127,7 @@ func (t *Tally) addServed(a *weirv1.KeysAnswered) {
 		if i < len(a.Times) {
 			at += a.Times[i]
 		}
-		if at < t.since || !Sampled(key, t.every) {
+		if at < t.since || !Sampled(key, t.sampleEvery) {
 			continue
 		}
 		m, known := t.keys[key]
@@ -137,7 +139,7 @@ func (t *Tally) addServed(a *weirv1.KeysAnswered) {
 			}
 			t.keys[key] = keyState(at)<<3 | flag
 			if len(t.keys) > maxKeys {
-				t.sample(max(2*t.every, 2))
+				t.sample(max(2*t.sampleEvery, 2))
 			}
 		case m&flagCounted == 0 && at < m.time():
 			t.keys[key] = keyState(at)<<3 | m&flagMask
@@ -145,15 +147,15 @@ func (t *Tally) addServed(a *weirv1.KeysAnswered) {
 	}
 }
 
-// sample reduces the sample to one in every keys. Keys that were already counted stay in the sums. That causes no bias,
-// because sampling does not depend on their values.
-func (t *Tally) sample(every uint32) {
-	if every <= max(t.every, 1) {
+// sample reduces the sample to one in sampleEvery keys. Keys that were already counted stay in the sums. That causes no
+// bias, because sampling does not depend on their values.
+func (t *Tally) sample(sampleEvery uint32) {
+	if sampleEvery <= max(t.sampleEvery, 1) {
 		return
 	}
-	t.every = every
-	maps.DeleteFunc(t.keys, func(key uint64, _ keyState) bool { return !Sampled(key, every) })
-	maps.DeleteFunc(t.feedback, func(key uint64, _ []feedbackValue) bool { return !Sampled(key, every) })
+	t.sampleEvery = sampleEvery
+	maps.DeleteFunc(t.keys, func(key uint64, _ keyState) bool { return !Sampled(key, sampleEvery) })
+	maps.DeleteFunc(t.feedback, func(key uint64, _ []feedbackValue) bool { return !Sampled(key, sampleEvery) })
 }
 
 func (t *Tally) addFeedback(key uint64, r feedbackValue) {
@@ -164,7 +166,7 @@ func (t *Tally) addFeedback(key uint64, r feedbackValue) {
 		return
 	}
 	all := t.feedback[key]
-	i := slices.IndexFunc(all, func(b feedbackValue) bool { return b.predicted == r.predicted })
+	i := slices.IndexFunc(all, func(b feedbackValue) bool { return b.predictedAt == r.predictedAt })
 	switch {
 	case i < 0:
 		t.feedback[key] = append(all, r)
@@ -180,15 +182,15 @@ func (t *Tally) windowEnd(m keyState) int64 {
 
 // Sums counts the keys whose window has closed by now, and returns the sums.
 func (t *Tally) Sums(now time.Time) Sums {
-	end, next := now.Add(-grace).UnixMicro(), int64(0)
+	end, next := now.Add(-eventGrace).UnixMicro(), int64(0)
 	var due []uint64
 	for key, m := range t.keys {
-		switch closes := t.windowEnd(m); {
+		switch windowEnd := t.windowEnd(m); {
 		case m&flagCounted != 0:
-		case closes <= end:
+		case windowEnd <= end:
 			due = append(due, key)
-		case next == 0 || closes < next:
-			next = closes
+		case next == 0 || windowEnd < next:
+			next = windowEnd
 		}
 	}
 	slices.Sort(due) // Floating-point sums depend on the order.
@@ -198,7 +200,7 @@ func (t *Tally) Sums(now time.Time) Sums {
 	// Drop expired feedback for unknown keys, whose gateway crashed before it recorded the prediction.
 	maps.DeleteFunc(t.feedback, func(key uint64, all []feedbackValue) bool {
 		_, known := t.keys[key]
-		return !known && all[0].predicted+t.test.Window.Duration().Microseconds() < end
+		return !known && all[0].predictedAt+t.test.Window.Duration().Microseconds() < end
 	})
 	sums := t.sums
 	sums.Control.Histogram, sums.Treatment.Histogram = slices.Clone(sums.Control.Histogram), slices.Clone(sums.Treatment.Histogram)
@@ -206,7 +208,7 @@ func (t *Tally) Sums(now time.Time) Sums {
 		sums.Misnamed = slices.Clone(t.metricNames)
 	}
 	if next > 0 {
-		sums.Next = time.UnixMicro(next).Add(grace)
+		sums.Next = time.UnixMicro(next).Add(eventGrace)
 	}
 	for _, node := range slices.Sorted(maps.Keys(t.nodes)) {
 		if now.Sub(time.UnixMicro(t.nodes[node])) > silenceTimeout {
@@ -225,7 +227,7 @@ func (t *Tally) count(key uint64) {
 	}
 	sum, n := 0.0, 0
 	all := t.feedback[key]
-	slices.SortFunc(all, func(a, b feedbackValue) int { return cmp.Compare(a.predicted, b.predicted) })
+	slices.SortFunc(all, func(a, b feedbackValue) int { return cmp.Compare(a.predictedAt, b.predictedAt) })
 	for _, r := range all {
 		if r.at <= t.windowEnd(m) {
 			sum += r.value

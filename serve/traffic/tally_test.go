@@ -35,12 +35,12 @@ func TestOneKeyIsOneObservation(t *testing.T) {
 	test.Window = milliseconds(time.Hour)
 	const h, m = time.Hour, time.Minute
 	for _, c := range []struct {
-		name string
-		news []*weirv1.TrialNews
-		at   time.Duration
-		want Sums
+		name   string
+		events []*weirv1.TrialNews
+		at     time.Duration
+		want   Sums
 	}{
-		{"its window is open", []*weirv1.TrialNews{servedEvent(Control, 0, 1), feedbackEvent(1, 0, m, 1)}, h, Sums{Control: Side{Seen: 1}, Next: noon.Add(h + grace)}},
+		{"its window is open", []*weirv1.TrialNews{servedEvent(Control, 0, 1), feedbackEvent(1, 0, m, 1)}, h, Sums{Control: Side{Seen: 1}, Next: noon.Add(h + eventGrace)}},
 		{"its window has closed", []*weirv1.TrialNews{servedEvent(Control, 0, 1), feedbackEvent(1, 0, m, 1)}, 2 * h, Sums{Control: Side{Seen: 1, Keys: 1, Replied: 1, Mean: 1, Least: 1, Greatest: 1}}},
 		{"only feedback within the window is averaged", []*weirv1.TrialNews{
 			servedEvent(Treatment, 0, 1), servedEvent(Treatment, m, 1), feedbackEvent(1, 0, m, 1), feedbackEvent(1, m, 2*m, 0), feedbackEvent(1, 2*m, 61*m, 1),
@@ -56,7 +56,7 @@ func TestOneKeyIsOneObservation(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tally := NewTally(test, 5000, noon)
-			for _, events := range c.news {
+			for _, events := range c.events {
 				if events == nil {
 					tally.Sums(noon.Add(2 * h))
 					continue

@@ -13,7 +13,7 @@ import (
 func (t *Tally) State() *weirv1.TrialSums {
 	s := &weirv1.TrialSums{
 		Purpose: t.Fingerprint(), Control: sideToProto(t.sums.Control), Treatment: sideToProto(t.sums.Treatment),
-		Random: t.sums.Random, Late: t.sums.Late, Every: t.every, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.metricNames,
+		Random: t.sums.Random, Late: t.sums.Late, Every: t.sampleEvery, Damaged: t.sums.Damaged, Nodes: make(map[string]uint64), Named: t.metricNames,
 	}
 	s.Keys = slices.Sorted(maps.Keys(t.keys))
 	for _, key := range s.Keys {
@@ -22,7 +22,7 @@ func (t *Tally) State() *weirv1.TrialSums {
 	for key, all := range t.feedback {
 		for _, r := range all {
 			s.Feedback = append(s.Feedback, &weirv1.KeyFeedback{
-				Key: key, Predicted: uint64(r.predicted), Time: uint64(r.at), Values: map[string]float64{t.test.Metric: r.value},
+				Key: key, Predicted: uint64(r.predictedAt), Time: uint64(r.at), Values: map[string]float64{t.test.Metric: r.value},
 			})
 		}
 	}
@@ -46,7 +46,7 @@ func (t *Tally) Restore(s *weirv1.TrialSums) error {
 	if len(s.Keys) != len(s.Marks) {
 		return errors.New("the saved test statistics are damaged")
 	}
-	t.every, t.metricNames = s.Every, slices.Clone(s.Named)
+	t.sampleEvery, t.metricNames = s.Every, slices.Clone(s.Named)
 	t.sums = Sums{Control: sideFromProto(s.Control), Treatment: sideFromProto(s.Treatment), Random: s.Random, Late: s.Late, Damaged: s.Damaged}
 	for i, key := range s.Keys {
 		t.keys[key] = keyState(s.Marks[i])

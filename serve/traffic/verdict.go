@@ -45,10 +45,10 @@ func (s *Side) add(x float64) {
 		s.Least, s.Greatest = x, x
 	}
 	s.Least, s.Greatest = min(s.Least, x), max(s.Greatest, x)
-	distance := x - s.Mean
-	s.Mean += distance / float64(s.Keys)
-	s.Spread += distance * (x - s.Mean)
-	s.Histogram.add(constant(x, 1))
+	delta := x - s.Mean
+	s.Mean += delta / float64(s.Keys)
+	s.Spread += delta * (x - s.Mean)
+	s.Histogram.add(constantMoments(x, 1))
 }
 
 func (s *Side) moments() Moments { return Moments{s.Keys, s.Mean, s.Spread, s.Least, s.Greatest} }
@@ -109,7 +109,7 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 		v.Outcome = WrongSplit
 		v.Text = fmt.Sprintf("No verdict: sample ratio mismatch. The candidate has %s of %s keys, but its share "+
 			"should be %s. Assignment is not random, for example because requests fail or are retried.",
-			humanize.Count(s.Treatment.Seen), humanize.Count(seen), percent(part))
+			humanize.Count(s.Treatment.Seen), humanize.Count(seen), formatPercent(part))
 		return v
 	}
 	if missing := s.insufficientData(t.Metric); missing != "" {
@@ -129,8 +129,8 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 	}
 	n := float64(min(a.Keys, b.Keys))
 	variance := a.variance()*n/float64(a.Keys) + b.variance()*n/float64(b.Keys)
-	half := halfWidth(n, variance, 1-t.Confidence)
-	v.Interval, v.Low, v.High = true, v.Difference-half, v.Difference+half
+	radius := halfWidth(n, variance, 1-t.Confidence)
+	v.Interval, v.Low, v.High = true, v.Difference-radius, v.Difference+radius
 	better, worse := v.Low > 0, v.High < 0
 	if t.Goal == GoalLower {
 		better, worse = worse, better
@@ -143,9 +143,9 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 	case worse:
 		v.Outcome = Worse
 	}
-	v.Text = v.summary(t, half)
+	v.Text = v.summary(t, radius)
 	if v.isContradicted(t) {
-		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, half))
+		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, radius))
 		v.Outcome, v.Interval, v.Low, v.High = NotYet, false, 0, 0
 	}
 	v.Notes = append(v.Notes, v.cappingNotes(t)...)
@@ -172,8 +172,8 @@ func (s *Sums) insufficientData(metric string) string {
 // nearlyNormal reports whether the difference of two means is close enough to a normal distribution for an interval.
 func nearlyNormal(a, b Moments) bool {
 	all := a.merge(b)
-	longest, spread := max(all.Greatest-all.Mean, all.Mean-all.Least), a.Spread+b.Spread
-	return min(a.Keys, b.Keys) >= minKeys && spread >= 2*minWeight*longest*longest && !math.IsInf(spread, 0)
+	maxDeviation, sumSquares := max(all.Greatest-all.Mean, all.Mean-all.Least), a.Spread+b.Spread
+	return min(a.Keys, b.Keys) >= minKeys && sumSquares >= 2*minWeight*maxDeviation*maxDeviation && !math.IsInf(sumSquares, 0)
 }
 
 // meansSoFar returns a sentence with both means for a verdict without an interval, or "" if there are no means yet.
@@ -240,7 +240,7 @@ func (v *Verdict) describeMeans(t Test, half float64) string {
 
 // summary returns the text of a verdict that has an interval.
 func (v *Verdict) summary(t Test, half float64) string {
-	means, confidence := v.describeMeans(t, half), percent(t.Confidence)
+	means, confidence := v.describeMeans(t, half), formatPercent(t.Confidence)
 	switch v.Outcome {
 	case Better, Worse:
 		return fmt.Sprintf("The candidate is %s with %s confidence: %s.", v.Outcome, confidence, means)
@@ -305,4 +305,4 @@ func formatSigned(x, uncertainty float64) string {
 	return text
 }
 
-func percent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }
+func formatPercent(share float64) string { return fmt.Sprintf("%.4g%%", share*100) }

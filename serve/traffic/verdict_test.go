@@ -15,21 +15,21 @@ type population struct {
 	value func(r *rand.Rand, rate float64) float64
 }
 
-// returning draws the mean outcome of a user with an individual rate who makes several requests.
-func returning(r *rand.Rand, rate float64) float64 {
+// returningUser draws the mean outcome of a user with an individual rate who makes several requests.
+func returningUser(r *rand.Rand, rate float64) float64 {
 	// A widely spread beta distribution with mean rate: some users always click, and most never do.
-	own := beta(r, 2*rate, 2*(1-rate))
+	userRate := beta(r, 2*rate, 2*(1-rate))
 	requests := min(1+int(r.ExpFloat64()*9), 200)
 	hits := 0
 	for range requests {
-		if r.Float64() < own {
+		if r.Float64() < userRate {
 			hits++
 		}
 	}
 	return float64(hits) / float64(requests)
 }
 
-func once(r *rand.Rand, rate float64) float64 {
+func singleVisit(r *rand.Rand, rate float64) float64 {
 	if r.Float64() < rate {
 		return 1
 	}
@@ -48,10 +48,10 @@ func beta(r *rand.Rand, a, b float64) float64 {
 
 // simulate runs a test and evaluates it after every 100 keys. It returns the first verdict and the number of keys per
 // arm at that point.
-func simulate(seed uint64, t Test, a, b population, most int) (Outcome, int) {
+func simulate(seed uint64, t Test, a, b population, maxKeys int) (Outcome, int) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	var s Sums
-	for i := 1; i <= most; i++ {
+	for i := 1; i <= maxKeys; i++ {
 		side, users := &s.Control, a
 		if r.Float64() < t.Share {
 			side, users = &s.Treatment, b
@@ -65,25 +65,25 @@ func simulate(seed uint64, t Test, a, b population, most int) (Outcome, int) {
 			}
 		}
 	}
-	return NotYet, most / 2
+	return NotYet, maxKeys / 2
 }
 
-// numRuns returns the number of simulations: many if WEIR_SOAK is set, and few otherwise.
-func numRuns(few, many int) int {
+// numRuns returns the number of simulations: long if WEIR_SOAK is set, and short otherwise.
+func numRuns(short, long int) int {
 	if os.Getenv("WEIR_SOAK") != "" {
-		return many
+		return long
 	}
-	return few
+	return short
 }
 
 // The test is evaluated continuously. With fixed-sample intervals, about half of these A/A tests would find a
 // difference.
 func TestFalsePositiveRateIsBounded(t *testing.T) {
 	for name, users := range map[string]population{
-		"returning users":        {rate: 0.1, value: returning},
-		"one in ten":             {rate: 0.1, value: once},
-		"one in two":             {rate: 0.5, value: once},
-		"one in two hundred":     {rate: 0.005, value: once},
+		"returning users":        {rate: 0.1, value: returningUser},
+		"one in ten":             {rate: 0.1, value: singleVisit},
+		"one in two":             {rate: 0.5, value: singleVisit},
+		"one in two hundred":     {rate: 0.005, value: singleVisit},
 		"amounts with long tail": {value: func(r *rand.Rand, _ float64) float64 { return math.Exp(1.5 * r.NormFloat64()) }},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,27 +106,27 @@ func TestFalsePositiveRateIsBounded(t *testing.T) {
 
 func TestOnePointImprovementIsDetected(t *testing.T) {
 	test := DefaultTest()
-	runs, found, soon := numRuns(60, 2000), 0, 0
+	runs, found, foundEarly := numRuns(60, 2000), 0, 0
 	for seed := range runs {
-		verdict, keys := simulate(uint64(seed), test, population{rate: 0.10, value: once}, population{rate: 0.11, value: once}, 200_000)
+		verdict, keys := simulate(uint64(seed), test, population{rate: 0.10, value: singleVisit}, population{rate: 0.11, value: singleVisit}, 200_000)
 		if verdict == Better {
 			found++
 			if keys <= 35_000 {
-				soon++
+				foundEarly++
 			}
 		}
 	}
-	t.Logf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, soon)
-	if soon < runs*85/100 || found < runs*97/100 {
-		t.Errorf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, soon)
+	t.Logf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, foundEarly)
+	if foundEarly < runs*85/100 || found < runs*97/100 {
+		t.Errorf("of %d tests, %d found that 11%% is better than 10%%, and %d within 35,000 keys per arm", runs, found, foundEarly)
 	}
 }
 
 func TestSampleRatioMismatchIsDetected(t *testing.T) {
 	test := DefaultTest()
 	for name, c := range map[string]struct {
-		share, real float64
-		wrong       bool
+		share, actual float64
+		wantMismatch  bool
 	}{
 		"half":                 {0.5, 0.5, false},
 		"hundredth":            {0.01, 0.01, false},
@@ -139,7 +139,7 @@ func TestSampleRatioMismatchIsDetected(t *testing.T) {
 				r := rand.New(rand.NewPCG(uint64(seed), 2))
 				var s Sums
 				for i := 1; i <= 20_000; i++ {
-					if r.Float64() < c.real {
+					if r.Float64() < c.actual {
 						s.Treatment.Seen++
 					} else {
 						s.Control.Seen++
@@ -150,7 +150,7 @@ func TestSampleRatioMismatchIsDetected(t *testing.T) {
 					}
 				}
 			}
-			if c.wrong && wrong < runs*95/100 || !c.wrong && wrong > 1+runs/200 {
+			if c.wantMismatch && wrong < runs*95/100 || !c.wantMismatch && wrong > 1+runs/200 {
 				t.Errorf("mismatch reported in %d of %d tests", wrong, runs)
 			}
 		})

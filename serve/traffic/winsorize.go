@@ -14,8 +14,10 @@ type Moments struct {
 	Least, Greatest float64
 }
 
-// constant returns the moments of n equal values.
-func constant(x float64, n uint64) Moments { return Moments{Keys: n, Mean: x, Least: x, Greatest: x} }
+// constantMoments returns the moments of n equal values.
+func constantMoments(x float64, n uint64) Moments {
+	return Moments{Keys: n, Mean: x, Least: x, Greatest: x}
+}
 
 // merge returns the moments of the union of two sets.
 // Source: Chan, Golub and LeVeque 1979, Updating formulae and a pairwise algorithm for computing sample variances.
@@ -23,10 +25,10 @@ func (m Moments) merge(o Moments) Moments {
 	if m.Keys == 0 {
 		return o
 	}
-	distance, share := o.Mean-m.Mean, float64(o.Keys)/float64(m.Keys+o.Keys)
+	delta, share := o.Mean-m.Mean, float64(o.Keys)/float64(m.Keys+o.Keys)
 	return Moments{
-		Keys: m.Keys + o.Keys, Mean: m.Mean + distance*share,
-		Spread: m.Spread + o.Spread + distance*distance*share*float64(m.Keys),
+		Keys: m.Keys + o.Keys, Mean: m.Mean + delta*share,
+		Spread: m.Spread + o.Spread + delta*delta*share*float64(m.Keys),
 		Least:  min(m.Least, o.Least), Greatest: max(m.Greatest, o.Greatest),
 	}
 }
@@ -67,9 +69,9 @@ func (h Histogram) clamped(lower, upper float64) (all Moments) {
 	for _, b := range h {
 		switch {
 		case b.Least > upper:
-			b = constant(upper, b.Keys)
+			b = constantMoments(upper, b.Keys)
 		case b.Greatest < lower:
-			b = constant(lower, b.Keys)
+			b = constantMoments(lower, b.Keys)
 		}
 		all = all.merge(b)
 	}
@@ -137,14 +139,14 @@ func (h Histogram) caps() (lower, upper float64) {
 	if median := h[h.rank(n/2)]; median.Least == median.Greatest { // Many keys may share the median, such as zero.
 		varying -= median.Keys
 	}
-	most := min(n/keysPerCapped, varying/varyingPerCapped)
-	lower, upper = h[h.rank(most)].Least, h[h.rank(n-1-most)].Greatest
+	maxCapped := min(n/keysPerCapped, varying/varyingPerCapped)
+	lower, upper = h[h.rank(maxCapped)].Least, h[h.rank(n-1-maxCapped)].Greatest
 
 	// The shorter tail keeps the values that are no farther from the mean than the cap of the longer one.
 	mean := h.clamped(lower, upper).Mean
-	reach := max(upper-mean, mean-lower)
+	radius := max(upper-mean, mean-lower)
 	for _, b := range h {
-		if mean-b.Least <= reach && b.Greatest-mean <= reach {
+		if mean-b.Least <= radius && b.Greatest-mean <= radius {
 			lower, upper = min(lower, b.Least), max(upper, b.Greatest)
 		}
 	}
@@ -174,8 +176,8 @@ func (v *Verdict) uncappedExceeds(sign, margin, score float64) bool {
 	a, b := &v.Sums.Control, &v.Sums.Treatment
 	capped, all := v.Winsorized.Control.merge(v.Winsorized.Treatment), a.moments().merge(b.moments())
 	center := capped.Mean
-	for reach := 2 * (capped.Greatest - capped.Least); reach > 0 && reach < max(all.Greatest-center, center-all.Least); reach *= 2 {
-		if exceeds(a.Histogram.clamped(center-reach, center+reach), b.Histogram.clamped(center-reach, center+reach)) {
+	for radius := 2 * (capped.Greatest - capped.Least); radius > 0 && radius < max(all.Greatest-center, center-all.Least); radius *= 2 {
+		if exceeds(a.Histogram.clamped(center-radius, center+radius), b.Histogram.clamped(center-radius, center+radius)) {
 			return true
 		}
 	}

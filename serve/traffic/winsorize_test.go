@@ -15,11 +15,11 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// draw returns the value of one user.
-type draw func(r *rand.Rand) float64
+// sampler returns the value of one user.
+type sampler func(r *rand.Rand) float64
 
 // revenue is zero for users who do not buy, and log-normal for those who do.
-func revenue(conversion, sigma float64) draw {
+func revenue(conversion, sigma float64) sampler {
 	return func(r *rand.Rand) float64 {
 		if r.Float64() >= conversion {
 			return 0
@@ -36,7 +36,7 @@ func (s *Side) observe(x float64) {
 
 // firstDecision runs a test with promote: better, and checks it after every 100 users until it ends. It returns the
 // decision and the number of users until then.
-func firstDecision(seed int, share float64, control, treatment draw, users int) (Action, int) {
+func firstDecision(seed int, share float64, control, treatment sampler, users int) (Action, int) {
 	r, test := rand.New(rand.NewPCG(uint64(seed), 3)), DefaultTest()
 	test.Share, test.Promote = share, PromoteBetter
 	var s Sums
@@ -59,7 +59,7 @@ func TestRevenueOfEqualVersionsGetsNoWinner(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		share       float64
-		value       draw
+		value       sampler
 		users, runs int
 	}{
 		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, numRuns(40, 4000)},
@@ -100,7 +100,7 @@ func TestHalvedConversionIsRolledBack(t *testing.T) {
 	}
 }
 
-func sample(seed uint64, users int, control, treatment draw) (s Sums, values [2][]float64) {
+func sample(seed uint64, users int, control, treatment sampler) (s Sums, values [2][]float64) {
 	r := rand.New(rand.NewPCG(seed, 4))
 	for range users {
 		a, b := control(r), treatment(r)
@@ -111,14 +111,16 @@ func sample(seed uint64, users int, control, treatment draw) (s Sums, values [2]
 	return s, values
 }
 
-func bernoulli(p float64) draw { return func(r *rand.Rand) float64 { return once(r, p) } }
+func bernoulli(p float64) sampler { return func(r *rand.Rand) float64 { return singleVisit(r, p) } }
 
-func normal(mean float64) draw { return func(r *rand.Rand) float64 { return mean + r.NormFloat64() } }
+func normal(mean float64) sampler {
+	return func(r *rand.Rand) float64 { return mean + r.NormFloat64() }
+}
 
 func TestExtremeValuesDoNotBlockAVerdict(t *testing.T) {
 	for _, c := range []struct {
 		name               string
-		control, treatment draw
+		control, treatment sampler
 		outlier            float64 // an additional value for the candidate
 		want               Outcome
 		caps               string
@@ -147,9 +149,9 @@ func TestExtremeValuesDoNotBlockAVerdict(t *testing.T) {
 }
 
 // withLargeOrders is revenue from ordinary orders and from rare ones that are some 50 times as large.
-func withLargeOrders(ordinary, large float64) draw {
+func withLargeOrders(ordinary, large float64) sampler {
 	return func(r *rand.Rand) float64 {
-		return once(r, ordinary)*math.Exp(3+0.5*r.NormFloat64()) + once(r, large)*math.Exp(7+0.4*r.NormFloat64())
+		return singleVisit(r, ordinary)*math.Exp(3+0.5*r.NormFloat64()) + singleVisit(r, large)*math.Exp(7+0.4*r.NormFloat64())
 	}
 }
 
@@ -175,7 +177,7 @@ func TestContradictedVerdictIsWithheld(t *testing.T) {
 	poorer, richer, same := withLargeOrders(0.2, 0.0005), withLargeOrders(0.14, 0.009), withLargeOrders(0.2, 0.005)
 	for _, c := range []struct {
 		name               string
-		control, treatment draw
+		control, treatment sampler
 		margin, outlier    float64
 	}{
 		{"worse", poorer, richer, 0, 0},
@@ -198,8 +200,8 @@ func TestContradictedVerdictIsWithheld(t *testing.T) {
 			if c.margin > 0 { // A canary has no margin, so its capped means are merely undecided.
 				v = Evaluate(DefaultTest(), Share(0.5), s)
 			}
-			if broken, waiting := checkQuality(Canary{Metric: "value"}, CanaryState{Verdict: &v}); broken != "" || waiting == "" {
-				t.Errorf("a canary does not wait: %q", broken)
+			if failure, pending := checkQuality(Canary{Metric: "value"}, CanaryState{Verdict: &v}); failure != "" || pending == "" {
+				t.Errorf("a canary does not wait: %q", failure)
 			}
 		})
 	}
@@ -244,8 +246,8 @@ func TestRevenueVerdictFromStoredSums(t *testing.T) {
 	t.Log(Brief(c), "\n", v.Text)
 
 	restore(tally.State())
-	if again := serve(0); !reflect.DeepEqual(again, v) {
-		t.Errorf("after a restore: %s", again.Text)
+	if restored := serve(0); !reflect.DeepEqual(restored, v) {
+		t.Errorf("after a restore: %s", restored.Text)
 	}
 
 	old := tally.State()
@@ -272,7 +274,7 @@ func TestPythonVerdictsAgreeWithSciPy(t *testing.T) {
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 6))
 		amount := revenue(0.1+0.9*r.Float64(), 0.5+2*r.Float64())
-		value := []draw{
+		value := []sampler{
 			amount,
 			revenue(0.05, 1.5),
 			func(r *rand.Rand) float64 { return -amount(r) },

@@ -48,18 +48,18 @@ func TestAdviceForRunsWorks(t *testing.T) {
 			for i := range 60 {
 				records += fmt.Sprintf("%d,%d.5\n", i, 2*i)
 			}
-			spec, data, good := filepath.Join(directory, "spec.yaml"), filepath.Join(directory, "data.csv"), filepath.Join(directory, "good.csv")
+			spec, data, validData := filepath.Join(directory, "spec.yaml"), filepath.Join(directory, "data.csv"), filepath.Join(directory, "good.csv")
 			head := fmt.Sprintf("apiVersion: weir/v1\nkind: Workflow\nname: advice-%s\ninputs: {data: {type: file, default: data.csv}, marker: {type: string, default: %q}}\nsteps:",
 				name, filepath.Join(t.TempDir(), "failed"))
-			for path, content := range map[string]string{spec: head + test.steps, data: records + test.data, good: records} {
+			for path, content := range map[string]string{spec: head + test.steps, data: records + test.data, validData: records} {
 				if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
-			follow := func(command string, more ...string) result {
+			follow := func(command string, extra ...string) result {
 				t.Helper()
-				words := strings.Fields(strings.NewReplacer("=FILE", "="+good, "--file FILE", "--file "+good, "FILE", spec).Replace(command))
-				r := c.weir(t, append(words[1:], more...)...)
+				words := strings.Fields(strings.NewReplacer("=FILE", "="+validData, "--file FILE", "--file "+validData, "FILE", spec).Replace(command))
+				r := c.weir(t, append(words[1:], extra...)...)
 				if r.code != 0 {
 					t.Fatalf("%s: exit code %d\n%s%s", command, r.code, r.stdout, r.stderr)
 				}

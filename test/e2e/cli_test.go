@@ -26,7 +26,7 @@ func TestFailedRunShowsCauseAndNextCommand(t *testing.T) {
 	}
 	shown := c.weir(t, "run", "show")
 	t.Logf("weir run show:\n%s", shown.stdout)
-	for what, text := range map[string]string{
+	for name, text := range map[string]string{
 		"cause":        "load failed: no such table: users, second attempt",
 		"process":      "command 0",
 		"exit code":    "exit code 7",
@@ -34,10 +34,10 @@ func TestFailedRunShowsCauseAndNextCommand(t *testing.T) {
 		"next command": "weir run logs",
 	} {
 		if !strings.Contains(shown.stdout, text) {
-			t.Errorf("weir run show lacks the %s, %q", what, text)
+			t.Errorf("weir run show lacks the %s, %q", name, text)
 		}
 		if !strings.Contains(submitted.stdout, text) {
-			t.Errorf("weir submit --watch lacks the %s, %q:\n%s", what, text, submitted.stdout)
+			t.Errorf("weir submit --watch lacks the %s, %q:\n%s", name, text, submitted.stdout)
 		}
 	}
 	nodes := c.weir(t, "node", "ls", "-o", "json")
@@ -133,9 +133,9 @@ func TestExitCodes(t *testing.T) {
 	if r := c.weir(t, "submit", endlessSpec); r.code != 0 {
 		t.Fatalf("weir submit: %+v", r)
 	}
-	elsewhere := append(c.environment, "WEIR_ADDR="+freePorts(t, 1)[0]) // No process listens on this port.
+	unreachableEnv := append(c.environment, "WEIR_ADDR="+freePorts(t, 1)[0]) // No process listens on this port.
 	tests := []struct {
-		what        string
+		name        string
 		environment []string
 		arguments   []string
 		code        int
@@ -148,12 +148,12 @@ func TestExitCodes(t *testing.T) {
 		{"missing argument", c.environment, []string{"submit"}, 2, "weir submit --help"},
 		{"missing file", c.environment, []string{"submit", "nothing.yaml"}, 2, "nothing.yaml"},
 		{"unknown run", c.environment, []string{"run", "show", "4711"}, 2, "4711"},
-		{"no cluster", elsewhere, []string{"run", "ls"}, 4, "weir dev"},
+		{"no cluster", unreachableEnv, []string{"run", "ls"}, 4, "weir dev"},
 	}
 	for _, test := range tests {
 		r := run(t, c.binary, test.environment, test.arguments...)
 		if r.code != test.code || !strings.Contains(r.stdout+r.stderr, test.want) {
-			t.Errorf("%s: weir %s exited with code %d, want %d and %q:\n%s%s", test.what, strings.Join(test.arguments, " "), r.code, test.code, test.want, r.stdout, r.stderr)
+			t.Errorf("%s: weir %s exited with code %d, want %d and %q:\n%s%s", test.name, strings.Join(test.arguments, " "), r.code, test.code, test.want, r.stdout, r.stderr)
 		}
 	}
 }

@@ -126,12 +126,12 @@ func (c *cluster) leakedFiles() error {
 // exit.
 func (c *cluster) leakedProcesses() error {
 	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
-		var left error
+		var leakErr error
 		for pid, command := range c.processes() {
-			left = errors.Join(left, fmt.Errorf("leaked process %d: %s", pid, command))
+			leakErr = errors.Join(leakErr, fmt.Errorf("leaked process %d: %s", pid, command))
 		}
-		if left == nil || time.Now().After(deadline) {
-			return left
+		if leakErr == nil || time.Now().After(deadline) {
+			return leakErr
 		}
 	}
 }

@@ -127,14 +127,14 @@ func (p *controlPlane) leader() string {
 func (p *controlPlane) awaitStable() {
 	p.t.Helper()
 	const stableFor = 1500 * time.Millisecond
-	since, term := time.Now(), uint64(0)
+	stableSince, term := time.Now(), uint64(0)
 	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		cluster := p.cluster()
 		silent := slices.ContainsFunc(cluster.Coordinators, func(c *weirv1.Coordinator) bool { return c.Silent })
 		if silent || cluster.Term != term {
-			since, term = time.Now(), cluster.Term
+			stableSince, term = time.Now(), cluster.Term
 		}
-		if time.Since(since) > stableFor {
+		if time.Since(stableSince) > stableFor {
 			return
 		}
 	}
@@ -161,7 +161,7 @@ func (p *controlPlane) timeNextWrite() time.Duration {
 }
 
 // logLatencies logs the distribution of times.
-func logLatencies(t *testing.T, what string, times []time.Duration) {
+func logLatencies(t *testing.T, name string, times []time.Duration) {
 	t.Helper()
 	slices.Sort(times)
 	var text strings.Builder
@@ -169,7 +169,7 @@ func logLatencies(t *testing.T, what string, times []time.Duration) {
 	at := func(quantile float64) time.Duration {
 		return times[int(quantile*float64(len(times)-1))].Round(time.Millisecond)
 	}
-	fmt.Fprintf(w, "WHAT\tSAMPLES\tMIN\tP50\tP90\tMAX\n%s\t%d\t%v\t%v\t%v\t%v\n", what, len(times), at(0), at(0.5), at(0.9), at(1))
+	fmt.Fprintf(w, "WHAT\tSAMPLES\tMIN\tP50\tP90\tMAX\n%s\t%d\t%v\t%v\t%v\t%v\n", name, len(times), at(0), at(0.5), at(0.9), at(1))
 	w.Flush()
 	t.Logf("\n%s", &text)
 }

@@ -26,9 +26,9 @@ func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) 
 	}
 	environment := baseEnvironment(directory, "TMPDIR="+directory, "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
 	r := runWithin(t, 5*waitTimeout, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
-	left, err := filepath.Glob(filepath.Join(directory, "weir-*"))
-	if err != nil || len(left) > 0 {
-		t.Errorf("leaked files: %v, %v", left, err)
+	leftover, err := filepath.Glob(filepath.Join(directory, "weir-*"))
+	if err != nil || len(leftover) > 0 {
+		t.Errorf("leaked files: %v, %v", leftover, err)
 	}
 	return r
 }

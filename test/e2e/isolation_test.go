@@ -89,22 +89,22 @@ func emit(value string) string {
 
 // submit submits a run over HTTP, which bypasses file resolution in the client, and waits for it to end. It returns the
 // run number.
-func (p teamMember) submit(t *testing.T, request map[string]any) (string, outcome) {
+func (m teamMember) submit(t *testing.T, request map[string]any) (string, outcome) {
 	t.Helper()
 	request["own_folders"] = true
-	r := p.weir(t, "api", "/runs", "-d", asJSON(request))
+	r := m.weir(t, "api", "/runs", "-d", asJSON(request))
 	var response struct{ Run struct{ Number json.Number } }
 	if r.code != 0 || json.Unmarshal([]byte(r.stdout), &response) != nil {
 		return "", outcome{false, r.stdout + r.stderr}
 	}
 	number := response.Run.Number.String()
-	o := outcomeOf(p.weir(t, "run", "watch", number))
-	o.output += p.weir(t, "run", "show", number, "-o", "json").stdout + p.weir(t, "run", "logs", number).stdout
+	o := outcomeOf(m.weir(t, "run", "watch", number))
+	o.output += m.weir(t, "run", "show", number, "-o", "json").stdout + m.weir(t, "run", "logs", number).stdout
 	return number, o
 }
 
 // callGateway sends a request to the gateway with the user's token.
-func (p teamMember) callGateway(t *testing.T, url, body string) outcome {
+func (m teamMember) callGateway(t *testing.T, url, body string) outcome {
 	t.Helper()
 	method := http.MethodPost
 	if body == "" {
@@ -114,7 +114,7 @@ func (p teamMember) callGateway(t *testing.T, url, body string) outcome {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(p.environment[len(p.environment)-1], "WEIR_TOKEN="))
+	request.Header.Set("Authorization", "Bearer "+strings.TrimPrefix(m.environment[len(m.environment)-1], "WEIR_TOKEN="))
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		t.Fatal(err)
@@ -182,13 +182,13 @@ steps:
 )
 
 // runUploaded runs a spec on a table and then deletes the local file, so that only the blob store has the table.
-func (p teamMember) runUploaded(t *testing.T, spec, table string) *runRecord {
+func (m teamMember) runUploaded(t *testing.T, spec, table string) *runRecord {
 	t.Helper()
 	directory := t.TempDir()
 	data := writeTestFile(t, filepath.Join(directory, "data", "table.csv"), table)
 	file := writeTestFile(t, filepath.Join(directory, "code", "workflow.yaml"), spec)
 	record := new(runRecord)
-	if err := json.Unmarshal([]byte(p.must(t, "submit", file, "-p", "data="+data, "--watch", "-o", "json")), record); err != nil {
+	if err := json.Unmarshal([]byte(m.must(t, "submit", file, "-p", "data="+data, "--watch", "-o", "json")), record); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Remove(data); err != nil {
@@ -203,7 +203,7 @@ func (p teamMember) runUploaded(t *testing.T, spec, table string) *runRecord {
 func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 	t.Parallel()
 	buckets := startBucketServer(t, map[string]string{"granted": "cluster-key", "closed": "cluster-key", "own": "vision-key"})
-	elsewhere := startBucketServer(t, map[string]string{"granted": "vision-key"})
+	otherServer := startBucketServer(t, map[string]string{"granted": "vision-key"})
 	c := newCluster(t, "AWS_ACCESS_KEY_ID=cluster-key", "AWS_SECRET_ACCESS_KEY=cluster-secret",
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_ENDPOINT_URL="+buckets.URL)
 	admin := teamMember{c, c.environment}
@@ -223,12 +223,12 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 	copyStep := func(data string) string {
 		return `copy: {operator: transform, with: {data: ` + data + `, new: {one: "1"}}}`
 	}
-	copies := func(data string) attempt { return stepsOn(asJSON(data), copyStep(input)) }
+	copyAttempt := func(data string) attempt { return stepsOn(asJSON(data), copyStep(input)) }
 	cli := func(arguments ...string) attempt {
 		return func(t *testing.T, p teamMember) outcome { return outcomeOf(p.weir(t, arguments...)) }
 	}
 
-	if o := copies(buckets.url("closed/data/payroll.csv"))(t, sam); !o.allowed {
+	if o := copyAttempt(buckets.url("closed/data/payroll.csv"))(t, sam); !o.allowed {
 		t.Fatalf("weir dev does not read a bucket with the user's credentials:\n%s", o.output)
 	}
 	admin.must(t, "admin", "buckets", "restrict")
@@ -290,16 +290,16 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		return p.environment[len(p.environment)-1] == vera.environment[len(vera.environment)-1]
 	}
 	// own returns the name of the model that belongs to the user.
-	own := func(p teamMember) string { return map[bool]string{true: "loans", false: "pets"}[isOwner(p)] }
-	deploys := func(name, value string) attempt {
+	ownModel := func(p teamMember) string { return map[bool]string{true: "loans", false: "pets"}[isOwner(p)] }
+	deployAttempt := func(name, value string) attempt {
 		return func(t *testing.T, p teamMember) outcome {
-			return steps(emit(strings.ReplaceAll(value, "OWN", own(p))),
-				`deploy: {operator: deploy, with: {model: `+emitted+`, name: `+own(p)+`-`+name+`}}`)(t, p)
+			return steps(emit(strings.ReplaceAll(value, "OWN", ownModel(p))),
+				`deploy: {operator: deploy, with: {model: `+emitted+`, name: `+ownModel(p)+`-`+name+`}}`)(t, p)
 		}
 	}
 	atGateway := func(path, body string) attempt {
 		return func(t *testing.T, p teamMember) outcome {
-			return p.callGateway(t, gateway+own(p)+"/versions/"+point+path, body)
+			return p.callGateway(t, gateway+ownModel(p)+"/versions/"+point+path, body)
 		}
 	}
 	shows := func(a attempt) attempt {
@@ -317,15 +317,15 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 	const notFound, private, notAllowed = "not found", "private directory", "weir admin buckets allow"
 
 	rows := []struct {
-		name string
-		try  attempt
-		// refusal must appear in Sam's output, so that a row cannot pass by failing for another reason.
-		refusal string
+		name    string
+		attempt attempt
+		// wantDenial must appear in Sam's output, so that a row cannot pass by failing for another reason.
+		wantDenial string
 		// control must succeed for Vera. It defaults to try, and is set where try is denied to every team.
 		control attempt
 	}{
 		// Names.
-		{"data set by name", copies("payroll@1"), "payroll", nil},
+		{"data set by name", copyAttempt("payroll@1"), "payroll", nil},
 		{"model by name", steps(predict("loans@1")), "loans", nil},
 		{"file of a run", cli("run", "fetch", run, "note.file", "-"), run, nil},
 		{"run as a base", func(t *testing.T, p teamMember) outcome {
@@ -333,12 +333,12 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		}, run, nil},
 
 		// Digests in requests.
-		{"digest in a spec", copies("stored:" + digest + "/payroll.csv"), "not found; upload", nil},
+		{"digest in a spec", copyAttempt("stored:" + digest + "/payroll.csv"), "not found; upload", nil},
 		{"digest with YAML escapes", stepsOn(fmt.Sprintf(`"stored:\x%x%s/payroll.csv"`, digest[0], digest[1:]), copyStep(input)), notFound, nil},
 		{"digest of an input file", draft("/nowhere/payroll.csv", digest), "not found; upload", nil},
 		{"digest with JSON escapes in a new data set", func(t *testing.T, p teamMember) outcome {
 			value := strings.Replace(file, digest, fmt.Sprintf(`%s\u00%x%s`, digest[:9], digest[9], digest[10:]), 1)
-			version := map[string]any{"kind": "data", "name": own(p) + "-copy", "value": value}
+			version := map[string]any{"kind": "data", "name": ownModel(p) + "-copy", "value": value}
 			return outcomeOf(p.weir(t, "api", "/versions", "-d", asJSON(map[string]any{"version": version})))
 		}, "not found; upload", nil},
 		{"digest to inspect", shows(cli("api", "/data/%2Fstored%2F"+digest+"%2Fpayroll.csv/profile")), "not found; upload", nil},
@@ -366,7 +366,7 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		{"checkpoint to predict with", steps(emit(trained), predict(emitted)), notFound, nil},
 		{"checkpoint to warm start from", steps(append(warmStart(emitted), emit(trained))...), notFound, nil},
 		{"checkpoint to export", func(t *testing.T, p teamMember) outcome {
-			return steps(emit(trained), `export: {operator: export, with: {model: `+emitted+`, name: `+own(p)+`-again}}`)(t, p)
+			return steps(emit(trained), `export: {operator: export, with: {model: `+emitted+`, name: `+ownModel(p)+`-again}}`)(t, p)
 		}, notFound, nil},
 		{"model prefix to predict with", steps(emit(model), predict(emitted)), notFound, nil},
 		{"model prefix to warm start from", steps(append(warmStart(emitted), emit(model))...), notFound, nil},
@@ -374,21 +374,21 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 			"model prefix through one's own directory", steps(emit(strings.Replace(model, "models/", "models/pets/../", 1)), predict(emitted)),
 			notFound, steps(emit(model), predict(emitted)),
 		},
-		{"model prefix to deploy", deploys("a", model), notFound, nil},
-		{"model prefix to deploy under one's own name", deploys("b", strings.Replace(model, `"loans"`, `"OWN"`, 1)), notFound, nil},
+		{"model prefix to deploy", deployAttempt("a", model), notFound, nil},
+		{"model prefix to deploy under one's own name", deployAttempt("b", strings.Replace(model, `"loans"`, `"OWN"`, 1)), notFound, nil},
 
 		// Checkpoints by name.
-		{"checkpoint by the CLI", func(t *testing.T, p teamMember) outcome { return cli("predict", own(p)+"@"+point, "30")(t, p) }, "not found; list the run's checkpoints", nil},
+		{"checkpoint by the CLI", func(t *testing.T, p teamMember) outcome { return cli("predict", ownModel(p)+"@"+point, "30")(t, p) }, "not found; list the run's checkpoints", nil},
 		{"checkpoint inference", atGateway("/infer", `{"inputs": [{"name": "size", "datatype": "FP32", "shape": [1], "data": [30]}]}`), "404", nil},
 		{"checkpoint metadata", atGateway("", ""), "404", nil},
 		{"checkpoint statistics", atGateway("/stats", ""), "404", nil},
 		{"checkpoint by the HTTP API", cli("api", "/models/pets@"+point+"/signature"), "invalid model", cli("api", "/models/loans@1/signature")},
 		{
-			"checkpoint to deploy", deploys("c", `{"name": "OWN", "version": 1, "prefix": "", "digest": "`+exported.Digest+`", "point": "`+point+`"}`),
-			notFound, deploys("c", model),
+			"checkpoint to deploy", deployAttempt("c", `{"name": "OWN", "version": 1, "prefix": "", "digest": "`+exported.Digest+`", "point": "`+point+`"}`),
+			notFound, deployAttempt("c", model),
 		},
 		{"run to follow", func(t *testing.T, p teamMember) outcome {
-			return cli("deploy", "--follow-run", run, "--name", own(p)+"-d", "--no-wait")(t, p)
+			return cli("deploy", "--follow-run", run, "--name", ownModel(p)+"-d", "--no-wait")(t, p)
 		}, "follow_run", nil},
 		{"deployment with the name of the model", func(t *testing.T, p teamMember) outcome {
 			if isOwner(p) {
@@ -398,22 +398,22 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		}, "the name loans is already used", nil},
 
 		// Local paths.
-		{"store by path", copies(inStore), private, copies(public)},
-		{"store by directory", copies(filepath.Dir(inStore)), private, copies(filepath.Dir(public))},
-		{"store by glob", copies(filepath.Join(c.directory, "*", "*", "raft", "*", "*.csv")), "no such file", copies(local + "/pub*/*.csv")},
-		{"store by file URL", copies("file://" + inStore), "no such file", copies(public)},
-		{"store by a link to a file", copies(link("a.csv", inStore)), private, copies(link("b.csv", public))},
-		{"store by a link and ..", copies(link("objects", filepath.Join(store, "objects")) + "/../raft/planted/payroll.csv"), private, copies(public)},
+		{"store by path", copyAttempt(inStore), private, copyAttempt(public)},
+		{"store by directory", copyAttempt(filepath.Dir(inStore)), private, copyAttempt(filepath.Dir(public))},
+		{"store by glob", copyAttempt(filepath.Join(c.directory, "*", "*", "raft", "*", "*.csv")), "no such file", copyAttempt(local + "/pub*/*.csv")},
+		{"store by file URL", copyAttempt("file://" + inStore), "no such file", copyAttempt(public)},
+		{"store by a link to a file", copyAttempt(link("a.csv", inStore)), private, copyAttempt(link("b.csv", public))},
+		{"store by a link and ..", copyAttempt(link("objects", filepath.Join(store, "objects")) + "/../raft/planted/payroll.csv"), private, copyAttempt(public)},
 		{"store as a draft's input", draft(inStore, strings.Repeat("0", 64)), "probe", draft("/nowhere/payroll.csv", digest)},
-		{"agent's directory", copies(inAgent), private, copies(public)},
-		{"gateway's directory", copies(inServing), private, copies(public)},
+		{"agent's directory", copyAttempt(inAgent), private, copyAttempt(public)},
+		{"gateway's directory", copyAttempt(inServing), private, copyAttempt(public)},
 
 		// Buckets.
-		{"bucket that is allowed for the team", copies(buckets.url("granted/data/payroll.csv")), notAllowed, nil},
-		{"bucket by glob", copies(buckets.url("granted/data/*.csv")), notAllowed, nil},
-		{"bucket that the team's secrets open", copies(buckets.url("own/data/payroll.csv")), notAllowed, nil},
-		{"bucket that only the cluster's key opens", copies(buckets.url("closed/data/payroll.csv")), notAllowed, copies(buckets.url("own/data/payroll.csv"))},
-		{"bucket at another endpoint", copies(elsewhere.url("granted/data/payroll.csv")), notAllowed, nil},
+		{"bucket that is allowed for the team", copyAttempt(buckets.url("granted/data/payroll.csv")), notAllowed, nil},
+		{"bucket by glob", copyAttempt(buckets.url("granted/data/*.csv")), notAllowed, nil},
+		{"bucket that the team's secrets open", copyAttempt(buckets.url("own/data/payroll.csv")), notAllowed, nil},
+		{"bucket that only the cluster's key opens", copyAttempt(buckets.url("closed/data/payroll.csv")), notAllowed, copyAttempt(buckets.url("own/data/payroll.csv"))},
+		{"bucket at another endpoint", copyAttempt(otherServer.url("granted/data/payroll.csv")), notAllowed, nil},
 
 		// Caches.
 		{"decoded table", steps(emit(output(wide, "split", "train")), train), "no such file", nil},
@@ -429,31 +429,31 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		for _, row := range rows {
 			t.Run(row.name, func(t *testing.T) {
 				t.Parallel()
-				control := row.try
+				control := row.attempt
 				if row.control != nil {
 					control = row.control
 				}
 				if o := control(t, vera); !o.allowed {
 					t.Errorf("the owner has no access:\n%.3000s", o.output)
 				}
-				o := row.try(t, sam)
+				o := row.attempt(t, sam)
 				if o.allowed || strings.Contains(o.output, confidential) {
 					t.Fatalf("the other team has access:\n%.3000s", o.output)
 				}
-				if !strings.Contains(o.output, row.refusal) {
-					t.Errorf("the refusal does not contain %q:\n%.3000s", row.refusal, o.output)
+				if !strings.Contains(o.output, row.wantDenial) {
+					t.Errorf("the refusal does not contain %q:\n%.3000s", row.wantDenial, o.output)
 				}
 			})
 		}
 	})
-	if elsewhere.keys["cluster-key"] {
+	if otherServer.keys["cluster-key"] {
 		t.Error("the cluster's key was sent to an endpoint that a user chose")
 	}
 
 	vera.must(t, "data", "share", "payroll", "speech")
 	vera.must(t, "model", "share", "loans", "speech")
 	for name, try := range map[string]attempt{
-		"data for an operator": copies("payroll@1"), "model to predict with": steps(predict("loans@1")), "model to warm start from": steps(warmStart("loans@1")...),
+		"data for an operator": copyAttempt("payroll@1"), "model to predict with": steps(predict("loans@1")), "model to warm start from": steps(warmStart("loans@1")...),
 	} {
 		if o := try(t, sam); !o.allowed {
 			t.Errorf("no access to shared %s:\n%.3000s", name, o.output)

@@ -33,8 +33,8 @@ func TestSpeedOfJobs(t *testing.T) {
 	fmt.Fprintf(table, "\n\t%d calls of sbatch\tan array of %[1]d\tsbatch to start: median, 90 %%\trequest to start\n", manyJobs)
 	t.Run("weir", func(t *testing.T) {
 		c := startBatchCluster(t, manyCPUs)
-		b := newStartProbe(t, c.environment)
-		fmt.Fprintf(table, "Weir\t%s\t%s\n", b.measure(t, 100), b.startLatency(t, 200, c.submitter(t, b)))
+		probe := newStartProbe(t, c.environment)
+		fmt.Fprintf(table, "Weir\t%s\t%s\n", probe.measure(t, 100), probe.startLatency(t, 200, c.submitter(t, probe)))
 	})
 	for _, peer := range []struct{ name, scheduling string }{
 		{"tuned", "batch_sched_delay=0,sched_min_interval=0,sched_interval=1,bf_interval=1,default_queue_depth=1000"},
@@ -45,8 +45,8 @@ func TestSpeedOfJobs(t *testing.T) {
 				Machines: 2, CPUs: manyCPUs, Mebibytes: sessionMebibytes, Scheduling: peer.scheduling,
 				Settings: []string{"DefMemPerCPU=100", "SlurmctldDebug=error", "SlurmdDebug=error"},
 			})
-			b := newStartProbe(t, []string{"PATH=" + os.Getenv("PATH"), "SLURM_CONF=" + os.Getenv("SLURM_CONF")})
-			fmt.Fprintf(table, "Slurm, %s\t%s\t\n", peer.name, b.measure(t, 7))
+			probe := newStartProbe(t, []string{"PATH=" + os.Getenv("PATH"), "SLURM_CONF=" + os.Getenv("SLURM_CONF")})
+			fmt.Fprintf(table, "Slurm, %s\t%s\t\n", peer.name, probe.measure(t, 7))
 		})
 	}
 	_ = table.Flush() // It writes to memory.
@@ -80,30 +80,30 @@ func newStartProbe(t *testing.T, environment []string) *startProbe {
 }
 
 // program returns the path of a Slurm command in the probe's environment.
-func (b *startProbe) program(t *testing.T, name string) string {
-	return strings.TrimSpace(run(t, "/bin/sh", b.environment, "-c", "command -v "+name).stdout)
+func (p *startProbe) program(t *testing.T, name string) string {
+	return strings.TrimSpace(run(t, "/bin/sh", p.environment, "-c", "command -v "+name).stdout)
 }
 
 // await waits until the given number of jobs have started, and returns the time.
-func (b *startProbe) await(t *testing.T, jobs int) time.Time {
-	_ = b.pipe.SetReadDeadline(time.Now().Add(5 * waitTimeout)) // Pipes support deadlines.
-	if _, err := io.ReadFull(b.pipe, make([]byte, jobs)); err != nil {
+func (p *startProbe) await(t *testing.T, jobs int) time.Time {
+	_ = p.pipe.SetReadDeadline(time.Now().Add(5 * waitTimeout)) // Pipes support deadlines.
+	if _, err := io.ReadFull(p.pipe, make([]byte, jobs)); err != nil {
 		t.Error(err)
 	}
 	return time.Now()
 }
 
 // awaitEmptyQueue waits until no job is queued or running.
-func (b *startProbe) awaitEmptyQueue(t *testing.T) {
-	for squeue := b.program(t, "squeue"); run(t, squeue, b.environment, "--noheader").stdout != ""; {
+func (p *startProbe) awaitEmptyQueue(t *testing.T) {
+	for squeue := p.program(t, "squeue"); run(t, squeue, p.environment, "--noheader").stdout != ""; {
 	}
 }
 
 // measure returns three cells of the result table. A burst is timed from the first submission until the queue is empty.
-func (b *startProbe) measure(t *testing.T, starts int) string {
-	sbatch := b.program(t, "sbatch")
+func (p *startProbe) measure(t *testing.T, starts int) string {
+	sbatch := p.program(t, "sbatch")
 	submit := func(options ...string) {
-		if r := run(t, sbatch, b.environment, append(options, "--chdir="+b.dir, filepath.Join(b.dir, "ring.sh"))...); r.code != 0 {
+		if r := run(t, sbatch, p.environment, append(options, "--chdir="+p.dir, filepath.Join(p.dir, "ring.sh"))...); r.code != 0 {
 			t.Fatalf("sbatch: %+v", r)
 		}
 	}
@@ -112,24 +112,24 @@ func (b *startProbe) measure(t *testing.T, starts int) string {
 		for range calls {
 			submit(options...)
 		}
-		b.await(t, manyJobs)
-		b.awaitEmptyQueue(t)
+		p.await(t, manyJobs)
+		p.awaitEmptyQueue(t)
 		return time.Since(start).Round(10 * time.Millisecond)
 	}
-	return fmt.Sprintf("%v\t%v\t%s", burst(manyJobs), burst(1, fmt.Sprint("--array=1-", manyJobs)), b.startLatency(t, starts, func() { submit() }))
+	return fmt.Sprintf("%v\t%v\t%s", burst(manyJobs), burst(1, fmt.Sprint("--array=1-", manyJobs)), p.startLatency(t, starts, func() { submit() }))
 }
 
 // startLatency returns the median and 90th percentile of the time from a submission to an idle cluster until the
 // script's first line has run.
-func (b *startProbe) startLatency(t *testing.T, count int, submit func()) string {
+func (p *startProbe) startLatency(t *testing.T, count int, submit func()) string {
 	elapsed := make([]time.Duration, count)
 	for i := range elapsed {
 		started := make(chan time.Time, 1)
-		go func() { started <- b.await(t, 1) }()
+		go func() { started <- p.await(t, 1) }()
 		start := time.Now()
 		submit()
 		elapsed[i] = (<-started).Sub(start).Round(100 * time.Microsecond)
-		b.awaitEmptyQueue(t)
+		p.awaitEmptyQueue(t)
 	}
 	slices.Sort(elapsed)
 	return fmt.Sprintf("%v, %v", elapsed[count/2], elapsed[count*9/10])

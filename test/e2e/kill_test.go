@@ -25,28 +25,28 @@ var longTrainingArgs = []string{"-p", map[bool]string{false: "epochs=60", true: 
 func TestClusterSurvivesKillOfAnyRole(t *testing.T) {
 	t.Parallel()
 	binary := weirBinary(t)
-	m := &killHarness{directory: filepath.Join(t.TempDir(), "cluster"), binary: binary}
-	m.cluster = startCluster(t, m.binary, m.directory)
-	t.Cleanup(func() { m.cluster.close(t) })
-	m.cluster.deploy(t, 3)
-	m.want, _ = train(t, m.cluster, longTrainingArgs...)
+	h := &killHarness{directory: filepath.Join(t.TempDir(), "cluster"), binary: binary}
+	h.cluster = startCluster(t, h.binary, h.directory)
+	t.Cleanup(func() { h.cluster.close(t) })
+	h.cluster.deploy(t, 3)
+	h.want, _ = train(t, h.cluster, longTrainingArgs...)
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
-	table.add("none\t-", m.want, 0)
+	table.add("none\t-", h.want, 0)
 
 	if !soak {
 		for _, role := range []string{"leader", "follower", "agent", "dev"} { // Other tests kill the remaining roles.
-			m.killDuring(t, table, role, m.want.Versions/5)
+			h.killDuring(t, table, role, h.want.Versions/5)
 		}
 		return
 	}
 	for _, role := range roles {
-		for _, version := range []int{m.want.Versions / 5, m.want.Versions / 2, m.want.Versions * 4 / 5} {
-			m.killDuring(t, table, role, version)
+		for _, version := range []int{h.want.Versions / 5, h.want.Versions / 2, h.want.Versions * 4 / 5} {
+			h.killDuring(t, table, role, version)
 		}
 	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 60 {
-		m.killDuring(t, table, roles[random.IntN(len(roles))], 1+random.IntN(m.want.Versions-1))
+		h.killDuring(t, table, roles[random.IntN(len(roles))], 1+random.IntN(h.want.Versions-1))
 	}
 }
 
@@ -58,44 +58,44 @@ type killHarness struct {
 }
 
 // killDuring starts a training job, kills a process of the role at the given training step, and checks the result.
-func (m *killHarness) killDuring(t *testing.T, table *trainingTable, role string, version int) {
+func (h *killHarness) killDuring(t *testing.T, table *trainingTable, role string, version int) {
 	t.Helper()
 	start := time.Now()
 	arguments := longTrainingArgs
 	if role == "worker" || role == "ps" {
 		arguments = append([]string{"--fault", fmt.Sprintf("train/%s/0@%d", role, version)}, longTrainingArgs...)
 	}
-	run := m.cluster.startRun(t, trainSpec, arguments...)
+	run := h.cluster.startRun(t, trainSpec, arguments...)
 	if role != "worker" && role != "ps" {
-		version = m.cluster.awaitVersion(t, run.Number, uint64(version))
-		m.kill(t, role)
+		version = h.cluster.awaitVersion(t, run.Number, uint64(version))
+		h.kill(t, role)
 	}
-	m.cluster.awaitEnd(t, run)
-	got, restarts := resultOf(t, m.cluster, run)
+	h.cluster.awaitEnd(t, run)
+	got, restarts := resultOf(t, h.cluster, run)
 	table.add(fmt.Sprintf("%s\t%d", role, version), got, restarts)
-	if got != m.want {
-		t.Errorf("%s killed at version %d: %+v, want %+v", role, version, got, m.want)
+	if got != h.want {
+		t.Errorf("%s killed at version %d: %+v, want %+v", role, version, got, h.want)
 	}
-	m.cluster.awaitPrediction(t, "served")
+	h.cluster.awaitPrediction(t, "served")
 	t.Logf("%s killed at version %d of %d; trained and serving after %s", role, version, got.Versions, time.Since(start).Round(time.Millisecond))
 }
 
-func (m *killHarness) kill(t *testing.T, role string) {
+func (h *killHarness) kill(t *testing.T, role string) {
 	t.Helper()
 	switch role {
 	case "dev":
-		if err := m.cluster.dev.Process.Kill(); err != nil {
+		if err := h.cluster.dev.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		<-m.cluster.exited
-		if err := m.cluster.leakedProcesses(); err != nil {
+		<-h.cluster.exited
+		if err := h.cluster.leakedProcesses(); err != nil {
 			t.Error(err)
 		}
-		m.cluster = startCluster(t, m.binary, m.directory)
+		h.cluster = startCluster(t, h.binary, h.directory)
 	case "leader", "follower":
-		m.cluster.kill(t, "coordinator --id "+m.cluster.coordinator(t, role == "leader"))
+		h.cluster.kill(t, "coordinator --id "+h.cluster.coordinator(t, role == "leader"))
 	default:
-		m.cluster.kill(t, role)
+		h.cluster.kill(t, role)
 	}
 }
 

@@ -139,14 +139,14 @@ func (l *load) report(t *testing.T, kills int) {
 // continuously. No request may fail, and each response must match the version that it names.
 func TestSwapsUnderLoad(t *testing.T) {
 	onlyInSoak(t)
-	const swaps, atLeast = 10, time.Minute
+	const swaps, minDuration = 10, time.Minute
 	c := pooledCluster(t)
 	address, first := c.deploy(t, 1)
 	start := time.Now()
 	l := startLoad(t, address, 4)
 	deployed := []string{first}
 	for swap := 1; swap <= swaps; swap++ {
-		time.Sleep(time.Until(start.Add(time.Duration(swap) * atLeast / (swaps + 1)))) // Give each version an equal share of the time.
+		time.Sleep(time.Until(start.Add(time.Duration(swap) * minDuration / (swaps + 1)))) // Give each version an equal share of the time.
 		now, version := c.deploy(t, 1+swap)
 		if deployed = append(deployed, version); now != address {
 			t.Errorf("version %s is served at %s, want %s", version, now, address)
@@ -158,7 +158,7 @@ func TestSwapsUnderLoad(t *testing.T) {
 			time.Sleep(time.Millisecond)
 		}
 	}
-	time.Sleep(time.Until(start.Add(atLeast)))
+	time.Sleep(time.Until(start.Add(minDuration)))
 	l.stop()
 	elapsed := time.Since(start)
 

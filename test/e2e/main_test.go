@@ -143,15 +143,15 @@ func absPath(t *testing.T, elements ...string) string {
 	return path
 }
 
-// baseEnvironment returns the environment of a weir process with the given home directory, followed by more.
-func baseEnvironment(home string, more ...string) []string {
+// baseEnvironment returns the environment of a weir process with the given home directory, followed by extra.
+func baseEnvironment(home string, extra ...string) []string {
 	environment := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "AWS_EC2_METADATA_DISABLED=true"}
 	if !soak {
 		// The tests start thousands of short-lived processes. Each needs a quarter less CPU time if it does not collect
 		// garbage during startup.
 		environment = append(environment, "GOGC=400")
 	}
-	return append(environment, more...)
+	return append(environment, extra...)
 }
 
 // onlyInSoak skips a test that takes minutes, or that needs programs which a machine may lack. Such tests do not call

@@ -222,7 +222,7 @@ func TestRunsAvoidFaultyNodes(t *testing.T) {
 		for _, repair := range repairs {
 			repair()
 		}
-		repaired := time.Now()
+		repairedAt := time.Now()
 		for _, n := range c.nodes[:len(reasons)] {
 			// A job needs files that the agent could not write while its disk was broken.
 			step := `{operator: command, where: {name: ` + n.name + `}, with: {command: [./job.sh], sbatch: true}}`
@@ -230,7 +230,7 @@ func TestRunsAvoidFaultyNodes(t *testing.T) {
 				t.Errorf("%s after its repair: %v", n.name, run.Events)
 			}
 		}
-		elapsed := time.Since(repaired).Round(100 * time.Millisecond)
+		elapsed := time.Since(repairedAt).Round(100 * time.Millisecond)
 		t.Logf("%q: %d runs, %d requeues; a run succeeded on each node %v after the repair", reasons, numRuns, requeues, elapsed)
 		if soak && elapsed > 30*time.Second {
 			t.Error("a node must return within 30 s of its repair")
@@ -242,7 +242,7 @@ func TestMistakesAndLimitsAffectOnlyTheirOwnRun(t *testing.T) {
 	t.Parallel()
 	c := startFaultyCluster(t, 2, false, "--log-limit", "1MiB")
 	c.must(os.WriteFile(filepath.Join(filepath.Dir(c.nodes[1].python), "only-here"), []byte("#!/bin/sh\n"), 0o755))
-	misspelt := c.submit(`{operator: command, retries: 2, with: {command: [pyhton3]}}`)
+	misspelled := c.submit(`{operator: command, retries: 2, with: {command: [pyhton3]}}`)
 	misspeltInWorker := c.submit(`{operator: replicate, with: {command: [pyhton3], replicas: 1, workers: 1}}`)
 	scratch := c.submit(`{operator: command, retries: 2, resources: {disk: 1MiB}, with: {command: [sh, -c, 'head -c 3000000 /dev/urandom > $TMPDIR/x; sleep 600']}}`)
 	succeeding := []string{
@@ -251,7 +251,7 @@ func TestMistakesAndLimitsAffectOnlyTheirOwnRun(t *testing.T) {
 		c.submit(`{operator: command, resources: {disk: 8MiB}, with: {command: [sh, -c, 'head -c 3000000 /dev/urandom > x']}}`),
 		c.submit(`{operator: command, with: {command: [sh, -c, 'echo first; yes | head -n 100000; echo last']}}`),
 	}
-	c.wantFailure(misspelt, `"pyhton3": executable file not found`)
+	c.wantFailure(misspelled, `"pyhton3": executable file not found`)
 	c.wantFailure(misspeltInWorker, "could not start it either")
 	c.wantFailure(scratch, "exceeded its disk limit")
 	for _, number := range succeeding {

@@ -35,13 +35,13 @@ func TestNoisyNeighbor(t *testing.T) {
 	rows := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(rows, "NEIGHBOR\tTRAINING STEP\tSLOWER BY")
 	for i, n := range neighbors {
-		slower := make([]float64, repeats)
+		slowdowns := make([]float64, repeats)
 		for j, exclusive := range times[0] {
-			slower[j] = 100 * (float64(times[i][j])/float64(exclusive) - 1)
+			slowdowns[j] = 100 * (float64(times[i][j])/float64(exclusive) - 1)
 		}
-		slices.Sort(slower)
+		slices.Sort(slowdowns)
 		fmt.Fprintf(rows, "%s\t%v\t%.1f %% (%.1f to %.1f)\n", n.name, slices.Sorted(slices.Values(times[i]))[repeats/2].Round(10*time.Microsecond),
-			slower[repeats/2], slower[0], slower[repeats-1])
+			slowdowns[repeats/2], slowdowns[0], slowdowns[repeats-1])
 	}
 	rows.Flush() // It writes to memory.
 	load, _ := os.ReadFile("/proc/loadavg")

@@ -24,8 +24,8 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// pausable is a cluster whose processes can be suspended temporarily.
-type pausable struct {
+// pausableCluster is a cluster whose processes can be suspended temporarily.
+type pausableCluster struct {
 	client *control.Client
 	agent  int
 	leader func() int // returns the PID
@@ -46,7 +46,7 @@ func pause(t *testing.T, pid int, duration time.Duration) {
 }
 
 // awaitNodes waits until all nodes are connected and returns the time that it took.
-func (p *pausable) awaitNodes(t *testing.T) time.Duration {
+func (p *pausableCluster) awaitNodes(t *testing.T) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -67,7 +67,7 @@ func (p *pausable) awaitNodes(t *testing.T) time.Duration {
 	}
 }
 
-func (p *pausable) submit(t *testing.T, spec string, inputs map[string]string) string {
+func (p *pausableCluster) submit(t *testing.T, spec string, inputs map[string]string) string {
 	t.Helper()
 	response, err := p.client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: spec, Inputs: inputs, Fresh: true})
 	if err != nil {
@@ -77,7 +77,7 @@ func (p *pausable) submit(t *testing.T, spec string, inputs map[string]string) s
 }
 
 // await polls a run until done returns true.
-func (p *pausable) await(t *testing.T, id string, done func(*weirv1.Run) bool) *weirv1.Run {
+func (p *pausableCluster) await(t *testing.T, id string, done func(*weirv1.Run) bool) *weirv1.Run {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 	defer cancel()
@@ -109,7 +109,7 @@ func lostTasks(run *weirv1.Run) (lost []string) {
 }
 
 // pid returns the PID of the training task in a slot, such as "worker/0".
-func (p *pausable) pid(t *testing.T, run *weirv1.Run, slot string) int {
+func (p *pausableCluster) pid(t *testing.T, run *weirv1.Run, slot string) int {
 	t.Helper()
 	for _, task := range run.Steps[1].Tasks {
 		if strings.Contains(task.Id, "/"+slot+"/") && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
@@ -121,7 +121,7 @@ func (p *pausable) pid(t *testing.T, run *weirv1.Run, slot string) int {
 }
 
 // measureStall starts watching a training job. stop returns the longest interval without a new training step.
-func (p *pausable) measureStall(t *testing.T, run string) (stop func() time.Duration) {
+func (p *pausableCluster) measureStall(t *testing.T, run string) (stop func() time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var longest time.Duration
@@ -180,33 +180,33 @@ func TestSuspendedProcessDoesNotStallTraining(t *testing.T) {
 
 // prober sends prediction requests periodically and records the longest gap between successful responses.
 type prober struct {
-	stop    context.CancelFunc
-	wg      sync.WaitGroup
-	longest time.Duration
-	failed  int
+	stop       context.CancelFunc
+	wg         sync.WaitGroup
+	longestGap time.Duration
+	failed     int
 }
 
 func startProber(t *testing.T, endpoint string) *prober {
 	ctx, cancel := context.WithCancel(t.Context())
-	a := &prober{stop: cancel}
-	a.wg.Go(func() {
+	p := &prober{stop: cancel}
+	p.wg.Go(func() {
 		for last := time.Now(); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
 			code, _, err := infer(endpoint, "digits", 64)
 			if err != nil || code != http.StatusOK {
-				a.failed++
+				p.failed++
 				continue
 			}
-			a.longest, last = max(a.longest, time.Since(last)), time.Now()
+			p.longestGap, last = max(p.longestGap, time.Since(last)), time.Now()
 		}
 	})
-	return a
+	return p
 }
 
 // pausableDevCluster returns a pooled 'weir dev' cluster.
-func pausableDevCluster(t *testing.T) *pausable {
+func pausableDevCluster(t *testing.T) *pausableCluster {
 	t.Helper()
 	c := pooledCluster(t)
-	p := &pausable{nodes: 1, client: c.connect(t)}
+	p := &pausableCluster{nodes: 1, client: c.connect(t)}
 	find := func(command string) int {
 		for pid, line := range c.processes() {
 			if strings.HasPrefix(line, c.binary+" "+command+" ") {
@@ -234,10 +234,10 @@ func leaderOf(t *testing.T, client *control.Client) string {
 }
 
 // pausableTwoNodeCluster starts three coordinators and two agents.
-func pausableTwoNodeCluster(t *testing.T) *pausable {
+func pausableTwoNodeCluster(t *testing.T) *pausableCluster {
 	t.Helper()
 	plane := startControlPlane(t, "local", threeTempDirs(t))
-	p := &pausable{client: plane.client, nodes: 2}
+	p := &pausableCluster{client: plane.client, nodes: 2}
 	p.leader = func() int { return plane.processes[plane.leader()].Process.Pid }
 	home := t.TempDir()
 	var serving []int
@@ -272,7 +272,7 @@ func pausableTwoNodeCluster(t *testing.T) *pausable {
 }
 
 // servingProcesses returns the PIDs of all running serving processes.
-func (p *pausable) servingProcesses(t *testing.T) (pids []int) {
+func (p *pausableCluster) servingProcesses(t *testing.T) (pids []int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
 	defer cancel()
@@ -310,7 +310,7 @@ func TestSuspendedAgentReconnects(t *testing.T) {
 // running.
 func TestPauses(t *testing.T) {
 	onlyInSoak(t)
-	for name, start := range map[string]func(*testing.T) *pausable{"weir dev": pausableDevCluster, "3 coordinators, 2 agents": pausableTwoNodeCluster} {
+	for name, start := range map[string]func(*testing.T) *pausableCluster{"weir dev": pausableDevCluster, "3 coordinators, 2 agents": pausableTwoNodeCluster} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // The test mostly sleeps.
 			pauseInTurn(t, start(t))
@@ -318,7 +318,7 @@ func TestPauses(t *testing.T) {
 	}
 }
 
-func pauseInTurn(t *testing.T, p *pausable) {
+func pauseInTurn(t *testing.T, p *pausableCluster) {
 	t.Helper()
 	example, data := digitsExample(t)
 	train := func() string { return p.submit(t, example, map[string]string{"data": data, "epochs": "1000"}) }
@@ -342,18 +342,18 @@ func pauseInTurn(t *testing.T, p *pausable) {
 			}
 			probe := startProber(t, endpoint)
 			pause(t, pid, duration)
-			back := p.awaitNodes(t)
+			rejoinTime := p.awaitNodes(t)
 			trained := p.await(t, training, hasSucceeded)
 			probe.stop()
 			probe.wg.Wait()
 			lost := append(lostTasks(trained), lostTasks(p.await(t, command, hasSucceeded))...)
-			same := "same"
+			verdict := "same"
 			if trained.Steps[1].Outputs["digest"] != digest {
-				same = "OTHER"
+				verdict = "OTHER"
 			}
-			fmt.Fprintf(w, "%s\t%v\t%v\t%v\t%d\t%s\n", user, duration, back.Round(time.Millisecond), probe.longest.Round(time.Millisecond), len(lost), same)
-			if len(lost) > 0 || same != "same" || probe.failed > 0 {
-				t.Errorf("%s stopped for %v: lost %v, digest %s, %d requests failed", user, duration, lost, same, probe.failed)
+			fmt.Fprintf(w, "%s\t%v\t%v\t%v\t%d\t%s\n", user, duration, rejoinTime.Round(time.Millisecond), probe.longestGap.Round(time.Millisecond), len(lost), verdict)
+			if len(lost) > 0 || verdict != "same" || probe.failed > 0 {
+				t.Errorf("%s stopped for %v: lost %v, digest %s, %d requests failed", user, duration, lost, verdict, probe.failed)
 			}
 		}
 	}

@@ -64,8 +64,8 @@ func TestTrainOnTableFromPython(t *testing.T) {
 	program.Dir, program.Stderr = t.TempDir(), os.Stderr
 	program.Env = append(c.environment, "PYTHONPATH="+filepath.Join(root, "python"), "PYTHONDONTWRITEBYTECODE=1")
 	out, err := program.Output()
-	got, wanted := strings.Split(string(out), "\n"), strings.Split(flatsOutput, "\n")
-	for i, line := range wanted {
+	got, want := strings.Split(string(out), "\n"), strings.Split(flatsOutput, "\n")
+	for i, line := range want {
 		if i >= len(got) || !strings.HasPrefix(got[i], line) {
 			t.Fatalf("%v: no %q in\n%s", err, line, out)
 		}

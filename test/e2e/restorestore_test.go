@@ -28,7 +28,7 @@ func TestRestoreFromTheStoreDuring1000Submissions(t *testing.T) {
 
 // destroyAndRestore kills three coordinators while runs are being submitted, deletes their directories, and restores
 // the cluster from the store and the secret alone.
-func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
+func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 	const lossWindow = 5 * time.Second
 	p := startControlPlane(t, "local", threeTempDirs(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 5*waitTimeout)
@@ -49,18 +49,18 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 	revoke("revoked-early")
 
 	type submission struct {
-		run          *weirv1.Run
-		acknowledged time.Time
+		run            *weirv1.Run
+		acknowledgedAt time.Time
 	}
 	var submitted []submission
-	submitting, stop := context.WithCancel(ctx)
+	submitCtx, stop := context.WithCancel(ctx)
 	enough := make(chan struct{})
 	var submitter sync.WaitGroup
 	defer submitter.Wait()
 	defer stop()
 	submitter.Go(func() {
-		for tick := time.Tick(every); submitting.Err() == nil; <-tick {
-			if run, err := submitNoop(submitting, p.client); err == nil {
+		for tick := time.Tick(interval); submitCtx.Err() == nil; <-tick {
+			if run, err := submitNoop(submitCtx, p.client); err == nil {
 				if submitted = append(submitted, submission{run, time.Now()}); len(submitted) == submissions {
 					close(enough)
 				}
@@ -73,8 +73,8 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 		t.Fatal("timed out waiting for the submissions")
 	}
 	revoke("revoked-last")
-	time.Sleep(3 * every) // Let some submissions follow the upload that the revocation forced.
-	destroyed := time.Now()
+	time.Sleep(3 * interval) // Let some submissions follow the upload that the revocation forced.
+	destroyedAt := time.Now()
 	for _, process := range p.processes {
 		_ = process.Process.Kill() // Kill all of them before waiting for any.
 	}
@@ -110,7 +110,7 @@ func destroyAndRestore(t *testing.T, submissions int, every time.Duration) {
 		}
 		found, err := api.GetRun(ctx, &weirv1.GetRunRequest{Run: s.run.Id})
 		if status.Code(err) == codes.NotFound {
-			lost, oldestLost = lost+1, max(oldestLost, destroyed.Sub(s.acknowledged))
+			lost, oldestLost = lost+1, max(oldestLost, destroyedAt.Sub(s.acknowledgedAt))
 		} else if err != nil || found.Run.Number != s.run.Number {
 			t.Errorf("run %d is now %d: %v", s.run.Number, found.GetRun().GetNumber(), err)
 		}

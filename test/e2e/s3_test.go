@@ -251,9 +251,9 @@ func (p *faultProxy) report() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	lines := []string{strconv.Itoa(p.seen[noFault]) + " requests without a fault"}
-	for _, what := range []s3Fault{serverError, slowDown, brokenBody, noResponse, gatewayTimeout, preconditionFailed, writeConflict} {
-		if n := p.seen[what]; n > 0 {
-			lines = append(lines, fmt.Sprintf("%d × %s", n, what))
+	for _, fault := range []s3Fault{serverError, slowDown, brokenBody, noResponse, gatewayTimeout, preconditionFailed, writeConflict} {
+		if n := p.seen[fault]; n > 0 {
+			lines = append(lines, fmt.Sprintf("%d × %s", n, fault))
 		}
 	}
 	return strings.Join(lines, ", ")

@@ -146,10 +146,10 @@ type session struct {
 
 func (s session) needs(word string) bool { return strings.Contains(string(s.Comment), word+":") }
 
-func runSessions(t *testing.T, environment []string, record bool, chosen func(session) bool) {
+func runSessions(t *testing.T, environment []string, record bool, include func(session) bool) {
 	paths, _ := filepath.Glob(filepath.Join("testdata", "sbatch", "*.txt")) // The pattern is valid.
 	var exclusive []func()
-	var together sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, path := range paths {
 		archive, err := txtar.ParseFile(path)
 		if err != nil {
@@ -160,14 +160,14 @@ func runSessions(t *testing.T, environment []string, record bool, chosen func(se
 			t.Run(strings.TrimSuffix(filepath.Base(path), ".txt"), func(t *testing.T) { s.check(t, s.run(t, environment), record) })
 		}
 		switch {
-		case !chosen(s):
+		case !include(s):
 		case s.needs("Alone"):
 			exclusive = append(exclusive, run)
 		default:
-			together.Go(run) // Sessions mostly wait, so the limit of t.Parallel would be too low.
+			wg.Go(run) // Sessions mostly wait, so the limit of t.Parallel would be too low.
 		}
 	}
-	together.Wait()
+	wg.Wait()
 	for _, run := range exclusive {
 		run()
 	}
@@ -185,21 +185,21 @@ func (s session) run(t *testing.T, environment []string) string {
 		}
 	}
 	prelude := absPath(t, "testdata", "sbatch", "prelude.sh")
-	me, err := user.Current()
+	currentUser, err := user.Current()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", `. "$0" && . ./session`, prelude)
-	shell.Dir, shell.Env, shell.WaitDelay = dir, append(slices.Clip(environment), "LC_ALL=C", "USER="+me.Username), time.Second
-	printed, err := shell.CombinedOutput()
+	shell.Dir, shell.Env, shell.WaitDelay = dir, append(slices.Clip(environment), "LC_ALL=C", "USER="+currentUser.Username), time.Second
+	output, err := shell.CombinedOutput()
 	if err != nil {
 		t.Errorf("the session failed: %v", err)
 	}
-	printed = stepWaits.ReplaceAll(printed, nil)
+	output = stepWaits.ReplaceAll(output, nil)
 	names, _ := os.ReadFile(filepath.Join(dir, ".names")) // The file is missing if no job was submitted.
-	return maskIDs(strings.ReplaceAll(string(printed), dir, "$PWD"), strings.Fields(string(names)))
+	return maskIDs(strings.ReplaceAll(string(output), dir, "$PWD"), strings.Fields(string(names)))
 }
 
 // stepWaits matches the lines that Slurm prints on a busy machine when it has not yet noticed the end of the previous
@@ -211,11 +211,11 @@ var stepWaits = regexp.MustCompile(`(?m)^srun: (Job \d+ step creation (temporari
 var idInContext = regexp.MustCompile(`(?i)((?:job|id|step|ok|any)[ =:]|slurm-)(\d+)`)
 
 // maskIDs replaces job ids with job names. names alternates ids and names.
-func maskIDs(printed string, names []string) string {
-	return idInContext.ReplaceAllStringFunc(printed, func(text string) string {
+func maskIDs(output string, names []string) string {
+	return idInContext.ReplaceAllStringFunc(output, func(text string) string {
 		match := idInContext.FindStringSubmatch(text)
-		if at := slices.Index(names, match[2]); at >= 0 {
-			return match[1] + "<" + names[at+1] + ">"
+		if index := slices.Index(names, match[2]); index >= 0 {
+			return match[1] + "<" + names[index+1] + ">"
 		}
 		return text
 	})

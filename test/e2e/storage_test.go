@@ -30,10 +30,10 @@ func TestBucketToleratesRequestFaults(t *testing.T) {
 	type row struct{ create, read string }
 	rows := make([][]row, len(faults))
 	var wg sync.WaitGroup
-	for i, what := range faults {
+	for i, fault := range faults {
 		rows[i] = make([]row, len(times))
 		for j, n := range times {
-			wg.Go(func() { rows[i][j].create, rows[i][j].read = createAndGet(t, server, what, n) })
+			wg.Go(func() { rows[i][j].create, rows[i][j].read = createAndGet(t, server, fault, n) })
 		}
 	}
 	wg.Wait()
@@ -41,13 +41,13 @@ func TestBucketToleratesRequestFaults(t *testing.T) {
 	var text strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "TROUBLE\tTIMES\tCREATE\tREAD")
-	for i, what := range faults {
+	for i, fault := range faults {
 		for j, n := range times {
 			count := fmt.Sprint(n)
 			if n == always {
 				count = "always"
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", what, count, rows[i][j].create, rows[i][j].read)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", fault, count, rows[i][j].create, rows[i][j].read)
 		}
 	}
 	table.Flush()
@@ -57,13 +57,13 @@ func TestBucketToleratesRequestFaults(t *testing.T) {
 // createAndGet creates an object and reads it, while the first n PUT and the first n GET requests suffer a fault.
 func createAndGet(t *testing.T, server string, fault s3Fault, n int) (create, read string) {
 	ctx := t.Context()
-	left := map[string]int{http.MethodPut: n, http.MethodGet: n}
+	remaining := map[string]int{http.MethodPut: n, http.MethodGet: n}
 	if fault == preconditionFailed || fault == writeConflict {
-		left[http.MethodGet] = 0 // Only writes are conditional.
+		remaining[http.MethodGet] = 0 // Only writes are conditional.
 	}
 	p := startFaultProxy(t, server, func(r *http.Request) s3Fault {
-		if left[r.Method] > 0 {
-			left[r.Method]--
+		if remaining[r.Method] > 0 {
+			remaining[r.Method]--
 			return fault
 		}
 		return noFault
@@ -102,7 +102,7 @@ func createAndGet(t *testing.T, server string, fault s3Fault, n int) (create, re
 			t.Error(err)
 		}
 	}
-	if left[http.MethodGet] == 0 {
+	if remaining[http.MethodGet] == 0 {
 		return create, "-"
 	}
 	got, err := faulty.Get(ctx, "object", 1<<20)

@@ -21,9 +21,9 @@ func TestSubmissionsOfTeamMembers(t *testing.T) {
 	t.Parallel()
 	vera, sam := newTwoTeamCluster(t)
 	admin := teamMember{vera.cluster, vera.cluster.environment}
-	contains := func(t *testing.T, output string, wanted ...string) {
+	contains := func(t *testing.T, output string, want ...string) {
 		t.Helper()
-		for _, text := range wanted {
+		for _, text := range want {
 			if !strings.Contains(output, text) {
 				t.Errorf("output lacks %q:\n%s", text, output)
 			}

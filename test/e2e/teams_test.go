@@ -43,14 +43,14 @@ func (c *cluster) addTeam(t *testing.T, name, team string) teamMember {
 	return teamMember{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+created.Token)}
 }
 
-func (p teamMember) weir(t *testing.T, arguments ...string) result {
+func (m teamMember) weir(t *testing.T, arguments ...string) result {
 	t.Helper()
-	return run(t, p.binary, p.environment, arguments...)
+	return run(t, m.binary, m.environment, arguments...)
 }
 
-func (p teamMember) must(t *testing.T, arguments ...string) string {
+func (m teamMember) must(t *testing.T, arguments ...string) string {
 	t.Helper()
-	r := p.weir(t, arguments...)
+	r := m.weir(t, arguments...)
 	if r.code != 0 {
 		t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(arguments, " "), r.code, r.stdout, r.stderr)
 	}

@@ -83,10 +83,10 @@ type trainingTable struct {
 	rows *tabwriter.Writer
 }
 
-func newTrainingTable(t *testing.T, head string) *trainingTable {
+func newTrainingTable(t *testing.T, header string) *trainingTable {
 	table := &trainingTable{}
 	table.rows = tabwriter.NewWriter(&table.text, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(table.rows, "%s\tDIGEST\tRESTARTS\n", head)
+	fmt.Fprintf(table.rows, "%s\tDIGEST\tRESTARTS\n", header)
 	t.Cleanup(func() {
 		table.rows.Flush()
 		t.Logf("\n%s", &table.text)
@@ -94,8 +94,8 @@ func newTrainingTable(t *testing.T, head string) *trainingTable {
 	return table
 }
 
-func (table *trainingTable) add(what string, result trainingResult, restarts int) {
-	fmt.Fprintf(table.rows, "%s\t%s\t%d\n", what, result.Digest, restarts)
+func (table *trainingTable) add(name string, result trainingResult, restarts int) {
+	fmt.Fprintf(table.rows, "%s\t%s\t%d\n", name, result.Digest, restarts)
 }
 
 // TestKilledProcessDoesNotChangeResult kills a worker or a parameter server with SIGKILL during a training job.

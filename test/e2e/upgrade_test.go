@@ -78,9 +78,9 @@ func (p *controlPlane) runsSnapshot() []byte {
 // coordinators use their binary in programs.
 func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 	p.t.Helper()
-	led := make(map[string]bool)
+	leaders := make(map[string]bool)
 	var want []byte
-	for deadline := time.Now().Add(waitTimeout); len(led) < len(p.dirs); {
+	for deadline := time.Now().Add(waitTimeout); len(leaders) < len(p.dirs); {
 		leader := p.leader()
 		known := p.runsSnapshot()
 		if want == nil {
@@ -89,16 +89,16 @@ func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 		if !bytes.Equal(known, want) {
 			p.t.Fatalf("coordinator %s reports different runs than the previous leaders", leader)
 		}
-		led[leader] = true
+		leaders[leader] = true
 		if time.Now().After(deadline) {
-			p.t.Fatalf("timed out; only these coordinators have been the leader: %v", led)
+			p.t.Fatalf("timed out; only these coordinators have been the leader: %v", leaders)
 		}
 		// Restart all former leaders. A follower of the current release starts an election as soon as the leader's
 		// connection closes, so one of an old release would otherwise never win.
-		for id := range led {
+		for id := range leaders {
 			p.kill(id)
 		}
-		for id := range led {
+		for id := range leaders {
 			p.binary = programs[id]
 			p.start(id)
 		}

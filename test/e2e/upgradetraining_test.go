@@ -97,9 +97,9 @@ func (a *planeAgents) stop(name string) {
 
 // awaitVersion waits until a training job has advanced by the given number of steps, and returns the step that it has
 // reached, or 0 if the run has succeeded.
-func (a *planeAgents) awaitVersion(run string, more uint64) uint64 {
+func (a *planeAgents) awaitVersion(run string, extra uint64) uint64 {
 	a.t.Helper()
-	begin, known := uint64(0), false
+	start, known := uint64(0), false
 	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		response, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
 		if err != nil {
@@ -110,8 +110,8 @@ func (a *planeAgents) awaitVersion(run string, more uint64) uint64 {
 		}
 		for _, progress := range response.Progress {
 			if !known && progress.Version > 0 {
-				begin, known = progress.Version, true
-			} else if progress.Version >= begin+more {
+				start, known = progress.Version, true
+			} else if progress.Version >= start+extra {
 				return progress.Version
 			}
 		}

@@ -114,15 +114,15 @@ func TestSixEmptyMachinesTrainAndServe(t *testing.T) {
 	if c.numCommands > 10 {
 		t.Errorf("the setup took %d commands, want at most 10", c.numCommands)
 	}
-	worked := make(map[string]bool)
+	usedNodes := make(map[string]bool)
 	var shown any
 	if err := json.Unmarshal([]byte(c.laptop.mustRun("run", "show", "-o", "json")), &shown); err != nil {
 		t.Fatal(err)
 	}
-	collectStrings(shown, "node", worked)
+	collectStrings(shown, "node", usedNodes)
 	for _, m := range c.nodes {
-		if !worked[m.name] {
-			t.Errorf("%s ran no task of the run: %v", m.name, worked)
+		if !usedNodes[m.name] {
+			t.Errorf("%s ran no task of the run: %v", m.name, usedNodes)
 		}
 	}
 	c.laptop.mustRun("doctor", "--cluster")
@@ -171,7 +171,7 @@ func TestJoinMistakesAreExplained(t *testing.T) {
 	other := setUpCluster(t, 1, 0) // on a separate LAN
 	theirToken, _, _ := strings.Cut(weirArgs(t, other.nodeLine)[2], "@")
 	ourToken, address, _ := strings.Cut(weirArgs(t, c.nodeLine)[2], "@")
-	short := weirArgs(t, strings.TrimSpace(c.laptop.mustRun("node", "token", "--ttl", "1ms")))[2]
+	expiredToken := weirArgs(t, strings.TrimSpace(c.laptop.mustRun("node", "token", "--ttl", "1ms")))[2]
 	for i, mistake := range []struct {
 		name      string
 		arguments []string
@@ -183,7 +183,7 @@ func TestJoinMistakesAreExplained(t *testing.T) {
 		{"token truncated at the end", []string{"--join", ourToken[:len(ourToken)-4] + "@" + address}, "invalid token"},
 		{"token truncated at the start", []string{"--join", ourToken[8:] + "@" + address}, "copy the whole line"},
 		{"missing address", []string{"--join", ourToken}, "TOKEN@HOST:PORT"},
-		{"expired token", []string{"--join", short}, "expired"},
+		{"expired token", []string{"--join", expiredToken}, "expired"},
 		{"duplicate name", []string{"--join", ourToken + "@" + address, "--name", "host1"}, "choose another name with --name"},
 		{"address of another machine", []string{"--join", ourToken + "@" + address, "--host", "10.77.0.1"}, "is not an address of this machine, which has 10.77.0."},
 		{"no token", nil, "'weir node token'"},
@@ -222,7 +222,7 @@ func TestJoinMistakesAreExplained(t *testing.T) {
 			t.Errorf("the removed node is still listed:\n%s", nodes)
 		}
 		// The node can rejoin with the original command while the token is valid.
-		again := c.nodes[0].startDaemon(weirArgs(t, c.nodeLine)...)
-		await(t, "the node", []*daemon{again}, func() bool { return strings.Contains(c.laptop.mustRun("node", "ls"), "ready") })
+		restarted := c.nodes[0].startDaemon(weirArgs(t, c.nodeLine)...)
+		await(t, "the node", []*daemon{restarted}, func() bool { return strings.Contains(c.laptop.mustRun("node", "ls"), "ready") })
 	})
 }

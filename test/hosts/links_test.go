@@ -97,7 +97,7 @@ func TestOneWayLinkFailures(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	on := func(m *machine, program string, arguments ...string) []byte {
+	runOn := func(m *machine, program string, arguments ...string) []byte {
 		output, err := m.command(t.Context(), program, arguments...).Output()
 		if err != nil {
 			t.Fatalf("%s: %s %q: %v", m.name, program, arguments, err)
@@ -106,45 +106,45 @@ func TestOneWayLinkFailures(t *testing.T) {
 	}
 	var run linksRun
 	// until polls the latest run until it has ended or holds returns true.
-	until := func(what string, holds func() bool) {
-		await(t, what, c.daemons, func() bool {
+	waitFor := func(description string, condition func() bool) {
+		await(t, description, c.daemons, func() bool {
 			run = linksRun{}
-			if err := json.Unmarshal(on(c.laptop, c.binary, "run", "show", "-o", "json"), &run); err != nil {
+			if err := json.Unmarshal(runOn(c.laptop, c.binary, "run", "show", "-o", "json"), &run); err != nil {
 				t.Fatal(err)
 			}
-			return run.EndedAt != "" || holds()
+			return run.EndedAt != "" || condition()
 		})
 	}
 	version := func() (n int) {
-		if match := regexp.MustCompile(`step (\d+)/\d+`).FindSubmatch(on(c.laptop, c.binary, "run", "show")); match != nil {
+		if match := regexp.MustCompile(`step (\d+)/\d+`).FindSubmatch(runOn(c.laptop, c.binary, "run", "show")); match != nil {
 			n, _ = strconv.Atoi(string(match[1])) // The pattern admits only digits.
 		}
 		return n
 	}
 	finish := func() string {
-		until("the end of the run", func() bool { return false })
+		waitFor("the end of the run", func() bool { return false })
 		if lineage := run.Steps[1].Assignment.Lineage; lineage != 1 || run.Steps[1].Outputs["digest"] == nil {
 			t.Fatalf("the job failed or was rolled back (lineage %d): %v", lineage, run.Events)
 		}
 		return fmt.Sprint(run.Steps[1].Outputs["digest"])
 	}
-	on(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
+	runOn(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
 	want := finish()
 	runs := 0
 	for done := 0; done < failures; runs++ {
-		on(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
+		runOn(c.laptop, c.binary, "submit", spec, "--param", "data="+data)
 		for done < failures {
-			if until("a healthy job", func() bool { return run.isHealthy() && version() > 0 }); run.EndedAt != "" {
+			if waitFor("a healthy job", func() bool { return run.isHealthy() && version() > 0 }); run.EndedAt != "" {
 				break
 			}
 			receiver, sender := c.nodes[done%3], c.nodes[(done+1+done/3%2)%3] // all six directions in turn
 			before := run.numLinkFailures()
-			on(receiver, "nft", "add table inet fault; add chain inet fault input { type filter hook input priority 0; }; "+
+			runOn(receiver, "nft", "add table inet fault; add chain inet fault input { type filter hook input priority 0; }; "+
 				"add rule inet fault input ip saddr "+sender.address+" drop")
-			until("the detection of the failed link", func() bool { return run.numLinkFailures() > before })
+			waitFor("the detection of the failed link", func() bool { return run.numLinkFailures() > before })
 			stalled := version()
-			until("progress while the link is down", func() bool { return version() > stalled+50 })
-			on(receiver, "nft", "delete table inet fault")
+			waitFor("progress while the link is down", func() bool { return version() > stalled+50 })
+			runOn(receiver, "nft", "delete table inet fault")
 			if run.numLinkFailures() > before { // Otherwise the job had ended before the link failed.
 				done++
 			}

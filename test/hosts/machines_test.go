@@ -111,8 +111,8 @@ func (l *lan) powerOff(namespace string) {
 
 // command returns a command that runs a program in the machine's home directory.
 func (m *machine) command(ctx context.Context, program string, arguments ...string) *exec.Cmd {
-	enter := []string{"--net=/run/netns/" + m.prefix + m.name, "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, m.name, program}
-	cmd := exec.CommandContext(ctx, "nsenter", append(enter, arguments...)...)
+	nsenterArgs := []string{"--net=/run/netns/" + m.prefix + m.name, "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, m.name, program}
+	cmd := exec.CommandContext(ctx, "nsenter", append(nsenterArgs, arguments...)...)
 	cmd.Dir = m.home
 	cmd.Env = append([]string{
 		"HOME=" + m.home, "TMPDIR=" + m.home, "PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true",
@@ -232,12 +232,12 @@ func (d *daemon) awaitFailure() string {
 const waitTimeout = 3 * time.Minute
 
 // await polls until done returns true. It fails the test after a timeout, or if one of daemons exits.
-func await(t *testing.T, what string, daemons []*daemon, done func() bool) {
+func await(t *testing.T, description string, daemons []*daemon, done func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(waitTimeout)
 	for !done() {
 		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
+			t.Fatalf("timed out waiting for %s", description)
 		}
 		if i := slices.IndexFunc(daemons, func(d *daemon) bool {
 			select {
@@ -247,7 +247,7 @@ func await(t *testing.T, what string, daemons []*daemon, done func() bool) {
 				return false
 			}
 		}); i >= 0 {
-			t.Fatalf("%s exited while waiting for %s: %v\n%s", daemons[i].machine.name, what, daemons[i].err, daemons[i].output())
+			t.Fatalf("%s exited while waiting for %s: %v\n%s", daemons[i].machine.name, description, daemons[i].err, daemons[i].output())
 		}
 		time.Sleep(250 * time.Millisecond) // No events reach the test from other machines, so it polls.
 	}

@@ -97,11 +97,11 @@ func TestProbe(t *testing.T) {
 	}
 	connections := map[string]*tls.Config{"plaintext": nil, "without a certificate": {InsecureSkipVerify: true}}
 	for _, role := range []pki.Role{pki.Coordinator, pki.Node} {
-		own, err := authority.IssueWithKey(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
+		cert, err := authority.IssueWithKey(pki.Identity{Role: role, Name: "host1"}, nil, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
-		connections["as a "+string(role)+" of another cluster"] = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*own}}
+		connections["as a "+string(role)+" of another cluster"] = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{*cert}}
 	}
 	tokens := []string{"", "guess", "run/step/1/worker/0/1.0123", pki.NewToken(authority.Digest()).String()}
 	numServed := 0 // connections on which the server spoke gRPC
@@ -237,16 +237,16 @@ func probeHTTP(t *testing.T, address string, tlsConfig *tls.Config, tokens []str
 			targets = append(targets, target{strings.ToUpper(method), parameter.ReplaceAllString(path, "1")})
 		}
 	}
-	for _, wanted := range targets {
+	for _, target := range targets {
 		for _, token := range tokens {
-			code, body, err := send(wanted.method, wanted.path, token)
-			path, _, _ := strings.Cut(wanted.path, "?")
+			code, body, err := send(target.method, target.path, token)
+			path, _, _ := strings.Cut(target.path, "?")
 			page := strings.HasPrefix(strings.ToLower(body), "<!doctype html>") // The console's page is public, because every release contains it.
 			switch {
 			case err != nil || code >= 300 && code < 500:
 				refused++
 			case !publicPaths.MatchString(path) && !page:
-				t.Errorf("%s responds to %s %s with %d: %.200s", address, wanted.method, wanted.path, code, body)
+				t.Errorf("%s responds to %s %s with %d: %.200s", address, target.method, target.path, code, body)
 			}
 		}
 	}

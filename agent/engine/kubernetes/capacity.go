@@ -40,8 +40,8 @@ type taint struct {
 func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	var machines struct{ Items []machine }
 	err := e.client.Get(ctx, "/api/v1/nodes", nil, &machines)
-	limited := e.cfg.Limit.GetCpuMillis() > 0 && e.cfg.Limit.GetMemoryBytes() > 0
-	if err != nil && limited && apiserver.HasStatus(err, http.StatusForbidden) {
+	hasLimit := e.cfg.Limit.GetCpuMillis() > 0 && e.cfg.Limit.GetMemoryBytes() > 0
+	if err != nil && hasLimit && apiserver.HasStatus(err, http.StatusForbidden) {
 		return engine.Capacity{Total: e.cfg.Limit}, nil
 	}
 	if err != nil {
@@ -51,7 +51,7 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	e.mu.Lock()
 	e.devices = devices
 	e.mu.Unlock()
-	if limited { // the cluster may autoscale
+	if hasLimit { // the cluster may autoscale
 		capacity.Total, capacity.Largest = e.cfg.Limit, nil
 	}
 	if capacity.Total.GetCpuMillis() == 0 {
@@ -70,15 +70,15 @@ func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames) 
 			continue
 		}
 		allocatable := m.resources(devices)
-		for into, join := range map[*weirv1.Resources]func(a, b uint64) uint64{capacity.Total: sum, capacity.Largest: larger} {
-			into.CpuMillis = uint32(join(uint64(into.CpuMillis), uint64(allocatable.CpuMillis)))
-			into.MemoryBytes = join(into.MemoryBytes, allocatable.MemoryBytes)
-			into.Gpus = uint32(join(uint64(into.Gpus), uint64(allocatable.Gpus)))
+		for dst, combine := range map[*weirv1.Resources]func(a, b uint64) uint64{capacity.Total: sum, capacity.Largest: maxUint64} {
+			dst.CpuMillis = uint32(combine(uint64(dst.CpuMillis), uint64(allocatable.CpuMillis)))
+			dst.MemoryBytes = combine(dst.MemoryBytes, allocatable.MemoryBytes)
+			dst.Gpus = uint32(combine(uint64(dst.Gpus), uint64(allocatable.Gpus)))
 			for kind, n := range allocatable.Devices {
-				if into.Devices == nil {
-					into.Devices = make(map[string]uint32)
+				if dst.Devices == nil {
+					dst.Devices = make(map[string]uint32)
 				}
-				into.Devices[kind] = uint32(join(uint64(into.Devices[kind]), uint64(n)))
+				dst.Devices[kind] = uint32(combine(uint64(dst.Devices[kind]), uint64(n)))
 			}
 		}
 		if capacity.Labels == nil {
@@ -89,8 +89,8 @@ func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames) 
 	return capacity, devices
 }
 
-func sum(a, b uint64) uint64    { return a + b }
-func larger(a, b uint64) uint64 { return max(a, b) }
+func sum(a, b uint64) uint64       { return a + b }
+func maxUint64(a, b uint64) uint64 { return max(a, b) }
 
 // deviceNames maps a device kind to its Kubernetes resource name, such as "gpu" to "nvidia.com/gpu". The kind is the
 // part after the slash.
@@ -100,8 +100,8 @@ type deviceNames map[string]string
 const gpu = "gpu"
 
 // name returns the Kubernetes resource name of a device kind.
-func (k deviceNames) name(kind string) string {
-	if name, ok := k[kind]; ok {
+func (n deviceNames) name(kind string) string {
+	if name, ok := n[kind]; ok {
 		return name
 	}
 	if kind == gpu {
@@ -112,10 +112,10 @@ func (k deviceNames) name(kind string) string {
 
 // resources returns what a node can allocate to tasks, and adds its device names to devices.
 func (m machine) resources(devices deviceNames) *weirv1.Resources {
-	cpu, memory := quantity(m.Status.Allocatable["cpu"]), quantity(m.Status.Allocatable["memory"])
+	cpu, memory := parseQuantity(m.Status.Allocatable["cpu"]), parseQuantity(m.Status.Allocatable["memory"])
 	allocatable := &weirv1.Resources{CpuMillis: uint32(cpu * 1000), MemoryBytes: uint64(max(memory-runnerMemory, 0))}
 	for _, name := range slices.Sorted(maps.Keys(m.Status.Allocatable)) {
-		n := uint32(quantity(m.Status.Allocatable[name]))
+		n := uint32(parseQuantity(m.Status.Allocatable[name]))
 		_, kind, ok := strings.Cut(name, "/")
 		if !ok || n == 0 {
 			continue
@@ -133,16 +133,16 @@ func (m machine) resources(devices deviceNames) *weirv1.Resources {
 	return allocatable
 }
 
-// units are the suffixes of Kubernetes quantities.
-var units = map[string]float64{
+// quantitySuffixes are the suffixes of Kubernetes quantities.
+var quantitySuffixes = map[string]float64{
 	"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "E": 1e18,
 	"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50, "Ei": 1 << 60,
 }
 
-// quantity parses a Kubernetes quantity, such as 7910m, 16Gi or 2e3. It returns 0 for invalid input.
-func quantity(text string) float64 {
+// parseQuantity parses a Kubernetes quantity, such as 7910m, 16Gi or 2e3. It returns 0 for invalid input.
+func parseQuantity(text string) float64 {
 	number := strings.TrimRight(text, "numkMGTPEi")
-	unit, ok := units[text[len(number):]]
+	unit, ok := quantitySuffixes[text[len(number):]]
 	value, err := strconv.ParseFloat(number, 64)
 	if !ok || err != nil {
 		return 0

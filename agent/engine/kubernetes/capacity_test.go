@@ -53,7 +53,7 @@ func TestCapacityOfNodes(t *testing.T) {
 
 func TestQuantities(t *testing.T) {
 	for text, want := range map[string]float64{"8": 8, "7910m": 7.91, "16Gi": 16 << 30, "2e3": 2000, "1.5k": 1500, "100n": 1e-7, "x": 0, "": 0, "5Q": 0, "5mm": 0} {
-		if got := quantity(text); got < want*(1-1e-12) || got > want*(1+1e-12) {
+		if got := parseQuantity(text); got < want*(1-1e-12) || got > want*(1+1e-12) {
 			t.Errorf("%q is %v, want %v", text, got, want)
 		}
 	}

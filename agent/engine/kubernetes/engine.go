@@ -57,8 +57,8 @@ type Engine struct {
 	gangs map[string]*gang
 	// dropped are removed tasks that their gangs must stop waiting for.
 	dropped []string
-	// gone holds the tasks whose pods have disappeared, until Remove is called for them.
-	gone map[string]engine.TaskInfo
+	// vanished holds the tasks whose pods have disappeared, until Remove is called for them.
+	vanished map[string]engine.TaskInfo
 	// devices has the device resource names that were last seen on the nodes.
 	devices deviceNames
 	// removed is the set of uids of the pods that this engine has deleted.
@@ -82,7 +82,7 @@ func New(cfg Config, client *apiserver.Client) (*Engine, error) {
 	}
 	return &Engine{
 		cfg: cfg, client: client, template: t, changed: make(chan struct{}, 1),
-		gangs: make(map[string]*gang), gone: make(map[string]engine.TaskInfo), removed: make(map[string]bool),
+		gangs: make(map[string]*gang), vanished: make(map[string]engine.TaskInfo), removed: make(map[string]bool),
 	}, nil
 }
 
@@ -92,18 +92,18 @@ func OwnImage(ctx context.Context, client *apiserver.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var own struct {
+	var ownPod struct {
 		Spec struct {
 			Containers []struct{ Image string }
 		}
 	}
-	if err := client.Get(ctx, "/api/v1/namespaces/"+client.Namespace+"/pods/"+name, nil, &own); err != nil {
+	if err := client.Get(ctx, "/api/v1/namespaces/"+client.Namespace+"/pods/"+name, nil, &ownPod); err != nil {
 		return "", fmt.Errorf("look up this pod's container image: %w", err)
 	}
-	if len(own.Spec.Containers) == 0 {
+	if len(ownPod.Spec.Containers) == 0 {
 		return "", errors.New("this pod has no container")
 	}
-	return own.Spec.Containers[0].Image, nil
+	return ownPod.Spec.Containers[0].Image, nil
 }
 
 // Name returns "kubernetes".
@@ -114,16 +114,16 @@ func (e *Engine) path(kind string) string {
 }
 
 // Submit creates the pods of a gang. A single pod starts immediately; Watch starts larger gangs.
-func (e *Engine) Submit(ctx context.Context, submitted engine.Gang) error {
-	id := hash(submitted.Tasks[0].Spec.GetTaskId())
+func (e *Engine) Submit(ctx context.Context, request engine.Gang) error {
+	id := hash(request.Tasks[0].Spec.GetTaskId())
 	e.mu.Lock()
 	devices := e.devices
 	e.mu.Unlock()
 	g := new(gang)
-	for _, task := range submitted.Tasks {
-		manifest := e.cfg.manifest(e.template, submitted, id, task, devices)
+	for _, task := range request.Tasks {
+		manifest := e.cfg.manifest(e.template, request, id, task, devices)
 		g.members = append(g.members, member{
-			taskID: task.Spec.GetTaskId(), name: podName(submitted.Name, task.Spec.GetTaskId()), manifest: manifest, order: task.Order,
+			taskID: task.Spec.GetTaskId(), name: podName(request.Name, task.Spec.GetTaskId()), manifest: manifest, order: task.Order,
 		})
 	}
 	if err := e.createPods(ctx, g); err != nil {
@@ -153,20 +153,20 @@ func (e *Engine) deletePod(ctx context.Context, name, uid string, options object
 // Remove deletes the pods of the given tasks.
 func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	e.mu.Lock()
-	var victims []pod
+	var toDelete []pod
 	for _, p := range e.pods {
 		if slices.Contains(taskIDs, p.task()) && (p.Metadata.DeletedAt == nil || !e.removed[p.Metadata.UID]) {
-			victims = append(victims, p)
+			toDelete = append(toDelete, p)
 		}
 	}
 	for _, id := range taskIDs {
-		delete(e.gone, id)
+		delete(e.vanished, id)
 	}
 	e.dropped = append(e.dropped, taskIDs...)
 	wait.Notify(e.changed)
 	e.mu.Unlock()
 	var err error
-	for _, p := range victims {
+	for _, p := range toDelete {
 		err = errors.Join(err, e.deletePod(ctx, p.Metadata.Name, p.Metadata.UID, nil))
 	}
 	return err
@@ -177,9 +177,9 @@ const reconcileInterval = 5 * time.Second
 
 // Watch implements engine.Engine. It also starts the gangs whose pods are all scheduled.
 func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) error {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
 		query := url.Values{"labelSelector": {nodeLabel + "=" + labelValue(e.cfg.Node)}}
 		apiserver.ListAndWatch(ctx, e.client, e.path("pods"), query, e.cfg.Logger, func(pods map[string]pod) {
 			e.mu.Lock()
@@ -213,12 +213,12 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 
 // setPods replaces the known pods, and records those that disappeared unexpectedly. The caller holds e.mu.
 func (e *Engine) setPods(pods map[string]pod) {
-	for uid, before := range e.pods {
+	for uid, old := range e.pods {
 		if _, ok := pods[uid]; ok {
 			continue
 		}
 		if !e.removed[uid] {
-			e.gone[before.task()] = before.deletedInfo()
+			e.vanished[old.task()] = old.deletedInfo()
 		}
 		delete(e.removed, uid)
 	}
@@ -229,7 +229,7 @@ func (e *Engine) setPods(pods map[string]pod) {
 func (e *Engine) taskInfos() []engine.TaskInfo {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	known := maps.Clone(e.gone)
+	known := maps.Clone(e.vanished)
 	for uid, p := range e.pods {
 		if _, ok := known[p.task()]; !ok || !e.removed[uid] {
 			known[p.task()] = p.taskInfo()

@@ -13,9 +13,9 @@ import (
 // A scheduled pod cannot start until the Secret with its order exists.
 type gang struct {
 	members []member
-	// scheduled is the number of pods that have a node, and since is when it last changed.
-	scheduled int
-	since     time.Time
+	// numScheduled is the number of pods that have a node, and changedAt is when it last changed.
+	numScheduled int
+	changedAt    time.Time
 	// retryAt is when to recreate the pods; zero while they exist.
 	retryAt  time.Time
 	attempts int
@@ -63,7 +63,7 @@ func (g *gang) nextAction(pods map[string]pod, now time.Time) action {
 		}
 		return actionRecreate
 	}
-	scheduled, lost, reason := 0, false, ""
+	numScheduled, lost, reason := 0, false, ""
 	for _, m := range g.members {
 		p, ok := pods[m.uid]
 		if !ok {
@@ -75,19 +75,19 @@ func (g *gang) nextAction(pods map[string]pod, now time.Time) action {
 			return actionRelease
 		}
 		if p.isScheduled() {
-			scheduled++
+			numScheduled++
 		} else {
 			reason = cmp.Or(reason, p.waitReason())
 		}
 	}
-	if scheduled != g.scheduled || g.since.IsZero() {
-		g.scheduled, g.since = scheduled, now
+	if numScheduled != g.numScheduled || g.changedAt.IsZero() {
+		g.numScheduled, g.changedAt = numScheduled, now
 	}
-	if scheduled == len(g.members) {
+	if numScheduled == len(g.members) {
 		return actionStart
 	}
 	g.reason = cmp.Or(reason, g.reason)
-	if (scheduled > 0 || lost) && now.Sub(g.since) >= partialTimeout {
+	if (numScheduled > 0 || lost) && now.Sub(g.changedAt) >= partialTimeout {
 		return actionRelease
 	}
 	return actionNone
@@ -99,7 +99,7 @@ func (g *gang) backOff(now time.Time, jitter float64) {
 	delay := min(minBackoff<<min(g.attempts, 10), maxBackoff)
 	g.attempts++
 	g.retryAt = now.Add(delay/2 + time.Duration(jitter*float64(delay)))
-	g.scheduled, g.since = 0, time.Time{}
+	g.numScheduled, g.changedAt = 0, time.Time{}
 	for i := range g.members {
 		g.members[i].uid = ""
 	}
@@ -110,8 +110,8 @@ func (g *gang) waitReason() string {
 	if !g.retryAt.IsZero() {
 		return "the gang was only partially scheduled, so it released its pods and will retry: " + g.reason
 	}
-	if g.scheduled > 0 {
-		return fmt.Sprintf("%d of %d pods are scheduled: %s", g.scheduled, len(g.members), g.reason)
+	if g.numScheduled > 0 {
+		return fmt.Sprintf("%d of %d pods are scheduled: %s", g.numScheduled, len(g.members), g.reason)
 	}
 	return g.reason
 }

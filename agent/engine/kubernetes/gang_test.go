@@ -18,11 +18,11 @@ func TestGangStartsTogetherOrBacksOff(t *testing.T) {
 		}
 		pods[uid] = p
 	}
-	expect := func(what string, after time.Duration, want action) {
+	expect := func(name string, elapsed time.Duration, want action) {
 		t.Helper()
-		now = now.Add(after)
+		now = now.Add(elapsed)
 		if got := g.nextAction(pods, now); got != want {
-			t.Fatalf("%s: action %d, want %d", what, got, want)
+			t.Fatalf("%s: action %d, want %d", name, got, want)
 		}
 	}
 	set("1", "a", "")

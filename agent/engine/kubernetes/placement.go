@@ -12,11 +12,11 @@ import (
 // accepts reports whether the node is ready, not cordoned, and eligible for pods with this spec.
 func (m machine) accepts(spec object) bool {
 	ready := slices.ContainsFunc(m.Status.Conditions, func(c condition) bool { return c.Type == "Ready" && c.Status == "True" })
-	if name := scalar(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
+	if name := scalarString(spec["nodeName"]); !ready || m.Spec.Unschedulable || name != "" && name != m.Metadata.Name {
 		return false
 	}
 	for name, want := range section(spec, "nodeSelector") {
-		if value, ok := m.Metadata.Labels[name]; !ok || value != scalar(want) {
+		if value, ok := m.Metadata.Labels[name]; !ok || value != scalarString(want) {
 			return false
 		}
 	}
@@ -34,17 +34,17 @@ func (m machine) accepts(spec object) bool {
 // matches only an empty value.
 func (t taint) toleratedBy(item any) bool {
 	toleration, _ := item.(object)
-	key, effect, value := scalar(toleration["key"]), scalar(toleration["effect"]), scalar(toleration["value"])
+	key, effect, value := scalarString(toleration["key"]), scalarString(toleration["effect"]), scalarString(toleration["value"])
 	if key != "" && key != t.Key || effect != "" && effect != t.Effect {
 		return false
 	}
-	switch operator := scalar(toleration["operator"]); operator {
+	switch operator := scalarString(toleration["operator"]); operator {
 	case "Exists":
 		return true
 	case "", "Equal":
 		return value == t.Value
 	default:
-		return compares(t.Value, operator, value)
+		return compareInts(t.Value, operator, value)
 	}
 }
 
@@ -59,15 +59,15 @@ func (m machine) matchesTerm(item any) bool {
 func meetsAll(labels map[string]string, requirements []any) bool {
 	return !slices.ContainsFunc(requirements, func(item any) bool {
 		requirement, _ := item.(object)
-		return !meets(labels, requirement)
+		return !meetsRequirement(labels, requirement)
 	})
 }
 
-func meets(labels map[string]string, requirement object) bool {
-	value, exists := labels[scalar(requirement["key"])]
+func meetsRequirement(labels map[string]string, requirement object) bool {
+	value, exists := labels[scalarString(requirement["key"])]
 	values := list(requirement, "values")
-	listed := exists && slices.ContainsFunc(values, func(v any) bool { return scalar(v) == value })
-	switch operator := scalar(requirement["operator"]); operator {
+	listed := exists && slices.ContainsFunc(values, func(v any) bool { return scalarString(v) == value })
+	switch operator := scalarString(requirement["operator"]); operator {
 	case "In":
 		return listed
 	case "NotIn":
@@ -77,19 +77,19 @@ func meets(labels map[string]string, requirement object) bool {
 	case "DoesNotExist":
 		return !exists
 	default:
-		return len(values) == 1 && compares(value, operator, scalar(values[0]))
+		return len(values) == 1 && compareInts(value, operator, scalarString(values[0]))
 	}
 }
 
-// compares evaluates the operators Gt and Lt on integers. Any other operator or operand yields false.
-func compares(left, operator, right string) bool {
+// compareInts evaluates the operators Gt and Lt on integers. Any other operator or operand yields false.
+func compareInts(left, operator, right string) bool {
 	a, errA := strconv.ParseInt(left, 10, 64)
 	b, errB := strconv.ParseInt(right, 10, 64)
 	return errA == nil && errB == nil && (operator == "Gt" && a > b || operator == "Lt" && a < b)
 }
 
-// scalar returns a YAML scalar as a string, and "" for an absent one.
-func scalar(value any) string {
+// scalarString returns a YAML scalar as a string, and "" for an absent one.
+func scalarString(value any) string {
 	if value == nil {
 		return ""
 	}

@@ -105,8 +105,8 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 	}
 }
 
-// restricted returns the default security context of containers.
-func restricted() object {
+// restrictedContext returns the default security context of containers.
+func restrictedContext() object {
 	return object{"allowPrivilegeEscalation": false, "capabilities": object{"drop": []any{"ALL"}}}
 }
 
@@ -133,7 +133,7 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 		object{"name": "TMPDIR", "value": workDir}, object{"name": "HOME", "value": workDir},
 	)
 	task = merge(task, merge(t.container, object{
-		"securityContext": restricted(), "terminationMessagePolicy": "FallbackToLogsOnError",
+		"securityContext": restrictedContext(), "terminationMessagePolicy": "FallbackToLogsOnError",
 	}))
 	if image == c.Image {
 		return task, nil
@@ -141,7 +141,7 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 	return task, []any{merge(object{
 		"name": programContainer, "args": []any{"task", "install", programDir + "/weir"}, "volumeMounts": []any{program},
 	}, merge(t.program, object{
-		"image": c.Image, "securityContext": restricted(), "resources": initResources(section(task, "resources")),
+		"image": c.Image, "securityContext": restrictedContext(), "resources": initResources(section(task, "resources")),
 	}))}
 }
 

@@ -53,7 +53,7 @@ var worker = &weirv1.TaskSpec{
 
 func TestManifest(t *testing.T) {
 	plain := buildPod(t, "", worker)
-	own := buildPod(t, `
+	custom := buildPod(t, `
 metadata: {labels: {team: vision, kueue.x-k8s.io/queue-name: gpus}}
 spec:
   nodeSelector: {gpu: h100}
@@ -69,7 +69,7 @@ spec:
     resources: {limits: {ephemeral-storage: 10Gi}}
 `, worker)
 	for _, test := range []struct {
-		what string
+		name string
 		pod  map[string]any
 		path string
 		want any
@@ -84,24 +84,24 @@ spec:
 		{"GPU limit", plain, "spec containers task resources limits amd.com/gpu", "2"},
 		{"grace period includes the uploads", plain, "spec terminationGracePeriodSeconds", 80.0},
 		{"Weir's image keeps its entry point", plain, "spec containers task command", nil},
-		{"another image runs the copied binary", own, "spec containers task command", []any{"/run/weir/program/weir"}},
-		{"the binary comes from Weir's image", own, "spec initContainers weir-program image", "weir:1"},
-		{"template sets the node selector", own, "spec nodeSelector gpu", "h100"},
-		{"template sets the user", own, "spec securityContext runAsUser", 1000.0},
-		{"other defaults remain", own, "spec securityContext runAsNonRoot", true},
-		{"template cannot shorten the grace period", own, "spec terminationGracePeriodSeconds", 80.0},
-		{"template variables are kept", own, "spec containers task env HTTP_PROXY value", "http://proxy"},
-		{"Weir's variables are added", own, "spec containers task env TMPDIR value", workDir},
-		{"template mounts are kept", own, "spec containers task volumeMounts data mountPath", "/data"},
-		{"template limits are kept", own, "spec containers task resources limits ephemeral-storage", "10Gi"},
-		{"sidecars are kept", own, "spec containers logs image", "logs:1"},
-		{"Kueue gets the gang size", own, "metadata annotations kueue.x-k8s.io/pod-group-total-count", "2"},
+		{"another image runs the copied binary", custom, "spec containers task command", []any{"/run/weir/program/weir"}},
+		{"the binary comes from Weir's image", custom, "spec initContainers weir-program image", "weir:1"},
+		{"template sets the node selector", custom, "spec nodeSelector gpu", "h100"},
+		{"template sets the user", custom, "spec securityContext runAsUser", 1000.0},
+		{"other defaults remain", custom, "spec securityContext runAsNonRoot", true},
+		{"template cannot shorten the grace period", custom, "spec terminationGracePeriodSeconds", 80.0},
+		{"template variables are kept", custom, "spec containers task env HTTP_PROXY value", "http://proxy"},
+		{"Weir's variables are added", custom, "spec containers task env TMPDIR value", workDir},
+		{"template mounts are kept", custom, "spec containers task volumeMounts data mountPath", "/data"},
+		{"template limits are kept", custom, "spec containers task resources limits ephemeral-storage", "10Gi"},
+		{"sidecars are kept", custom, "spec containers logs image", "logs:1"},
+		{"Kueue gets the gang size", custom, "metadata annotations kueue.x-k8s.io/pod-group-total-count", "2"},
 		{"no Kueue annotation without a queue", plain, "metadata annotations kueue.x-k8s.io/pod-group-total-count", nil},
 	} {
 		got, _ := json.Marshal(lookup(test.pod, test.path))
 		want, _ := json.Marshal(test.want)
 		if string(got) != string(want) {
-			t.Errorf("%s: %s is %s, want %s", test.what, test.path, got, want)
+			t.Errorf("%s: %s is %s, want %s", test.name, test.path, got, want)
 		}
 	}
 }

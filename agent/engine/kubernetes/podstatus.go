@@ -137,15 +137,15 @@ func (p pod) exit() *weirv1.Exit {
 		return &weirv1.Exit{WithNode: true, Message: reason}
 	}
 	for _, c := range slices.Concat(p.Status.Containers, p.Status.InitContainers) {
-		ended := c.State.Terminated
-		if ended == nil || ended.ExitCode == 0 && ended.Reason != outOfMemory {
+		terminated := c.State.Terminated
+		if terminated == nil || terminated.ExitCode == 0 && terminated.Reason != outOfMemory {
 			continue
 		}
-		exit := &weirv1.Exit{Code: ended.ExitCode, Message: lastLine(ended.Message)}
-		if ended.Reason != plainError {
-			exit.Message = joinReason(ended.Reason, exit.Message)
+		exit := &weirv1.Exit{Code: terminated.ExitCode, Message: lastLine(terminated.Message)}
+		if terminated.Reason != plainError {
+			exit.Message = joinReason(terminated.Reason, exit.Message)
 		}
-		if ended.Reason == outOfMemory {
+		if terminated.Reason == outOfMemory {
 			exit.OutOfMemory, exit.Message = true, "it exceeded its memory limit; raise resources.memory"
 		}
 		return exit

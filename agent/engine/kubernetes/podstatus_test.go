@@ -73,7 +73,7 @@ func TestPodStatus(t *testing.T) {
 			}
 		})
 	}
-	if gone := podOf(t, "status: {phase: Running}").deletedInfo(); gone.State != engine.Gone || !gone.Exit.GetWithNode() {
-		t.Errorf("a deleted pod is reported as %+v", gone)
+	if info := podOf(t, "status: {phase: Running}").deletedInfo(); info.State != engine.Gone || !info.Exit.GetWithNode() {
+		t.Errorf("a deleted pod is reported as %+v", info)
 	}
 }

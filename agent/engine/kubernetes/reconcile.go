@@ -152,8 +152,8 @@ func waitsForQuota(message string) bool {
 	if match == nil {
 		return strings.Contains(message, "exceeded quota") || strings.Contains(message, "status unknown for quota")
 	}
-	limits := quantities(match[2])
-	for name, requested := range quantities(match[1]) {
+	limits := parseQuantities(match[2])
+	for name, requested := range parseQuantities(match[1]) {
 		if limit, ok := limits[name]; ok && requested > limit {
 			return false
 		}
@@ -161,11 +161,11 @@ func waitsForQuota(message string) bool {
 	return true
 }
 
-func quantities(pairs string) map[string]float64 {
+func parseQuantities(pairs string) map[string]float64 {
 	parsed := make(map[string]float64)
 	for pair := range strings.SplitSeq(pairs, ",") {
 		name, value, _ := strings.Cut(pair, "=")
-		parsed[name] = quantity(value)
+		parsed[name] = parseQuantity(value)
 	}
 	return parsed
 }

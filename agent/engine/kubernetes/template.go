@@ -39,18 +39,18 @@ func parseTemplate(text []byte) (template, error) {
 	metadata, spec := section(pod, "metadata"), section(pod, "spec")
 	t := template{labels: section(metadata, "labels"), annotations: section(metadata, "annotations"), spec: spec, container: object{}}
 	containers := list(spec, "containers")
-	chosen := -1
+	taskIndex := -1
 	for i, c := range containers {
 		container, ok := c.(object)
 		if !ok {
 			return template{}, errors.New("pod template: each item of 'containers' must be a mapping")
 		}
-		if chosen < 0 || container["name"] == taskContainer {
-			chosen, t.container = i, container
+		if taskIndex < 0 || container["name"] == taskContainer {
+			taskIndex, t.container = i, container
 		}
 	}
 	for i, c := range containers {
-		if i != chosen {
+		if i != taskIndex {
 			t.sidecars = append(t.sidecars, c)
 		}
 	}
@@ -78,22 +78,22 @@ func list(in object, name string) []any {
 	return values
 }
 
-// merge merges two objects recursively. The values of upper take precedence.
-func merge(upper, lower object) object {
-	joined := make(object, len(upper)+len(lower))
-	maps.Copy(joined, lower)
-	for name, value := range upper {
-		above, ok := value.(object)
-		below, ok2 := joined[name].(object)
+// merge merges two objects recursively. The values of override take precedence.
+func merge(override, base object) object {
+	merged := make(object, len(override)+len(base))
+	maps.Copy(merged, base)
+	for name, value := range override {
+		overrideChild, ok := value.(object)
+		baseChild, ok2 := merged[name].(object)
 		if ok && ok2 {
-			value = merge(above, below)
+			value = merge(overrideChild, baseChild)
 		}
-		joined[name] = value
+		merged[name] = value
 	}
-	return joined
+	return merged
 }
 
-// concat returns a new list with the elements of items and more.
-func concat(items []any, more ...any) []any {
-	return append(append(make([]any, 0, len(items)+len(more)), items...), more...)
+// concat returns a new list with the elements of items and extra.
+func concat(items []any, extra ...any) []any {
+	return append(append(make([]any, 0, len(items)+len(extra)), items...), extra...)
 }

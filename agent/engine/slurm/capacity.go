@@ -71,14 +71,14 @@ func (m machine) isUsable() bool {
 // inPartition returns the machines in a comma-separated list of partitions, or in the default partition if the list is
 // empty.
 func inPartition(machines []machine, partition string) (found []machine) {
-	wanted := strings.Split(partition, ",")
+	names := strings.Split(partition, ",")
 	known := make(map[string]bool)
 	for _, m := range machines {
-		chosen := partition == "" && m.isDefault
-		for _, name := range wanted {
-			chosen = chosen || name != "" && name == m.partition
+		matches := partition == "" && m.isDefault
+		for _, name := range names {
+			matches = matches || name != "" && name == m.partition
 		}
-		if chosen && !known[m.name] {
+		if matches && !known[m.name] {
 			known[m.name] = true
 			found = append(found, m)
 		}
@@ -89,8 +89,8 @@ func inPartition(machines []machine, partition string) (found []machine) {
 // runnerMebibytes is the memory that `weir task run` needs in addition to its tasks.
 const runnerMebibytes = 128
 
-// unlimited is the memory, in bytes, that is assumed if Slurm does not know it.
-const unlimited = 1 << 50
+// unlimitedMemory is the memory, in bytes, that is assumed if Slurm does not know it.
+const unlimitedMemory = 1 << 50
 
 // Capacity returns the resources of the partition's usable machines, busy or not, within Config.Limit.
 func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
@@ -120,7 +120,7 @@ func capacityOf(machines []machine, limit *weirv1.Resources) engine.Capacity {
 		if !m.isUsable() {
 			continue
 		}
-		bytes := uint64(unlimited)
+		bytes := uint64(unlimitedMemory)
 		if m.mebibytes > 0 {
 			bytes = (m.mebibytes - min(runnerMebibytes, m.mebibytes)) << 20
 		}
@@ -132,11 +132,11 @@ func capacityOf(machines []machine, limit *weirv1.Resources) engine.Capacity {
 		capacity.Largest.MemoryBytes = max(capacity.Largest.MemoryBytes, bytes)
 	}
 	for _, r := range []*weirv1.Resources{capacity.Total, capacity.Largest} {
-		if most := limit.GetCpuMillis(); most > 0 {
-			r.CpuMillis = min(r.CpuMillis, most)
+		if maximum := limit.GetCpuMillis(); maximum > 0 {
+			r.CpuMillis = min(r.CpuMillis, maximum)
 		}
-		if most := limit.GetMemoryBytes(); most > 0 {
-			r.MemoryBytes = min(r.MemoryBytes, most)
+		if maximum := limit.GetMemoryBytes(); maximum > 0 {
+			r.MemoryBytes = min(r.MemoryBytes, maximum)
 		}
 	}
 	return capacity

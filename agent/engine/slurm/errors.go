@@ -11,9 +11,9 @@ const (
 	lineSeparator = "; "
 )
 
-// explain returns the last lines of a failed command's standard error as one line, without their prefixes. The last
-// one is Slurm's generic error; those before it name the limit, or come from the site's job submit plugin.
-func explain(stderr string, err error) string {
+// summarizeStderr returns the last lines of a failed command's standard error as one line, without their prefixes. The
+// last one is Slurm's generic error; those before it name the limit, or come from the site's job submit plugin.
+func summarizeStderr(stderr string, err error) string {
 	var lines []string
 	for line := range strings.Lines(stderr) {
 		line = strings.TrimSpace(line)
@@ -32,8 +32,8 @@ func explain(stderr string, err error) string {
 	return strings.Join(lines[max(0, len(lines)-maxErrorLines):], lineSeparator)
 }
 
-// transient lists substrings of the errors after which the same submission can succeed.
-var transient = []string{
+// transientErrors lists substrings of the errors after which the same submission can succeed.
+var transientErrors = []string{
 	"does not answer", "Unable to contact", "timed out", "Connection refused", "emporarily", "Too many", "try again",
 	"standby mode", "Zero Bytes were transmitted", "Unable to process configuration file",
 }
@@ -46,7 +46,7 @@ func isTransient(message string) bool {
 	lines := strings.Split(message, lineSeparator)
 	last := lines[len(lines)-1]
 	if !strings.Contains(last, policyViolation) {
-		return slices.ContainsFunc(transient, func(part string) bool { return strings.Contains(last, part) })
+		return slices.ContainsFunc(transientErrors, func(part string) bool { return strings.Contains(last, part) })
 	}
 	// Only the limits on the number of submitted jobs clear by themselves: QOSMaxSubmitJobPerUserLimit,
 	// AssocGrpSubmitJobsLimit, MaxSubmitJobsPerAccount and the like. A limit that Slurm does not name may be one of them.

@@ -23,8 +23,8 @@ func engineWith(run runFunc) *Engine {
 func TestOnlyJobCountLimitsAreRetried(t *testing.T) {
 	const policy = policyViolation + " (job submit limit, user's size and/or time limits)"
 	for _, test := range []struct {
-		detail, last string
-		permanent    bool
+		detail, summary string
+		permanent       bool
 	}{
 		{"QOSMaxWallDurationPerJobLimit", policy, true},
 		{"AssocMaxCpuPerJobLimit", policy, true},
@@ -38,12 +38,12 @@ func TestOnlyJobCountLimitsAreRetried(t *testing.T) {
 		{"Slurm job queue full, sleeping and retrying", "Unable to create job record, try again", false},
 		{"scratch is temporarily read-only", "Invalid qos specification", true},
 	} {
-		stderr := "sbatch: error: " + test.detail + "\nsbatch: error: Batch job submission failed: " + test.last + "\n"
+		stderr := "sbatch: error: " + test.detail + "\nsbatch: error: Batch job submission failed: " + test.summary + "\n"
 		e := engineWith(func(_ context.Context, _, name string, _ ...string) (string, error) {
 			if name != "sbatch" {
 				return "", nil
 			}
-			return "", fmt.Errorf("sbatch: %s", explain(stderr, errors.New("exit status 1")))
+			return "", fmt.Errorf("sbatch: %s", summarizeStderr(stderr, errors.New("exit status 1")))
 		})
 		err := e.Submit(t.Context(), gangOf("R/train/1/worker/0/1"))
 		if err == nil || errors.Is(err, engine.ErrRefused) != test.permanent || !strings.Contains(err.Error(), test.detail) {

@@ -48,7 +48,7 @@ func parseJobs(output, node string) (jobs []job) {
 		if len(fields) != 5 {
 			continue
 		}
-		if of, tasks := parseComment(fields[4]); of == node && len(tasks) > 0 {
+		if owner, tasks := parseComment(fields[4]); owner == node && len(tasks) > 0 {
 			jobs = append(jobs, job{id: fields[0], state: fields[1], reason: fields[2], machines: fields[3], tasks: tasks})
 		}
 	}
@@ -59,7 +59,7 @@ func parseJobs(output, node string) (jobs []job) {
 // worker.1:0-3,5", where 1 is the incarnation.
 const commentPrefix = "weir"
 
-func comment(node string, taskIDs []string) string {
+func formatComment(node string, taskIDs []string) string {
 	type group struct {
 		name  string
 		index int
@@ -141,13 +141,13 @@ const (
 
 // Watch implements engine.Engine by polling squeue.
 func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) error {
-	details := make(map[string]*weirv1.Exit) // exits of finished jobs, by job id
+	exits := make(map[string]*weirv1.Exit) // exits of finished jobs, by job id
 	interval := watchInterval
 	for {
 		e.mu.Lock()
 		refresh := e.refresh
 		e.mu.Unlock()
-		began := time.Now()
+		start := time.Now()
 		jobs, err := e.listJobs(ctx)
 		if err != nil {
 			return err
@@ -156,17 +156,17 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 		var all []engine.TaskInfo
 		for _, j := range jobs {
 			known[j.id] = true
-			if j.hasEnded() && details[j.id] == nil {
-				details[j.id] = e.exitOf(ctx, j)
+			if j.hasEnded() && exits[j.id] == nil {
+				exits[j.id] = e.exitOf(ctx, j)
 				if e.cfg.Store != nil {
 					if err := engine.DeleteMessages(ctx, e.cfg.Store, mailboxName(e.cfg.Node, j.id)); err != nil {
 						e.cfg.Logger.Debug("cannot delete the messages of a finished job", "job", j.id, "error", err)
 					}
 				}
 			}
-			all = append(all, taskInfos(j, details[j.id])...)
+			all = append(all, taskInfos(j, exits[j.id])...)
 		}
-		maps.DeleteFunc(details, func(id string, _ *weirv1.Exit) bool { return !known[id] })
+		maps.DeleteFunc(exits, func(id string, _ *weirv1.Exit) bool { return !known[id] })
 		e.prune(known)
 		update(all)
 		if slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
@@ -174,7 +174,7 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 		} else {
 			interval = min(2*interval, maxIdleInterval)
 		}
-		timer := time.NewTimer(max(interval, watchFactor*time.Since(began)))
+		timer := time.NewTimer(max(interval, watchFactor*time.Since(start)))
 		select {
 		case <-ctx.Done():
 			timer.Stop()

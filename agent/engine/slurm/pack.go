@@ -41,7 +41,7 @@ func (s size) cpus() uint64 { return max((s.millis+999)/1000, 1) }
 // A unit is filled up to the largest task's request, rounded up to whole CPUs, and up to those CPUs' share of the
 // machine's memory. If any task needs GPUs, every unit gets some, so only tasks with GPUs open new units, and the
 // others are spread over them.
-func pack(tasks []size, machine size) (units [][]int, each size) {
+func pack(tasks []size, machine size) (units [][]int, unitSize size) {
 	var largest size
 	for _, t := range tasks {
 		largest = largest.max(t)
@@ -74,10 +74,10 @@ func pack(tasks []size, machine size) (units [][]int, each size) {
 		units[unit] = append(units[unit], i)
 	}
 	for _, u := range used {
-		each = each.max(u)
+		unitSize = unitSize.max(u)
 	}
 	for _, unit := range units {
 		slices.Sort(unit)
 	}
-	return units, each
+	return units, unitSize
 }

@@ -64,12 +64,12 @@ func keyOf(script string) []byte {
 
 // predecessor returns the id of the task's previous incarnation, or "".
 func predecessor(taskID string) string {
-	place := strings.LastIndexByte(taskID, '/')
-	incarnation, err := strconv.Atoi(taskID[place+1:])
+	slash := strings.LastIndexByte(taskID, '/')
+	incarnation, err := strconv.Atoi(taskID[slash+1:])
 	if err != nil || incarnation < 2 {
 		return ""
 	}
-	return fmt.Sprintf("%s/%d", taskID[:max(place, 0)], incarnation-1)
+	return fmt.Sprintf("%s/%d", taskID[:max(slash, 0)], incarnation-1)
 }
 
 // replaceInJob assigns tasks to the slots of their predecessors, if one running job has all of those. It returns the
@@ -79,7 +79,7 @@ func (e *Engine) replaceInJob(ctx context.Context, jobs []job, tasks []engine.Ta
 	for _, task := range tasks {
 		byPredecessor[predecessor(task.Spec.GetTaskId())] = task
 	}
-	at := slices.IndexFunc(jobs, func(j job) bool {
+	index := slices.IndexFunc(jobs, func(j job) bool {
 		found := 0
 		for _, id := range j.tasks {
 			if _, ok := byPredecessor[id]; ok {
@@ -88,10 +88,10 @@ func (e *Engine) replaceInJob(ctx context.Context, jobs []job, tasks []engine.Ta
 		}
 		return j.state == "RUNNING" && found == len(tasks)
 	})
-	if at < 0 {
+	if index < 0 {
 		return tasks, nil
 	}
-	j := jobs[at]
+	j := jobs[index]
 	messages := e.messagesOf(ctx, j)
 	if messages == nil {
 		return tasks, nil
@@ -116,15 +116,15 @@ func (e *Engine) replaceInJob(ctx context.Context, jobs []job, tasks []engine.Ta
 	return remaining, err
 }
 
-// updateComment replaces task ids in a job's comment. others maps each old id to its replacement.
-func (e *Engine) updateComment(ctx context.Context, j *job, others map[string]engine.Task) error {
+// updateComment replaces task ids in a job's comment. replacements maps each old id to its replacement.
+func (e *Engine) updateComment(ctx context.Context, j *job, replacements map[string]engine.Task) error {
 	tasks := slices.Clone(j.tasks)
 	for i, id := range tasks {
-		if other, ok := others[id]; ok {
-			tasks[i] = other.Spec.GetTaskId()
+		if replacement, ok := replacements[id]; ok {
+			tasks[i] = replacement.Spec.GetTaskId()
 		}
 	}
-	if _, err := e.run(ctx, "", "scontrol", "update", "JobId="+j.id, "Comment="+comment(e.cfg.Node, tasks)); err != nil {
+	if _, err := e.run(ctx, "", "scontrol", "update", "JobId="+j.id, "Comment="+formatComment(e.cfg.Node, tasks)); err != nil {
 		return err
 	}
 	j.tasks = tasks

@@ -109,7 +109,7 @@ func runCommand(ctx context.Context, input, name string, arguments ...string) (s
 	if ctx.Err() == context.DeadlineExceeded {
 		return "", fmt.Errorf("%s is not responding", name)
 	}
-	return "", fmt.Errorf("%s: %s", name, explain(stderr.String(), err))
+	return "", fmt.Errorf("%s: %s", name, summarizeStderr(stderr.String(), err))
 }
 
 // Remove stops tasks. A job is canceled once all of its tasks have been removed.
@@ -118,9 +118,9 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 	if err != nil {
 		return err
 	}
-	wanted := make(map[string]bool, len(taskIDs))
+	requested := make(map[string]bool, len(taskIDs))
 	for _, id := range taskIDs {
-		wanted[id] = true
+		requested[id] = true
 	}
 	var cancelled []string
 	stopped := make(map[string]job) // tasks whose jobs keep running
@@ -130,17 +130,17 @@ func (e *Engine) Remove(ctx context.Context, taskIDs ...string) error {
 		if removed == nil {
 			removed = make(map[string]bool)
 		}
-		whole := true
+		allRemoved := true
 		for _, id := range job.tasks {
-			removed[id] = removed[id] || wanted[id]
-			whole = whole && removed[id]
+			removed[id] = removed[id] || requested[id]
+			allRemoved = allRemoved && removed[id]
 		}
 		e.removed[job.id] = removed
-		if whole && !job.hasEnded() {
+		if allRemoved && !job.hasEnded() {
 			cancelled = append(cancelled, job.id)
-		} else if !whole && job.state == "RUNNING" {
+		} else if !allRemoved && job.state == "RUNNING" {
 			for _, id := range job.tasks {
-				if wanted[id] {
+				if requested[id] {
 					stopped[id] = job
 				}
 			}

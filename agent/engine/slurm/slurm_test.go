@@ -21,10 +21,10 @@ func TestTasksShareUnits(t *testing.T) {
 	small := size{millis: 250, mebibytes: 256}
 	worker := size{millis: 4000, mebibytes: 8000, gpus: 1}
 	for _, test := range []struct {
-		name  string
-		tasks []size
-		units int
-		each  size
+		name     string
+		tasks    []size
+		units    int
+		unitSize size
 	}{
 		{"small tasks share a CPU", []size{small, small, small, small}, 1, size{1000, 1024, 0}},
 		{"small tasks are packed up to the largest task's size", []size{{2000, 4000, 0}, {1000, 1000, 0}, {1000, 1000, 0}}, 2, size{2000, 4000, 0}},
@@ -32,8 +32,8 @@ func TestTasksShareUnits(t *testing.T) {
 		{"single task", []size{{1500, 10, 0}}, 1, size{1500, 10, 0}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if units, each := pack(test.tasks, size{millis: 16000, mebibytes: 32000}); len(units) != test.units || each != test.each {
-				t.Errorf("%d units %v of %+v, want %d of %+v", len(units), units, each, test.units, test.each)
+			if units, unitSize := pack(test.tasks, size{millis: 16000, mebibytes: 32000}); len(units) != test.units || unitSize != test.unitSize {
+				t.Errorf("%d units %v of %+v, want %d of %+v", len(units), units, unitSize, test.units, test.unitSize)
 			}
 		})
 	}
@@ -68,7 +68,7 @@ func TestPackAssignsEachTaskToOneUnit(t *testing.T) {
 
 func TestCommentRoundTrip(t *testing.T) {
 	ids := []string{"R1/train/2/worker/0/1", "R1/train/2/worker/1/1", "R1/train/2/worker/2/3", "R1/train/2/ps/0/1", "R1/train/2/worker/7/1"}
-	text := comment("hpc", ids)
+	text := formatComment("hpc", ids)
 	if text != "weir hpc R1/train/2 ps.1:0 worker.1:0-1,7 worker.3:2" {
 		t.Errorf("the comment is %q", text)
 	}
@@ -132,19 +132,19 @@ n3|main*|8|8000|down*|gpu:9
 n4|long|64|1|idle~|(null)
 `)
 	for _, test := range []struct {
-		partition  string
-		limit      *weirv1.Resources
-		cpu, most  uint32
-		mebibytes  uint64
-		mostMemory uint64
+		partition       string
+		limit           *weirv1.Resources
+		cpu, largestCPU uint32
+		mebibytes       uint64
+		largestMemory   uint64
 	}{
 		{"", nil, 12000, 8000, 12000 - 2*runnerMebibytes, 8000 - runnerMebibytes},
 		{"", &weirv1.Resources{CpuMillis: 6000}, 6000, 6000, 12000 - 2*runnerMebibytes, 8000 - runnerMebibytes},
 		{"long", &weirv1.Resources{MemoryBytes: 1 << 40}, 68000, 64000, 1 << 20, 1 << 20},
 	} {
 		capacity := capacityOf(inPartition(machines, test.partition), test.limit)
-		if capacity.Total.CpuMillis != test.cpu || capacity.Largest.CpuMillis != test.most ||
-			capacity.Total.MemoryBytes != test.mebibytes<<20 || capacity.Largest.MemoryBytes != test.mostMemory<<20 {
+		if capacity.Total.CpuMillis != test.cpu || capacity.Largest.CpuMillis != test.largestCPU ||
+			capacity.Total.MemoryBytes != test.mebibytes<<20 || capacity.Largest.MemoryBytes != test.largestMemory<<20 {
 			t.Errorf("partition %q with %v: %+v", test.partition, test.limit, capacity)
 		}
 		if want := uint32(5); test.partition == "" && (capacity.Total.Gpus != want || capacity.Largest.Gpus != want) {
@@ -154,15 +154,15 @@ n4|long|64|1|idle~|(null)
 }
 
 func TestPermanentAndTransientErrors(t *testing.T) {
-	for stderr, refused := range map[string]bool{
+	for stderr, permanent := range map[string]bool{
 		"sbatch: error: Batch job submission failed: Invalid account or account/partition combination specified":                            true,
 		"sbatch: error: invalid partition specified: nix\nsbatch: error: Batch job submission failed: Invalid partition name specified":     true,
 		"sbatch: unrecognized option '--acount=x'\nTry \"sbatch --help\" for more information":                                              true,
 		"sbatch: error: Batch job submission failed: Unable to contact slurm controller (connect failure)":                                  false,
 		"sbatch: error: Batch job submission failed: Job violates accounting/QOS policy (job submit limit, user's size and/or time limits)": false,
 	} {
-		reason := explain(stderr, errors.New("exit status 1"))
-		if strings.Contains(reason, "sbatch") || strings.Contains(reason, "\n") || isTransient(reason) == refused {
+		reason := summarizeStderr(stderr, errors.New("exit status 1"))
+		if strings.Contains(reason, "sbatch") || strings.Contains(reason, "\n") || isTransient(reason) == permanent {
 			t.Errorf("explain(%q) = %q, isTransient = %v", stderr, reason, isTransient(reason))
 		}
 	}
@@ -176,28 +176,28 @@ type fakeSlurm struct {
 	calls   []string
 }
 
-func (c *fakeSlurm) run(_ context.Context, input, name string, arguments ...string) (string, error) {
+func (s *fakeSlurm) run(_ context.Context, input, name string, arguments ...string) (string, error) {
 	switch {
 	case name == "squeue":
 		var lines []string
-		for _, id := range slices.Sorted(maps.Keys(c.jobs)) {
-			lines = append(lines, id+"|"+c.jobs[id])
+		for _, id := range slices.Sorted(maps.Keys(s.jobs)) {
+			lines = append(lines, id+"|"+s.jobs[id])
 		}
 		return strings.Join(lines, "\n"), nil
 	case name == "sbatch":
-		id := fmt.Sprint(len(c.jobs) + 1)
+		id := fmt.Sprint(len(s.jobs) + 1)
 		for _, argument := range arguments {
 			if comment, ok := strings.CutPrefix(argument, "--comment="); ok {
-				c.jobs[id], c.scripts[id] = "RUNNING|None|m1|"+comment, input
+				s.jobs[id], s.scripts[id] = "RUNNING|None|m1|"+comment, input
 			}
 		}
 		return id + "\n", nil
 	case name == "scontrol" && arguments[0] == "write":
-		return c.scripts[arguments[2]], nil
+		return s.scripts[arguments[2]], nil
 	case name == "scontrol" && arguments[0] == "update":
-		c.jobs[strings.TrimPrefix(arguments[1], "JobId=")] = "RUNNING|None|m1|" + strings.TrimPrefix(arguments[2], "Comment=")
+		s.jobs[strings.TrimPrefix(arguments[1], "JobId=")] = "RUNNING|None|m1|" + strings.TrimPrefix(arguments[2], "Comment=")
 	}
-	c.calls = append(c.calls, name+" "+strings.Join(arguments, " "))
+	s.calls = append(s.calls, name+" "+strings.Join(arguments, " "))
 	return "", nil
 }
 

@@ -38,7 +38,7 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 		ids[i], sizes[i] = task.Spec.GetTaskId(), sizeOf(task.Spec.GetResources())
 	}
 	e.mu.Lock()
-	units, each := pack(sizes, e.machine)
+	units, unitSize := pack(sizes, e.machine)
 	e.mu.Unlock()
 	orders := make([][][]byte, len(units))
 	for i, unit := range units {
@@ -46,11 +46,11 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 			orders[i] = append(orders[i], tasks[task].Order)
 		}
 	}
-	script, err := e.script(orders, each)
+	script, err := e.script(orders, unitSize)
 	if err != nil {
 		return err
 	}
-	output, err := e.run(ctx, script, "sbatch", e.sbatchArguments(gang.Name, comment(e.cfg.Node, ids), len(units), each)...)
+	output, err := e.run(ctx, script, "sbatch", e.sbatchArguments(gang.Name, formatComment(e.cfg.Node, ids), len(units), unitSize)...)
 	if err != nil {
 		if isTransient(err.Error()) {
 			return err
@@ -64,18 +64,18 @@ func (e *Engine) Submit(ctx context.Context, gang engine.Gang) error {
 }
 
 // sbatchArguments returns the arguments of sbatch for a job with the given units.
-func (e *Engine) sbatchArguments(name, comment string, units int, each size) []string {
+func (e *Engine) sbatchArguments(name, comment string, units int, unitSize size) []string {
 	arguments := []string{
 		"--parsable", "--job-name=" + name, "--comment=" + comment,
-		fmt.Sprintf("--ntasks=%d", units), fmt.Sprintf("--cpus-per-task=%d", each.cpus()),
+		fmt.Sprintf("--ntasks=%d", units), fmt.Sprintf("--cpus-per-task=%d", unitSize.cpus()),
 		"--no-requeue", // the leader restarts lost tasks under new ids
 		"--output=/dev/null", "--chdir=/", "--export=ALL",
 	}
-	if each.mebibytes > 0 {
-		arguments = append(arguments, fmt.Sprintf("--mem-per-cpu=%dM", memoryPerCPU(each)))
+	if unitSize.mebibytes > 0 {
+		arguments = append(arguments, fmt.Sprintf("--mem-per-cpu=%dM", memoryPerCPU(unitSize)))
 	}
-	if each.gpus > 0 {
-		arguments = append(arguments, fmt.Sprintf("--gpus-per-task=%d", each.gpus))
+	if unitSize.gpus > 0 {
+		arguments = append(arguments, fmt.Sprintf("--gpus-per-task=%d", unitSize.gpus))
 	}
 	for _, option := range []struct{ name, value string }{{"partition", e.cfg.Partition}, {"account", e.cfg.Account}, {"qos", e.cfg.QOS}} {
 		if option.value != "" {
@@ -86,9 +86,9 @@ func (e *Engine) sbatchArguments(name, comment string, units int, each size) []s
 }
 
 // memoryPerCPU returns a unit's memory per CPU in MiB. Slurm has no option for memory per task.
-func memoryPerCPU(each size) uint64 {
-	cpus := each.cpus()
-	return (each.mebibytes + runnerMebibytes + cpus - 1) / cpus
+func memoryPerCPU(unitSize size) uint64 {
+	cpus := unitSize.cpus()
+	return (unitSize.mebibytes + runnerMebibytes + cpus - 1) / cpus
 }
 
 // script returns the batch script, which starts one step with all units. Each unit reads all orders and runs its own. A

@@ -15,17 +15,17 @@ func TestPollingSlowsDownWithoutJobs(t *testing.T) {
 		var mu sync.Mutex // guards c, polls and seen
 		c := &fakeSlurm{jobs: make(map[string]string), scripts: make(map[string]string)}
 		polls, seen := 0, 0
-		locked := func(f func()) { mu.Lock(); defer mu.Unlock(); f() }
+		withLock := func(f func()) { mu.Lock(); defer mu.Unlock(); f() }
 		e := engineWith(func(ctx context.Context, input, name string, arguments ...string) (out string, err error) {
-			locked(func() { out, err = c.run(ctx, input, name, arguments...) })
+			withLock(func() { out, err = c.run(ctx, input, name, arguments...) })
 			return out, err
 		})
-		go e.Watch(t.Context(), func(all []engine.TaskInfo) { locked(func() { polls, seen = polls+1, len(all) }) })
+		go e.Watch(t.Context(), func(all []engine.TaskInfo) { withLock(func() { polls, seen = polls+1, len(all) }) })
 		pollsDuring := func(d time.Duration) (n int) {
-			locked(func() { polls = 0 })
+			withLock(func() { polls = 0 })
 			time.Sleep(d)
 			synctest.Wait()
-			locked(func() { n = polls })
+			withLock(func() { n = polls })
 			return n
 		}
 		submit := func(taskID string, want int) {
@@ -34,7 +34,7 @@ func TestPollingSlowsDownWithoutJobs(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			locked(func() {
+			withLock(func() {
 				if seen != want {
 					t.Errorf("%d tasks are reported after the submission of %s, want %d", seen, taskID, want)
 				}
@@ -48,12 +48,12 @@ func TestPollingSlowsDownWithoutJobs(t *testing.T) {
 		if n := pollsDuring(time.Minute); n != 30 {
 			t.Errorf("%d polls in a minute with a running job, want 30", n)
 		}
-		locked(func() { c.jobs["1"] = "COMPLETED|None|m1|weir hpc R/a/1 command.1:0" })
+		withLock(func() { c.jobs["1"] = "COMPLETED|None|m1|weir hpc R/a/1 command.1:0" })
 		if n := pollsDuring(time.Hour); n > 15 {
 			t.Errorf("%d polls in the hour after the last job", n)
 		}
 		// The response of an earlier sbatch was lost, so the retry finds the job.
-		locked(func() { c.jobs["2"] = "RUNNING|None|m1|weir hpc R/b/1 command.1:0" })
+		withLock(func() { c.jobs["2"] = "RUNNING|None|m1|weir hpc R/b/1 command.1:0" })
 		submit("R/b/1/command/0/1", 2)
 	})
 }

@@ -28,11 +28,11 @@ import (
 //
 // A nil Manager creates no cgroups.
 type Manager struct {
-	hierarchy hierarchy
-	name      string
-	parent    Group
-	lock      *os.File
-	quota     bool
+	hierarchy    hierarchy
+	name         string
+	parent       Group
+	lock         *os.File
+	enforceQuota bool
 }
 
 // hierarchy abstracts over cgroup v1 and v2.
@@ -40,7 +40,7 @@ type hierarchy interface {
 	// baseDir returns the directory of the cgroup below which new ones are created.
 	baseDir() string
 	// open returns the named cgroup below baseDir, and creates it if necessary.
-	open(name string, b limits) (Group, error)
+	open(name string, lim limits) (Group, error)
 	// detached returns the hierarchy for cgroups that must outlive the agent's.
 	detached() hierarchy
 	// groupOf returns the cgroup of a process, and its name.
@@ -49,9 +49,9 @@ type hierarchy interface {
 
 // limits are the resource limits of a cgroup. A zero field keeps the kernel's default.
 type limits struct {
-	cpuMillis   uint64
-	quota       bool   // enforce cpuMillis even if CPUs are idle
-	memoryBytes uint64 // swapping is disabled too
+	cpuMillis    uint64
+	enforceQuota bool   // enforce cpuMillis even if CPUs are idle
+	memoryBytes  uint64 // swapping is disabled too
 }
 
 // Group is the cgroup of one task.
@@ -76,9 +76,9 @@ const groupPrefix = "weir-"
 const detachedPrefix = "serving-"
 
 // Open creates the parent cgroup for an agent's tasks, and kills the tasks that crashed agents left behind. It fails if
-// cgroups are unusable. With quota, a task's CPU request is a hard limit; otherwise it is a weight that applies under
-// contention.
-func Open(quota bool) (*Manager, error) {
+// cgroups are unusable. With enforceQuota, a task's CPU request is a hard limit; otherwise it is a weight that applies
+// under contention.
+func Open(enforceQuota bool) (*Manager, error) {
 	h, err := detectHierarchy()
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func Open(quota bool) (*Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a cgroup: %w", err)
 	}
-	g := &Manager{hierarchy: h, name: filepath.Base(dir), quota: quota}
+	g := &Manager{hierarchy: h, name: filepath.Base(dir), enforceQuota: enforceQuota}
 	if g.lock, err = lockDir(dir, 0); err == nil {
 		// Together, the tasks have the weight of one ordinary thread per CPU, so that no number of tasks can starve a
 		// coordinator on the same machine.
@@ -165,13 +165,13 @@ func killAbandoned(h hierarchy) (base *os.File, err error) {
 }
 
 // CreateDetached creates the cgroup of a task that outlives the agent.
-func (g *Manager) CreateDetached(spec *weirv1.TaskSpec) (Group, error) {
-	if g == nil {
+func (m *Manager) CreateDetached(spec *weirv1.TaskSpec) (Group, error) {
+	if m == nil {
 		return nil, nil
 	}
 	// Other agents on this machine may have tasks with the same ids.
-	name := detachedPrefix + strings.TrimPrefix(g.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
-	group, err := g.hierarchy.detached().open(name, g.limitsOf(spec))
+	name := detachedPrefix + strings.TrimPrefix(m.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
+	group, err := m.hierarchy.detached().open(name, m.limitsOf(spec))
 	if err != nil {
 		return nil, fmt.Errorf("create the task's cgroup: %w", err)
 	}
@@ -179,11 +179,11 @@ func (g *Manager) CreateDetached(spec *weirv1.TaskSpec) (Group, error) {
 }
 
 // FindDetached returns the cgroup of a process that outlived an earlier agent, or nil if it has none.
-func (g *Manager) FindDetached(pid int) Group {
-	if g == nil {
+func (m *Manager) FindDetached(pid int) Group {
+	if m == nil {
 		return nil
 	}
-	found, name, err := g.hierarchy.groupOf(pid)
+	found, name, err := m.hierarchy.groupOf(pid)
 	if err != nil || !strings.HasPrefix(name, detachedPrefix) {
 		return nil
 	}
@@ -191,8 +191,8 @@ func (g *Manager) FindDetached(pid int) Group {
 }
 
 // Resize applies the resources of spec to a task's cgroup.
-func (g *Manager) Resize(group Group, spec *weirv1.TaskSpec) error {
-	return group.Resize(g.limitsOf(spec))
+func (m *Manager) Resize(group Group, spec *weirv1.TaskSpec) error {
+	return group.Resize(m.limitsOf(spec))
 }
 
 // sweepDetached removes the empty cgroups of tasks that exited while no agent was running.
@@ -211,28 +211,28 @@ func sweepDetached(h hierarchy) {
 }
 
 // Close removes the manager's cgroups. All tasks must have exited.
-func (g *Manager) Close() error {
-	defer g.lock.Close() // only releases the lock
-	return Destroy(g.parent)
+func (m *Manager) Close() error {
+	defer m.lock.Close() // only releases the lock
+	return Destroy(m.parent)
 }
 
 // String returns the directory of the parent cgroup.
-func (g *Manager) String() string { return filepath.Join(g.hierarchy.baseDir(), g.name) }
+func (m *Manager) String() string { return filepath.Join(m.hierarchy.baseDir(), m.name) }
 
 // Create creates the cgroup of a task that exits with the agent.
-func (g *Manager) Create(spec *weirv1.TaskSpec) (Group, error) {
-	if g == nil {
+func (m *Manager) Create(spec *weirv1.TaskSpec) (Group, error) {
+	if m == nil {
 		return nil, nil
 	}
-	group, err := g.hierarchy.open(filepath.Join(g.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), g.limitsOf(spec))
+	group, err := m.hierarchy.open(filepath.Join(m.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), m.limitsOf(spec))
 	if err != nil {
 		return nil, fmt.Errorf("create the task's cgroup: %w", err)
 	}
 	return group, nil
 }
 
-func (g *Manager) limitsOf(spec *weirv1.TaskSpec) limits {
-	return limits{cpuMillis: uint64(taskspec.CPUShare(spec)), quota: g.quota, memoryBytes: spec.GetResources().GetMemoryBytes()}
+func (m *Manager) limitsOf(spec *weirv1.TaskSpec) limits {
+	return limits{cpuMillis: uint64(taskspec.CPUShare(spec)), enforceQuota: m.enforceQuota, memoryBytes: spec.GetResources().GetMemoryBytes()}
 }
 
 // RemoveIfEmpty removes a cgroup that has no processes.
@@ -240,9 +240,9 @@ func RemoveIfEmpty(g Group) { _ = g.Remove() } // otherwise a later agent remove
 
 // Destroy kills all processes of a cgroup, including any that they fork meanwhile, and removes the cgroup.
 func Destroy(g Group) error {
-	const longestPause = 100 * time.Millisecond
+	const maxBackoff = 100 * time.Millisecond
 	deadline := time.Now().Add(10 * time.Second) // a process can be stuck in the kernel, for example on a dead disk
-	for pause := time.Millisecond; ; pause = min(2*pause, longestPause) {
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, maxBackoff) {
 		processes, err := g.PIDs()
 		if errors.Is(err, os.ErrNotExist) {
 			return nil // already removed
@@ -261,6 +261,6 @@ func Destroy(g Group) error {
 				_ = unix.Kill(pid, unix.SIGKILL) // fails only if it has already exited
 			}
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff)
 	}
 }

@@ -21,8 +21,8 @@ import (
 )
 
 func TestOpenKillsTasksOfCrashedAgent(t *testing.T) {
-	killed := openGroups(t, false)
-	group, err := killed.Create(&weirv1.TaskSpec{TaskId: "r/a/1/command/0/1"})
+	crashed := openGroups(t, false)
+	group, err := crashed.Create(&weirv1.TaskSpec{TaskId: "r/a/1/command/0/1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,18 +32,18 @@ func TestOpenKillsTasksOfCrashedAgent(t *testing.T) {
 		t.Errorf("the group has the processes %v, %v, want %d", pids, err, pid)
 	}
 
-	living := openGroups(t, false) // must spare the first manager's cgroups, which are locked
+	second := openGroups(t, false) // must spare the first manager's cgroups, which are locked
 	if err := unix.Kill(pid, 0); err != nil {
 		t.Errorf("the task of a running agent was killed: %v", err)
 	}
-	if err := killed.lock.Close(); err != nil { // as the kernel does when the agent dies
+	if err := crashed.lock.Close(); err != nil { // as the kernel does when the agent dies
 		t.Fatal(err)
 	}
 	next := openGroups(t, false)
 	if signal := exitSignal(stray); signal != unix.SIGKILL {
 		t.Errorf("the stray was killed by %v, want SIGKILL", signal)
 	}
-	if _, err := os.Stat(living.String()); err != nil || living.String() == next.String() {
+	if _, err := os.Stat(second.String()); err != nil || second.String() == next.String() {
 		t.Errorf("the cgroup of a running agent: %v", err)
 	}
 }
@@ -55,9 +55,9 @@ func TestLockDirTimesOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
-		if _, err := lockDir(dir, startupLockTimeout); !errors.Is(err, unix.EWOULDBLOCK) || time.Since(began) < startupLockTimeout {
-			t.Errorf("lockDir of a held lock: %v after %v", err, time.Since(began))
+		start := time.Now()
+		if _, err := lockDir(dir, startupLockTimeout); !errors.Is(err, unix.EWOULDBLOCK) || time.Since(start) < startupLockTimeout {
+			t.Errorf("lockDir of a held lock: %v after %v", err, time.Since(start))
 		}
 		time.AfterFunc(startupLockTimeout/2, func() { _ = first.Close() })
 		second, err := lockDir(dir, startupLockTimeout)
@@ -74,15 +74,15 @@ func TestV2GroupContainsProcesses(t *testing.T) {
 	if cgroups.Mode() == cgroups.Hybrid {
 		mount = filepath.Join(groupMount, "unified")
 	}
-	own, err := cgroup2.NestedGroupPath(fmt.Sprintf("test-%d.weir", os.Getpid()))
+	groupPath, err := cgroup2.NestedGroupPath(fmt.Sprintf("test-%d.weir", os.Getpid()))
 	if err != nil {
 		t.Skipf("cgroup v2 is unavailable: %v", err)
 	}
-	control, err := cgroup2.NewManager(mount, own, &cgroup2.Resources{})
+	control, err := cgroup2.NewManager(mount, groupPath, &cgroup2.Resources{})
 	if err != nil {
 		t.Skipf("cgroup v2 is unavailable: %v", err)
 	}
-	group := groupV2{control, filepath.Join(mount, own)}
+	group := groupV2{control, filepath.Join(mount, groupPath)}
 	command := startIn(t, group, "sh", "-c", "setsid sleep 1000 & wait")
 	pid := command.Process.Pid
 	if pids, err := group.PIDs(); err != nil || !slices.Contains(pids, pid) {
@@ -105,7 +105,7 @@ func TestV2GroupContainsProcesses(t *testing.T) {
 
 // Regular files stand in for the kernel's.
 func TestV2WritesLimits(t *testing.T) {
-	v := hierarchyV2{mount: t.TempDir(), own: "/agent.service"}
+	v := hierarchyV2{mount: t.TempDir(), agentPath: "/agent.service"}
 	for _, dir := range []string{"", "agent.service", "agent.service/weir-1"} {
 		if err := os.MkdirAll(filepath.Join(v.mount, dir), 0o700); err != nil {
 			t.Fatal(err)
@@ -123,7 +123,7 @@ func TestV2WritesLimits(t *testing.T) {
 	if _, err := v.open("weir-1/shares", limits{cpuMillis: 250, memoryBytes: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := v.open("weir-1/quota", limits{cpuMillis: 1500, quota: true}); err != nil {
+	if _, err := v.open("weir-1/quota", limits{cpuMillis: 1500, enforceQuota: true}); err != nil {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
@@ -147,7 +147,7 @@ func TestV2WritesLimits(t *testing.T) {
 }
 
 func TestV1Limits(t *testing.T) {
-	r := resourcesV1(limits{cpuMillis: 250, quota: true, memoryBytes: 1 << 20})
+	r := resourcesV1(limits{cpuMillis: 250, enforceQuota: true, memoryBytes: 1 << 20})
 	if *r.CPU.Shares != 256 || *r.CPU.Quota != 25_000 || *r.CPU.Period != 100_000 || *r.Memory.Limit != 1<<20 || *r.Memory.Swappiness != 0 {
 		t.Errorf("resources = %+v, %+v", r.CPU, r.Memory)
 	}
@@ -157,9 +157,9 @@ func TestV1Limits(t *testing.T) {
 }
 
 // openGroups creates real cgroups, and checks at the end of the test that none are left.
-func openGroups(t *testing.T, quota bool) *Manager {
+func openGroups(t *testing.T, enforceQuota bool) *Manager {
 	t.Helper()
-	groups, err := Open(quota)
+	groups, err := Open(enforceQuota)
 	if err != nil {
 		t.Skipf("cgroups are unavailable: %v", err)
 	}

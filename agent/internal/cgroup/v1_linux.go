@@ -18,21 +18,21 @@ import (
 
 // hierarchyV1 implements cgroup v1, which has one tree per controller. A cgroup has the same name in each.
 type hierarchyV1 struct {
-	// own is the agent's cgroup.
-	own  cgroup1.Cgroup
-	dirs controllerDirs
+	// agentCgroup is the agent's cgroup.
+	agentCgroup cgroup1.Cgroup
+	dirs        controllerDirs
 }
 
 func openV1() (hierarchy, error) {
-	own, err := cgroup1.Load(cgroup1.NestedPath(""), cgroup1.WithHierarchy(cpuAndMemory))
+	agentCgroup, err := cgroup1.Load(cgroup1.NestedPath(""), cgroup1.WithHierarchy(cpuAndMemory))
 	if err != nil {
 		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	dirs, err := dirsOf(own, cgroup1.NestedPath(""))
+	dirs, err := dirsOf(agentCgroup, cgroup1.NestedPath(""))
 	if err != nil {
 		return nil, err
 	}
-	return hierarchyV1{own, dirs}, nil
+	return hierarchyV1{agentCgroup, dirs}, nil
 }
 
 // cpuAndMemory returns the cpu and memory controllers, in this order, if they are mounted. Cgroups are deleted in the
@@ -63,26 +63,26 @@ func (v hierarchyV1) groupOf(pid int) (Group, string, error) {
 	return groupV1{control, dirs, v.dirs}, filepath.Base(dirs.memory()), err
 }
 
-func (v hierarchyV1) open(name string, b limits) (Group, error) {
-	control, err := v.own.New(name, resourcesV1(b))
+func (v hierarchyV1) open(name string, lim limits) (Group, error) {
+	control, err := v.agentCgroup.New(name, resourcesV1(lim))
 	if err != nil {
 		return nil, err
 	}
 	return groupV1{control, controllerDirs{filepath.Join(v.dirs[0], name), filepath.Join(v.dirs[1], name)}, v.dirs}, nil
 }
 
-func resourcesV1(b limits) *specs.LinuxResources {
+func resourcesV1(lim limits) *specs.LinuxResources {
 	resources := &specs.LinuxResources{CPU: &specs.LinuxCPU{}, Memory: &specs.LinuxMemory{}}
-	if b.cpuMillis > 0 {
-		shares := max(b.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
+	if lim.cpuMillis > 0 {
+		shares := max(lim.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
 		resources.CPU.Shares = &shares
 	}
-	if b.quota && b.cpuMillis > 0 {
-		quota, period := quotaMicros(b.cpuMillis), uint64(periodMicros)
+	if lim.enforceQuota && lim.cpuMillis > 0 {
+		quota, period := quotaMicros(lim.cpuMillis), uint64(periodMicros)
 		resources.CPU.Quota, resources.CPU.Period = &quota, &period
 	}
-	if b.memoryBytes > 0 {
-		limit, swappiness := int64(min(b.memoryBytes, 1<<62)), uint64(0)
+	if lim.memoryBytes > 0 {
+		limit, swappiness := int64(min(lim.memoryBytes, 1<<62)), uint64(0)
 		resources.Memory.Limit, resources.Memory.Swappiness = &limit, &swappiness
 	}
 	return resources
@@ -98,32 +98,32 @@ func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicr
 // examines every file of a cgroup to find one, which takes longer than a short task.
 type groupV1 struct {
 	cgroup1.Cgroup
-	dirs, own controllerDirs
+	dirs, agentDirs controllerDirs
 }
 
 // controllerDirs are the cpu and memory directories of one cgroup.
 type controllerDirs [2]string
 
-func dirsOf(control cgroup1.Cgroup, path cgroup1.Path) (f controllerDirs, err error) {
-	if len(control.Subsystems()) != len(f) {
-		return f, errors.New("the 'memory' or 'cpu' cgroup controller is unavailable; both are required")
+func dirsOf(control cgroup1.Cgroup, path cgroup1.Path) (dirs controllerDirs, err error) {
+	if len(control.Subsystems()) != len(dirs) {
+		return dirs, errors.New("the 'memory' or 'cpu' cgroup controller is unavailable; both are required")
 	}
-	for i, resource := range control.Subsystems() {
-		below, err := path(resource.Name())
+	for i, subsystem := range control.Subsystems() {
+		subpath, err := path(subsystem.Name())
 		if err != nil {
-			return f, fmt.Errorf("find a cgroup: %w", err)
+			return dirs, fmt.Errorf("find a cgroup: %w", err)
 		}
-		f[i] = resource.(interface{ Path(string) string }).Path(below) // every controller has a Path method
+		dirs[i] = subsystem.(interface{ Path(string) string }).Path(subpath) // every controller has a Path method
 	}
-	return f, nil
+	return dirs, nil
 }
 
-func (f controllerDirs) memory() string { return f[1] }
+func (d controllerDirs) memory() string { return d[1] }
 
 // join moves the calling thread into the cgroup. It writes 0 instead of the thread id, for which the kernel would take
 // a global lock that costs several milliseconds.
-func (f controllerDirs) join() error {
-	for _, dir := range f {
+func (d controllerDirs) join() error {
+	for _, dir := range d {
 		if err := os.WriteFile(filepath.Join(dir, "tasks"), []byte("0"), 0); err != nil {
 			return err
 		}
@@ -135,7 +135,7 @@ func (f controllerDirs) join() error {
 // forks it.
 func (g groupV1) Start(command *exec.Cmd) error {
 	// Memory is charged to the cgroup of a process's main thread, so the agent's memory does not move.
-	defer func() { _ = g.own.join() }() // a thread that cannot move back exits with the task
+	defer func() { _ = g.agentDirs.join() }() // a thread that cannot move back exits with the task
 	if err := g.dirs.join(); err != nil {
 		return fmt.Errorf("join the task's cgroup: %w", err)
 	}
@@ -149,8 +149,8 @@ func (g groupV1) PIDs() (pids []int, err error) {
 				return err
 			}
 			list, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
-			for number := range strings.FieldsSeq(string(list)) {
-				if pid, _ := strconv.Atoi(number); pid > 0 { // 0 is a process in another PID namespace
+			for field := range strings.FieldsSeq(string(list)) {
+				if pid, _ := strconv.Atoi(field); pid > 0 { // 0 is a process in another PID namespace
 					pids = append(pids, pid)
 				}
 			}
@@ -169,7 +169,7 @@ func (g groupV1) OutOfMemory() (killed, limited bool) {
 	return counts("memory.oom_control", "\noom_kill "), counts("memory.failcnt", "")
 }
 
-func (g groupV1) Resize(b limits) error { return g.Update(resourcesV1(b)) }
+func (g groupV1) Resize(lim limits) error { return g.Update(resourcesV1(lim)) }
 
 func (g groupV1) Remove() error {
 	if unix.Rmdir(g.dirs[0]) == nil && unix.Rmdir(g.dirs[1]) == nil {

@@ -17,22 +17,22 @@ import (
 // hierarchyV2 implements cgroup v2, which has one tree for all controllers.
 type hierarchyV2 struct {
 	mount string
-	// own is the path of the cgroup in which the agent was started.
-	own string
+	// agentPath is the path of the cgroup in which the agent was started.
+	agentPath string
 }
 
 // agentGroup is the leaf cgroup into which the agent moves; see delegate.
 const agentGroup = "agent.weir"
 
 func openV2() (hierarchy, error) {
-	own, err := cgroup2.NestedGroupPath("")
+	agentPath, err := cgroup2.NestedGroupPath("")
 	if err != nil {
 		return nil, fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	if path.Base(own) == agentGroup { // an earlier agent moved this process's parent
-		own = path.Dir(own)
+	if path.Base(agentPath) == agentGroup { // an earlier agent moved this process's parent
+		agentPath = path.Dir(agentPath)
 	}
-	v := hierarchyV2{groupMount, own}
+	v := hierarchyV2{groupMount, agentPath}
 	return v, v.delegate()
 }
 
@@ -49,32 +49,32 @@ func (v hierarchyV2) delegate() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("enable child cgroups in %s: %w", v.own, err)
+		return fmt.Errorf("enable child cgroups in %s: %w", v.agentPath, err)
 	}
 	return nil
 }
 
 func (v hierarchyV2) enableControllers() error {
-	below, err := cgroup2.Load(path.Join(v.own, agentGroup), cgroup2.WithMountpoint(v.mount)) // need not exist
+	leaf, err := cgroup2.Load(path.Join(v.agentPath, agentGroup), cgroup2.WithMountpoint(v.mount)) // need not exist
 	if err != nil {
 		return err
 	}
-	return below.ToggleControllers([]string{"cpu", "memory"}, cgroup2.Enable)
+	return leaf.ToggleControllers([]string{"cpu", "memory"}, cgroup2.Enable)
 }
 
 func (v hierarchyV2) moveProcesses() error {
-	own, err := cgroup2.Load(v.own, cgroup2.WithMountpoint(v.mount))
+	parent, err := cgroup2.Load(v.agentPath, cgroup2.WithMountpoint(v.mount))
 	if err != nil {
 		return err
 	}
-	processes, err := own.Procs(false)
+	processes, err := parent.Procs(false)
 	if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(processes, func(pid uint64) bool { return !isWeir(pid) }); i >= 0 {
 		return fmt.Errorf("the cgroup also contains process %d; start the agent in a dedicated cgroup, such as a systemd unit with Delegate=yes", processes[i])
 	}
-	leaf, err := own.NewChild(agentGroup, nil)
+	leaf, err := parent.NewChild(agentGroup, nil)
 	if err != nil {
 		return err
 	}
@@ -93,52 +93,52 @@ func isWeir(pid uint64) bool {
 	return err == nil && otherErr == nil && os.SameFile(self, other)
 }
 
-func (v hierarchyV2) baseDir() string { return filepath.Join(v.mount, v.own) }
+func (v hierarchyV2) baseDir() string { return filepath.Join(v.mount, v.agentPath) }
 
 // detached returns the parent cgroup if the agent is a systemd service. Stopping a unit kills everything in its cgroup,
 // and the unit cannot restart while anything remains below it (Q1).
 func (v hierarchyV2) detached() hierarchy {
-	parent := path.Dir(v.own)
-	if path.Ext(v.own) != ".service" || unix.Access(filepath.Join(v.mount, parent), unix.W_OK) != nil {
+	parent := path.Dir(v.agentPath)
+	if path.Ext(v.agentPath) != ".service" || unix.Access(filepath.Join(v.mount, parent), unix.W_OK) != nil {
 		return v
 	}
 	return hierarchyV2{v.mount, parent}
 }
 
 func (v hierarchyV2) groupOf(pid int) (Group, string, error) {
-	own, err := cgroup2.PidGroupPath(pid)
+	groupPath, err := cgroup2.PidGroupPath(pid)
 	if err != nil {
 		return nil, "", err
 	}
-	control, err := cgroup2.Load(own, cgroup2.WithMountpoint(v.mount))
-	return groupV2{control, filepath.Join(v.mount, own)}, path.Base(own), err
+	control, err := cgroup2.Load(groupPath, cgroup2.WithMountpoint(v.mount))
+	return groupV2{control, filepath.Join(v.mount, groupPath)}, path.Base(groupPath), err
 }
 
-func (v hierarchyV2) open(name string, b limits) (Group, error) {
-	control, err := cgroup2.NewManager(v.mount, path.Join(v.own, name), resourcesV2(b))
+func (v hierarchyV2) open(name string, lim limits) (Group, error) {
+	control, err := cgroup2.NewManager(v.mount, path.Join(v.agentPath, name), resourcesV2(lim))
 	if err != nil {
 		return nil, err
 	}
 	g := groupV2{control, filepath.Join(v.baseDir(), name)}
-	if err := g.disableSwap(b); err != nil {
+	if err := g.disableSwap(lim); err != nil {
 		return nil, errors.Join(err, g.Remove())
 	}
 	return g, nil
 }
 
-func resourcesV2(b limits) *cgroup2.Resources {
+func resourcesV2(lim limits) *cgroup2.Resources {
 	resources := &cgroup2.Resources{CPU: &cgroup2.CPU{}, Memory: &cgroup2.Memory{}}
-	if b.cpuMillis > 0 {
-		weight := min(max(b.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
+	if lim.cpuMillis > 0 {
+		weight := min(max(lim.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
 		resources.CPU.Weight = &weight
 	}
-	if b.quota && b.cpuMillis > 0 {
-		quota, period := quotaMicros(b.cpuMillis), uint64(periodMicros)
+	if lim.enforceQuota && lim.cpuMillis > 0 {
+		quota, period := quotaMicros(lim.cpuMillis), uint64(periodMicros)
 		resources.CPU.Max = cgroup2.NewCPUMax(&quota, &period)
 	}
-	if b.memoryBytes > 0 {
-		limit, whole := int64(min(b.memoryBytes, 1<<62)), true
-		resources.Memory.Max, resources.Memory.OOMGroup = &limit, &whole // the OOM killer kills all processes together
+	if lim.memoryBytes > 0 {
+		limit, oomGroup := int64(min(lim.memoryBytes, 1<<62)), true
+		resources.Memory.Max, resources.Memory.OOMGroup = &limit, &oomGroup // the OOM killer kills all processes together
 	}
 	return resources
 }
@@ -176,8 +176,8 @@ func (g groupV2) OutOfMemory() (killed, limited bool) {
 	return metrics.GetMemoryEvents().GetOomKill() > 0, metrics.GetMemoryEvents().GetMax() > 0
 }
 
-func (g groupV2) Resize(b limits) error {
-	return errors.Join(g.Update(resourcesV2(b)), g.disableSwap(b))
+func (g groupV2) Resize(lim limits) error {
+	return errors.Join(g.Update(resourcesV2(lim)), g.disableSwap(lim))
 }
 
 // disableSwap keeps a group with a memory limit from swapping. A kernel without swap, or without swap accounting, has no

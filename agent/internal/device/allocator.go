@@ -75,10 +75,10 @@ func NewAllocator(all []Device) *Allocator {
 }
 
 // Acquire blocks until the devices that a task requests are free, and holds them until release is called.
-func (d *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found Allocation, release func(), err error) {
-	needs := needsOf(spec.GetResources())
-	if d == nil || len(needs) == 0 {
-		return Allocation{managed: d != nil}, func() {}, nil
+func (a *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found Allocation, release func(), err error) {
+	requests := requestsOf(spec.GetResources())
+	if a == nil || len(requests) == 0 {
+		return Allocation{managed: a != nil}, func() {}, nil
 	}
 	found.managed = true
 	holder, numTasks := spec.GetTaskId(), 1
@@ -86,22 +86,22 @@ func (d *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found A
 		holder, numTasks = taskspec.RoundID(spec.GetTaskId()), int(gang.GetLocalSize())
 	}
 	for {
-		d.mu.Lock()
-		g := d.grants[holder]
+		a.mu.Lock()
+		g := a.grants[holder]
 		if g == nil {
-			if free := d.pickFree(needs, numTasks); free != nil {
+			if free := a.pickFree(requests, numTasks); free != nil {
 				g = &grant{devices: free}
-				d.grants[holder] = g
+				a.grants[holder] = g
 			}
 		}
 		if g != nil {
 			g.users++
-			d.mu.Unlock()
-			found.selectForRank(g.devices, needs, spec.GetGang())
-			return found, sync.OnceFunc(func() { d.release(holder) }), nil
+			a.mu.Unlock()
+			found.selectForRank(g.devices, requests, spec.GetGang())
+			return found, sync.OnceFunc(func() { a.release(holder) }), nil
 		}
-		freed := d.freed
-		d.mu.Unlock()
+		freed := a.freed
+		a.mu.Unlock()
 		select {
 		case <-freed:
 		case <-ctx.Done():
@@ -111,68 +111,68 @@ func (d *Allocator) Acquire(ctx context.Context, spec *weirv1.TaskSpec) (found A
 }
 
 // Claim reserves the devices of a process that an earlier agent started.
-func (d *Allocator) Claim(holder string, owned []Device) (release func()) {
-	if d == nil || len(owned) == 0 {
+func (a *Allocator) Claim(holder string, owned []Device) (release func()) {
+	if a == nil || len(owned) == 0 {
 		return func() {}
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.grants[holder] = &grant{devices: owned, users: 1}
-	return sync.OnceFunc(func() { d.release(holder) })
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.grants[holder] = &grant{devices: owned, users: 1}
+	return sync.OnceFunc(func() { a.release(holder) })
 }
 
-func (d *Allocator) release(holder string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	g := d.grants[holder]
+func (a *Allocator) release(holder string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	g := a.grants[holder]
 	if g.users--; g.users == 0 {
-		delete(d.grants, holder)
-		close(d.freed)
-		d.freed = make(chan struct{})
+		delete(a.grants, holder)
+		close(a.freed)
+		a.freed = make(chan struct{})
 	}
 }
 
-// pickFree returns free devices for the given number of tasks with these needs, grouped by kind and in machine order.
-// It returns nil if there are not enough. The caller holds d.mu.
-func (d *Allocator) pickFree(needs []need, tasks int) (found []Device) {
-	taken := make(map[string]bool)
-	for _, g := range d.grants {
+// pickFree returns free devices for the given number of tasks with these requests, grouped by kind and in machine
+// order. It returns nil if there are not enough. The caller holds a.mu.
+func (a *Allocator) pickFree(requests []deviceRequest, tasks int) (found []Device) {
+	allocated := make(map[string]bool)
+	for _, g := range a.grants {
 		for _, device := range g.devices {
-			taken[device.Kind+"\x00"+device.ID] = true
+			allocated[device.Kind+"\x00"+device.ID] = true
 		}
 	}
-	for _, n := range needs {
-		left := n.count * tasks
-		for _, device := range d.all {
-			if left > 0 && device.Kind == n.kind && !taken[device.Kind+"\x00"+device.ID] {
+	for _, n := range requests {
+		remaining := n.count * tasks
+		for _, device := range a.all {
+			if remaining > 0 && device.Kind == n.kind && !allocated[device.Kind+"\x00"+device.ID] {
 				found = append(found, device)
-				left--
+				remaining--
 			}
 		}
-		if left > 0 {
+		if remaining > 0 {
 			return nil
 		}
 	}
 	return found
 }
 
-// need is the number of devices of one kind that a task requests.
-type need struct {
+// deviceRequest is the number of devices of one kind that a task requests.
+type deviceRequest struct {
 	kind  string
 	count int
 }
 
-func needsOf(r *weirv1.Resources) (needs []need) {
+func requestsOf(r *weirv1.Resources) (requests []deviceRequest) {
 	if n := r.GetGpus(); n > 0 {
-		needs = append(needs, need{KindGPU, int(n)})
+		requests = append(requests, deviceRequest{KindGPU, int(n)})
 	}
 	for kind, n := range r.GetDevices() {
 		if n > 0 {
-			needs = append(needs, need{kind, int(n)})
+			requests = append(requests, deviceRequest{kind, int(n)})
 		}
 	}
-	slices.SortFunc(needs, func(a, b need) int { return strings.Compare(a.kind, b.kind) })
-	return needs
+	slices.SortFunc(requests, func(a, b deviceRequest) int { return strings.Compare(a.kind, b.kind) })
+	return requests
 }
 
 // Allocation is the set of devices that one process can see.
@@ -187,9 +187,9 @@ type Allocation struct {
 // selectForRank selects one process's devices from its gang's grant. With one GPU per process, every process sees all
 // of them and picks one by LOCAL_RANK: torch.distributed scripts expect that, and peer-to-peer transfers between GPUs
 // require it. MIG instances are never shared, because CUDA would give every process the first one.
-func (a *Allocation) selectForRank(all []Device, needs []need, gang *weirv1.GangPlace) {
+func (a *Allocation) selectForRank(all []Device, requests []deviceRequest, gang *weirv1.GangPlace) {
 	from, tasks := 0, max(int(gang.GetLocalSize()), 1)
-	for _, n := range needs {
+	for _, n := range requests {
 		part := all[from : from+n.count*tasks]
 		from += len(part)
 		if n.kind == KindGPU && n.count == 1 && tasks > 1 && !slices.ContainsFunc(part, Device.isMIG) {

@@ -19,8 +19,8 @@ func gpuSpec(id string, gpus uint32) *weirv1.TaskSpec {
 	return &weirv1.TaskSpec{TaskId: id, Resources: &weirv1.Resources{Gpus: gpus}}
 }
 
-// variables returns the variables that have one of the prefixes, sorted and joined as "A=1 B=2".
-func variables(environment []string, prefixes ...string) string {
+// filterVariables returns the variables that have one of the prefixes, sorted and joined as "A=1 B=2".
+func filterVariables(environment []string, prefixes ...string) string {
 	var found []string
 	for _, variable := range environment {
 		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(variable, prefix) }) {
@@ -116,7 +116,7 @@ func TestEnvironmentExposesOnlyAllocatedDevices(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := variables(found.Environment(strings.Fields(test.before), test.spec), "CUDA", "ROCR", "WEIR_DEVICES")
+			got := filterVariables(found.Environment(strings.Fields(test.before), test.spec), "CUDA", "ROCR", "WEIR_DEVICES")
 			if got != test.want {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
@@ -154,20 +154,20 @@ func TestGangHoldsDevicesUntilItsLastProcessExits(t *testing.T) {
 }
 
 func TestFindGPUsReadsDriverFiles(t *testing.T) {
-	information := func(model, uuid, minor string) *fstest.MapFile {
+	infoFile := func(model, uuid, minor string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte("Model: \t\t " + model + "\nIRQ:   \t\t 63\nGPU UUID: \t " + uuid + "\nBus Type: \t PCIe\nDevice Minor: \t " + minor + "\nGPU Excluded:\t No\n")}
 	}
 	nvidia := fstest.MapFS{
-		"proc/driver/nvidia/gpus/0000:17:00.0/information": information("NVIDIA H100 80GB HBM3", "GPU-aaaa", "1"),
-		"proc/driver/nvidia/gpus/0000:65:00.0/information": information("NVIDIA H100 80GB HBM3", "GPU-bbbb", "0"),
+		"proc/driver/nvidia/gpus/0000:17:00.0/information": infoFile("NVIDIA H100 80GB HBM3", "GPU-aaaa", "1"),
+		"proc/driver/nvidia/gpus/0000:65:00.0/information": infoFile("NVIDIA H100 80GB HBM3", "GPU-bbbb", "0"),
 	}
 	partitioned := fstest.MapFS{
-		"proc/driver/nvidia/gpus/0000:17:00.0/information":             information("NVIDIA A100-SXM4-40GB", "GPU-aaaa", "0"),
+		"proc/driver/nvidia/gpus/0000:17:00.0/information":             infoFile("NVIDIA A100-SXM4-40GB", "GPU-aaaa", "0"),
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi1/ci0/access":      {},
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi2/ci0/access":      {},
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi1/access":          {},
 		"proc/driver/nvidia/capabilities/mig/monitor":                  {},
-		"proc/driver/nvidia/gpus/0000:18:00.0/information":             information("NVIDIA A100-SXM4-40GB", "GPU-cccc", "1"),
+		"proc/driver/nvidia/gpus/0000:18:00.0/information":             infoFile("NVIDIA A100-SXM4-40GB", "GPU-cccc", "1"),
 		"proc/driver/nvidia/capabilities/gpu1/mig/not-an-instance/any": {},
 	}
 	amd := fstest.MapFS{
@@ -175,12 +175,12 @@ func TestFindGPUsReadsDriverFiles(t *testing.T) {
 		"sys/class/kfd/kfd/topology/nodes/1/properties": {Data: []byte("cpu_cores_count 0\nsimd_count 440\nunique_id 2748\n")},
 	}
 	for _, test := range []struct {
-		name    string
-		root    fstest.MapFS
-		visible string
-		limited bool
-		want    string
-		label   string
+		name       string
+		root       fstest.MapFS
+		visible    string
+		visibleSet bool
+		want       string
+		label      string
 	}{
 		{"none", fstest.MapFS{}, "", false, "[]", ""},
 		{"two NVIDIA GPUs", nvidia, "", false, "[GPU-aaaa GPU-bbbb]", "h100"},
@@ -191,7 +191,7 @@ func TestFindGPUsReadsDriverFiles(t *testing.T) {
 		{"AMD", amd, "", false, "[GPU-0000000000000abc]", ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			found, _ := FindGPUs(test.root, noSMI, test.visible, test.limited)
+			found, _ := FindGPUs(test.root, noSMI, test.visible, test.visibleSet)
 			ids := make([]string, len(found))
 			for i, device := range found {
 				ids[i] = device.ID

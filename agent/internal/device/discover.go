@@ -18,16 +18,16 @@ var deviceKind = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
 })
 
-// FindGPUs discovers the machine's GPUs from their drivers' files, without vendor libraries. If limited is set, visible
-// is the agent's CUDA_VISIBLE_DEVICES, and only those GPUs are returned. list is normally ListNVIDIA, and is called
-// only if the files are insufficient. The warnings name GPUs that are omitted or may not work.
-func FindGPUs(root fs.FS, list func() (string, error), visible string, limited bool) (found []Device, warnings []string) {
+// FindGPUs discovers the machine's GPUs from their drivers' files, without vendor libraries. If visibleSet is set,
+// visible is the agent's CUDA_VISIBLE_DEVICES, and only those GPUs are returned. list is normally ListNVIDIA, and is
+// called only if the files are insufficient. The warnings name GPUs that are omitted or may not work.
+func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSet bool) (found []Device, warnings []string) {
 	found, warnings = findNVIDIA(root, list)
 	found = append(found, findAMD(root)...)
-	if !limited {
+	if !visibleSet {
 		return found, warnings
 	}
-	var chosen []Device
+	var selected []Device
 	for id := range strings.SplitSeq(visible, ",") {
 		id = strings.TrimSpace(id)
 		if id == "" || id == "-1" {
@@ -42,9 +42,9 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, limited b
 				device = known
 			}
 		}
-		chosen = append(chosen, device)
+		selected = append(selected, device)
 	}
-	return chosen, warnings
+	return selected, warnings
 }
 
 // findAMD returns the GPUs in /sys/class/kfd/kfd/topology, which are the nodes with SIMD units.
@@ -56,12 +56,12 @@ func findAMD(root fs.FS) (found []Device) {
 	})
 	for _, entry := range entries {
 		properties := path.Join(topology, entry.Name(), "properties")
-		if units, err := procfs.Field(root, properties, "simd_count"); err != nil || units == 0 {
+		if simdCount, err := procfs.Field(root, properties, "simd_count"); err != nil || simdCount == 0 {
 			continue
 		}
 		id := strconv.Itoa(len(found))
-		if unique, err := procfs.Field(root, properties, "unique_id"); err == nil && unique != 0 {
-			id = fmt.Sprintf("GPU-%016x", unique)
+		if uniqueID, err := procfs.Field(root, properties, "unique_id"); err == nil && uniqueID != 0 {
+			id = fmt.Sprintf("GPU-%016x", uniqueID)
 		}
 		found = append(found, Device{Kind: KindGPU, ID: id, Model: procfs.Read(root, path.Join(topology, entry.Name(), "name")), AMD: true})
 	}
@@ -87,8 +87,8 @@ func gpuLabel(model string) string {
 
 // NodeLabels returns a machine's automatic labels: its OS, its architecture, and its GPU model if all its GPUs are the
 // same.
-func NodeLabels(system, architecture string, devices []Device) map[string]string {
-	labels := map[string]string{"os": system, "arch": architecture}
+func NodeLabels(goos, architecture string, devices []Device) map[string]string {
+	labels := map[string]string{"os": goos, "arch": architecture}
 	gpu, mixed := "", false
 	for _, d := range devices {
 		if d.Kind != KindGPU {

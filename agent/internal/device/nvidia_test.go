@@ -13,14 +13,14 @@ import (
 func noSMI() (string, error) { return "", exec.ErrNotFound }
 
 func TestNvidiaSMICompletesTheDriverFiles(t *testing.T) {
-	information := func(uuid string) *fstest.MapFile {
+	infoFile := func(uuid string) *fstest.MapFile {
 		return &fstest.MapFile{Data: []byte("Model: NVIDIA A100-SXM4-40GB\nGPU UUID: " + uuid + "\nDevice Minor: 0\n")}
 	}
 	const first, second = "proc/driver/nvidia/gpus/0000:17:00.0/information", "proc/driver/nvidia/gpus/0000:65:00.0/information"
-	known := fstest.MapFS{first: information("GPU-aa")}
-	unused := fstest.MapFS{first: information("GPU-aa"), second: information("GPU-????????-????")}
+	known := fstest.MapFS{first: infoFile("GPU-aa")}
+	unused := fstest.MapFS{first: infoFile("GPU-aa"), second: infoFile("GPU-????????-????")}
 	partitioned := fstest.MapFS{
-		first: information("GPU-aa"),
+		first: infoFile("GPU-aa"),
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi1/ci0/access": {},
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi2/ci0/access": {},
 	}
@@ -76,7 +76,7 @@ func TestEachRankSeesOnlyItsMIGInstance(t *testing.T) {
 		spec := gpuSpec(fmt.Sprintf("R/s/1/command/%d/1", rank), 1)
 		spec.Gang = &weirv1.GangPlace{Rank: rank, Size: 2, LocalRank: rank, LocalSize: 2}
 		found, _, err := d.Acquire(t.Context(), spec)
-		got := variables(found.Environment(nil, spec), "CUDA")
+		got := filterVariables(found.Environment(nil, spec), "CUDA")
 		if err != nil || got != fmt.Sprint("CUDA_VISIBLE_DEVICES=MIG-", rank) || found.Shared || found.Warning() != "" {
 			t.Errorf("rank %d has %s: %+v, %v", rank, got, found, err)
 		}

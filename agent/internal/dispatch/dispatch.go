@@ -97,33 +97,33 @@ type task struct {
 	spec *weirv1.TaskSpec
 	// ctx is canceled when the task must stop.
 	ctx context.Context
-	// due is when to submit the task; zero once it has been submitted.
-	due time.Time
+	// submitAt is when to submit the task; zero once it has been submitted.
+	submitAt time.Time
 	// backoff is the delay that followed the last rejected submission.
 	backoff time.Duration
 	// submitting is set while a Submit call for the task is in flight.
-	submitting bool
-	submitted  time.Time
-	// placed is when the task was first seen on a machine.
-	placed time.Time
+	submitting  bool
+	submittedAt time.Time
+	// placedAt is when the task was first seen on a machine.
+	placedAt time.Time
 	// removeAt is the earliest time for the next request to stop the task.
 	removeAt time.Time
 	// statusKey is the blob key of the latest status, which was read at readAt.
 	statusKey string
 	status    *weirv1.TaskStatus
 	readAt    time.Time
-	// gone is when the engine was first seen to have lost or finished the task.
-	gone       time.Time
+	// goneAt is when the engine was first seen to have lost or finished the task.
+	goneAt     time.Time
 	waitReason string // as last reported
-	// ended is set once the task's exit has been reported.
-	ended bool
+	// exitReported is set once the task's exit has been reported.
+	exitReported bool
 }
 
 // Add queues a new task for submission. Canceling ctx stops the task.
 func (d *Dispatcher) Add(ctx context.Context, spec *weirv1.TaskSpec) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.added = append(d.added, &task{spec: spec, ctx: ctx, due: time.Now().Add(gatherDelay)})
+	d.added = append(d.added, &task{spec: spec, ctx: ctx, submitAt: time.Now().Add(gatherDelay)})
 	context.AfterFunc(ctx, func() { wait.Notify(d.wakeup) })
 	wait.Notify(d.wakeup)
 }
@@ -139,9 +139,9 @@ func (d *Dispatcher) Forget(taskID string) {
 // Watch keeps the dispatcher's copy of the engine's task list current until ctx is canceled.
 func (d *Dispatcher) Watch(ctx context.Context) {
 	for warned := false; ; {
-		err := d.cfg.Engine.Watch(ctx, func(all []engine.TaskInfo) {
-			listed := make(map[string]engine.TaskInfo, len(all))
-			for _, s := range all {
+		err := d.cfg.Engine.Watch(ctx, func(infos []engine.TaskInfo) {
+			listed := make(map[string]engine.TaskInfo, len(infos))
+			for _, s := range infos {
 				listed[s.TaskID] = s
 			}
 			warned = false
@@ -195,7 +195,7 @@ func (d *Dispatcher) Discover(ctx context.Context) (ids []string, err error) {
 
 // Adopt starts tracking a task that Discover returned. It must be called before Run.
 func (d *Dispatcher) Adopt(ctx context.Context, spec *weirv1.TaskSpec) {
-	d.tasks[spec.GetTaskId()] = &task{spec: spec, ctx: ctx, submitted: time.Now()}
+	d.tasks[spec.GetTaskId()] = &task{spec: spec, ctx: ctx, submittedAt: time.Now()}
 	context.AfterFunc(ctx, func() { wait.Notify(d.wakeup) })
 }
 
@@ -233,22 +233,22 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 		wakeAt(d.nextPoll)
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
-		if t := d.tasks[id]; t.due.IsZero() && !t.submitting && !t.ended {
-			at, known := listed[id]
-			d.checkExit(t, at, known, listedAt, now)
+		if t := d.tasks[id]; t.submitAt.IsZero() && !t.submitting && !t.exitReported {
+			at, isListed := listed[id]
+			d.checkExit(t, at, isListed, listedAt, now)
 		}
 	}
 	d.submit(ctx, now, wakeAt)
 	d.stopCanceled(ctx, now, wakeAt)
-	var gone []string
+	var expired []string
 	for id, at := range d.cleanupAt {
 		if wakeAt(at); !now.Before(at) {
-			gone = append(gone, id)
+			expired = append(expired, id)
 			delete(d.cleanupAt, id)
 		}
 	}
-	if len(gone) > 0 {
-		d.calls.Go(func() { d.cleanUp(ctx, gone) })
+	if len(expired) > 0 {
+		d.calls.Go(func() { d.cleanUp(ctx, expired) })
 	}
 	return next
 }
@@ -256,7 +256,7 @@ func (d *Dispatcher) step(ctx context.Context, now time.Time) (next time.Time) {
 // hasActiveTasks reports whether any submitted task may still store a status.
 func (d *Dispatcher) hasActiveTasks() bool {
 	for _, t := range d.tasks {
-		if !t.ended && t.due.IsZero() {
+		if !t.exitReported && t.submitAt.IsZero() {
 			return true
 		}
 	}
@@ -278,8 +278,8 @@ func (d *Dispatcher) applyQueued() (listed map[string]engine.TaskInfo, listedAt 
 		d.tasks[t.spec.GetTaskId()] = t
 		delete(d.cleanupAt, t.spec.GetTaskId()) // a poll may have taken it for a stray
 		for _, other := range d.tasks {         // a gang is due when its last task is
-			if !other.due.IsZero() && taskspec.GangID(other.spec.GetTaskId()) == taskspec.GangID(t.spec.GetTaskId()) {
-				other.due = t.due
+			if !other.submitAt.IsZero() && taskspec.GangID(other.spec.GetTaskId()) == taskspec.GangID(t.spec.GetTaskId()) {
+				other.submitAt = t.submitAt
 			}
 		}
 	}

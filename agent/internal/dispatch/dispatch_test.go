@@ -45,19 +45,19 @@ func TestRejectedSubmissionsBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, _ := newDispatcher(t)
 		gang := []*task{{spec: &weirv1.TaskSpec{TaskId: "r/train/1/worker/0/1"}}}
-		var pauses []int
+		var delays []int
 		for attempt := range 8 {
 			if attempt == 2 {
 				gang = append(gang, &task{spec: &weirv1.TaskSpec{TaskId: "r/train/1/worker/1/1"}})
 			}
 			d.finishSubmit(t.Context(), gang, errors.New("QOSMaxSubmitJobPerUserLimit"))
-			if first, last := gang[0].due, gang[len(gang)-1].due; !first.Equal(last) {
+			if first, last := gang[0].submitAt, gang[len(gang)-1].submitAt; !first.Equal(last) {
 				t.Fatalf("the tasks of one gang are due at %v and %v", first, last)
 			}
-			pauses = append(pauses, int(time.Until(gang[0].due).Seconds()))
+			delays = append(delays, int(time.Until(gang[0].submitAt).Seconds()))
 		}
-		if want := []int{5, 10, 20, 40, 80, 120, 120, 120}; !slices.Equal(pauses, want) {
-			t.Errorf("got pauses of %v s, want %v", pauses, want)
+		if want := []int{5, 10, 20, 40, 80, 120, 120, 120}; !slices.Equal(delays, want) {
+			t.Errorf("got pauses of %v s, want %v", delays, want)
 		}
 	})
 }
@@ -76,14 +76,14 @@ func TestUnknownTasksAreRemovedOnlyWithLeader(t *testing.T) {
 		d.step(t.Context(), now)
 		d.step(t.Context(), now.Add(time.Minute))
 		d.calls.Wait()
-		if _, there := e.tasks[unknown]; there == hasLeader {
-			t.Errorf("has leader = %v, but unknown task still in the engine = %v", hasLeader, there)
+		if _, exists := e.tasks[unknown]; exists == hasLeader {
+			t.Errorf("has leader = %v, but unknown task still in the engine = %v", hasLeader, exists)
 		}
 	}
 }
 
 func TestEngineOutageLosesNoTask(t *testing.T) {
-	submitted := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	submittedAt := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		listedAt time.Duration // time of the engine's last list, after the submission
 		lost     bool
@@ -91,9 +91,9 @@ func TestEngineOutageLosesNoTask(t *testing.T) {
 		lost := false
 		d, _ := newDispatcher(t)
 		d.cfg.OnStatus = func(status *weirv1.TaskStatus) { lost = status.GetState() == weirv1.TaskState_TASK_STATE_LOST }
-		submittedTask := &task{spec: &weirv1.TaskSpec{TaskId: "r/work/1/command/0/1"}, ctx: t.Context(), submitted: submitted}
-		for _, now := range []time.Time{submitted.Add(time.Hour), submitted.Add(2 * time.Hour)} {
-			d.checkExit(submittedTask, engine.TaskInfo{}, false, submitted.Add(c.listedAt), now)
+		submittedTask := &task{spec: &weirv1.TaskSpec{TaskId: "r/work/1/command/0/1"}, ctx: t.Context(), submittedAt: submittedAt}
+		for _, now := range []time.Time{submittedAt.Add(time.Hour), submittedAt.Add(2 * time.Hour)} {
+			d.checkExit(submittedTask, engine.TaskInfo{}, false, submittedAt.Add(c.listedAt), now)
 			d.polledAt = now.Add(time.Second) // the poll found no status
 		}
 		if lost != c.lost {

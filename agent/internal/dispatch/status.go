@@ -22,7 +22,7 @@ import (
 
 // pollStatuses reads the latest status of every task that has stored a new one.
 func (d *Dispatcher) pollStatuses(ctx context.Context) {
-	began := time.Now()
+	start := time.Now()
 	objects, err := d.cfg.Store.List(ctx, d.cfg.StatusRoot)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -30,14 +30,14 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 		}
 		return
 	}
-	d.polledAt = began
+	d.polledAt = start
 	newest := make(map[*task]string)
 	for _, object := range objects { // keys ascend, so the last one wins
 		id := taskOfKey(d.cfg.StatusRoot, object.Key)
 		if t := d.tasks[id]; t != nil && object.Key > t.statusKey {
 			newest[t] = object.Key
 		} else if t == nil && id != "" && d.cleanupAt[id].IsZero() && d.cfg.HasLeader() {
-			d.cleanupAt[id] = began.Add(RetryInterval) // a stray status, stored after the task was forgotten
+			d.cleanupAt[id] = start.Add(RetryInterval) // a stray status, stored after the task was forgotten
 		}
 	}
 	for t, key := range newest {
@@ -56,7 +56,7 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 			continue
 		}
 		t.statusKey, t.status, t.readAt = key, status, time.Now()
-		if !isFinal(status) && !t.ended {
+		if !isFinal(status) && !t.exitReported {
 			d.setWaitReason(t, "")
 			d.cfg.OnStatus(proto.CloneOf(status))
 		}
@@ -78,21 +78,21 @@ func (d *Dispatcher) setWaitReason(t *task, reason string) {
 // checkExit reports a task's exit once it is certain and its reason is available. If known is set, info is the engine's
 // view of the task at listedAt.
 func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listedAt, now time.Time) {
-	missing := !known && listedAt.Sub(t.submitted) > missingAfter // not measured from now, or an engine outage would lose tasks
-	if known && info.State == engine.Running && t.placed.IsZero() {
-		t.placed = now
+	missing := !known && listedAt.Sub(t.submittedAt) > missingAfter // not measured from now, or an engine outage would lose tasks
+	if known && info.State == engine.Running && t.placedAt.IsZero() {
+		t.placedAt = now
 	}
-	silent := t.status == nil && !t.placed.IsZero() && now.Sub(t.placed) > silentAfter
+	silent := t.status == nil && !t.placedAt.IsZero() && now.Sub(t.placedAt) > silentAfter
 	gone := missing || silent || known && info.State == engine.Gone
 	if known && info.State == engine.Waiting && t.status == nil {
 		d.setWaitReason(t, cmp.Or(info.Reason, "waits for "+d.cfg.Engine.Name()))
 	}
-	if gone && t.gone.IsZero() {
-		t.gone = now
+	if gone && t.goneAt.IsZero() {
+		t.goneAt = now
 		d.nextPoll = time.Time{} // it may have stored a final status
 		wait.Notify(d.wakeup)
 	}
-	if !isFinal(t.status) && (!gone || !d.polledAt.After(t.gone)) {
+	if !isFinal(t.status) && (!gone || !d.polledAt.After(t.goneAt)) {
 		return
 	}
 	status := t.status
@@ -120,7 +120,7 @@ func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listed
 	if context.Cause(t.ctx) == taskspec.ErrUnwanted {
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	}
-	t.ended = true
+	t.exitReported = true
 	d.setWaitReason(t, "")
 	exit := status.GetExit()
 	d.cfg.Logger.Info("task ended", "task", status.GetTaskId(), "state", status.GetState(), "code", exit.GetCode(), "signal", exit.GetSignal(),

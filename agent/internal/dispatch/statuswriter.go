@@ -56,10 +56,10 @@ type StatusWriter struct {
 	prefix string
 	logger *slog.Logger
 
-	mu     sync.Mutex // guards the fields below, and is held during an upload
-	number int
-	status *weirv1.TaskStatus
-	saved  *weirv1.Checkpoint
+	mu         sync.Mutex // guards the fields below, and is held during an upload
+	seq        int
+	status     *weirv1.TaskStatus
+	checkpoint *weirv1.Checkpoint
 }
 
 // NewStatusWriter returns a writer for a task's statuses below the key prefix root.
@@ -68,20 +68,20 @@ func NewStatusWriter(store blob.Store, root, taskID string, logger *slog.Logger)
 }
 
 // SetStatus stores a status. It blocks until that succeeds or retryTimeout has passed.
-func (r *StatusWriter) SetStatus(status *weirv1.TaskStatus) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.status = proto.CloneOf(status)
-	r.put()
+func (w *StatusWriter) SetStatus(status *weirv1.TaskStatus) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.status = proto.CloneOf(status)
+	w.put()
 }
 
 // SetCheckpoint adds a command's latest checkpoint to its stored status.
-func (r *StatusWriter) SetCheckpoint(t *weirv1.Checkpoint) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.saved = t
-	if r.status != nil {
-		r.put()
+func (w *StatusWriter) SetCheckpoint(checkpoint *weirv1.Checkpoint) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.checkpoint = checkpoint
+	if w.status != nil {
+		w.put()
 	}
 }
 
@@ -91,10 +91,10 @@ const (
 	statusRetryInterval = time.Second
 )
 
-// put stores the current status and checkpoint. The caller holds r.mu.
-func (r *StatusWriter) put() {
-	r.status.Saved = r.saved
-	content, err := protojson.Marshal(r.status)
+// put stores the current status and checkpoint. The caller holds w.mu.
+func (w *StatusWriter) put() {
+	w.status.Saved = w.checkpoint
+	content, err := protojson.Marshal(w.status)
 	if err != nil {
 		panic(fmt.Sprintf("agent: marshal a status: %v", err)) // this process built it
 	}
@@ -102,26 +102,26 @@ func (r *StatusWriter) put() {
 	defer cancel()
 	for warned := false; ; {
 		attempt, end := context.WithTimeout(ctx, attemptTimeout)
-		err := r.store.Put(attempt, r.key(r.number+1), content)
+		err := w.store.Put(attempt, w.key(w.seq+1), content)
 		end()
 		if err == nil {
 			break
 		}
 		if !warned {
 			warned = true
-			r.logger.Warn("cannot store the task status; retrying", "error", err)
+			w.logger.Warn("cannot store the task status; retrying", "error", err)
 		}
 		if !wait.Sleep(ctx, statusRetryInterval) {
 			return
 		}
 	}
-	r.number++
-	if r.number > 1 {
-		_ = r.store.Delete(ctx, r.key(r.number-1)) // a stale status is harmless
+	w.seq++
+	if w.seq > 1 {
+		_ = w.store.Delete(ctx, w.key(w.seq-1)) // a stale status is harmless
 	}
 }
 
-func (r *StatusWriter) key(number int) string { return fmt.Sprintf("%s%08d.json", r.prefix, number) }
+func (w *StatusWriter) key(seq int) string { return fmt.Sprintf("%s%08d.json", w.prefix, seq) }
 
 // attemptTimeout bounds one upload of a status.
 const attemptTimeout = 10 * time.Second

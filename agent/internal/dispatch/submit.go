@@ -23,12 +23,12 @@ func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
 		t := d.tasks[id]
 		switch {
-		case t.due.IsZero() || t.submitting || t.ended:
+		case t.submitAt.IsZero() || t.submitting || t.exitReported:
 		case t.ctx.Err() != nil:
-			t.ended = true
+			t.exitReported = true
 			d.cfg.OnStatus(taskspec.Skipped(t.spec, context.Cause(t.ctx)))
-		case t.due.After(now):
-			wakeAt(t.due)
+		case t.submitAt.After(now):
+			wakeAt(t.submitAt)
 		default:
 			gangs[taskspec.GangID(id)] = append(gangs[taskspec.GangID(id)], t)
 		}
@@ -53,10 +53,10 @@ func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time
 }
 
 // enqueue schedules a change of the task state on Run's goroutine.
-func (d *Dispatcher) enqueue(change func()) {
+func (d *Dispatcher) enqueue(apply func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.callbacks = append(d.callbacks, change)
+	d.callbacks = append(d.callbacks, apply)
 	wait.Notify(d.wakeup)
 }
 
@@ -74,14 +74,14 @@ func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error)
 		t.submitting = false
 		switch {
 		case err == nil:
-			t.due, t.submitted = time.Time{}, now
+			t.submitAt, t.submittedAt = time.Time{}, now
 		case errors.Is(err, engine.ErrRefused):
-			t.ended = true
+			t.exitReported = true
 			d.cfg.OnStatus(&weirv1.TaskStatus{
 				TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
 			})
 		default:
-			t.due, t.backoff = now.Add(backoff), backoff
+			t.submitAt, t.backoff = now.Add(backoff), backoff
 			d.setWaitReason(t, err.Error())
 		}
 	}
@@ -92,7 +92,7 @@ func (d *Dispatcher) stopCanceled(ctx context.Context, now time.Time, wakeAt fun
 	var ids []string
 	for _, id := range slices.Sorted(maps.Keys(d.tasks)) {
 		t := d.tasks[id]
-		if t.ctx.Err() == nil || t.ended || t.submitting || !t.due.IsZero() {
+		if t.ctx.Err() == nil || t.exitReported || t.submitting || !t.submitAt.IsZero() {
 			continue
 		}
 		if now.Before(t.removeAt) {

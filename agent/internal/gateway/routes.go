@@ -124,21 +124,21 @@ func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint
 		case <-r.unconfirmed:
 		}
 		r.mu.Lock()
-		p, wanted := r.progress, r.progress.last
+		p, target := r.progress, r.progress.last
 		r.mu.Unlock()
-		began := time.Now()
-		for pause := confirmInterval; ctx.Err() == nil; pause = min(2*pause, loadInterval) {
+		start := time.Now()
+		for backoff := confirmInterval; ctx.Err() == nil; backoff = min(2*backoff, loadInterval) {
 			index, err := reload(ctx)
 			// A gateway that is not running reads the table when it starts, and one of an earlier release polls the file.
 			// One that times out may be frozen, and could resume with its old table.
-			if err != nil && !os.IsTimeout(err) && time.Since(began) >= confirmGrace {
-				index = wanted
+			if err != nil && !os.IsTimeout(err) && time.Since(start) >= confirmGrace {
+				index = target
 			}
-			if r.record(p, index, wanted) {
+			if r.record(p, index, target) {
 				wait.Notify(confirmed)
 				break
 			}
-			wait.Sleep(ctx, pause)
+			wait.Sleep(ctx, backoff)
 		}
 	}
 }

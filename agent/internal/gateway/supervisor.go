@@ -78,8 +78,8 @@ const (
 )
 
 // info returns what the most recent gateway published about itself, or the zero value.
-func (g *Supervisor) info() discovery.GatewayInfo {
-	found, _ := discovery.Find(g.cfg.Dir) // a corrupt file counts as absent
+func (s *Supervisor) info() discovery.GatewayInfo {
+	found, _ := discovery.Find(s.cfg.Dir) // a corrupt file counts as absent
 	return found
 }
 
@@ -98,8 +98,8 @@ func Open(cfg Config) (*Supervisor, error) {
 	port := cfg.Port
 	if port == 0 {
 		_, text, _ := net.SplitHostPort(g.info().Address) // "" if there was no gateway
-		if before, err := strconv.Atoi(text); err == nil && (g.isRunning() || cfg.IsFree(before)) {
-			port = before
+		if previousPort, err := strconv.Atoi(text); err == nil && (g.isRunning() || cfg.IsFree(previousPort)) {
+			port = previousPort
 		} else if port, err = freePort(cfg.IsFree); err != nil {
 			return nil, err
 		}
@@ -125,26 +125,26 @@ type childRecord struct {
 var gatewaySpec = &weirv1.TaskSpec{TaskId: "gateway", Role: weirv1.Role_ROLE_SERVE, Resources: &weirv1.Resources{CpuMillis: 1000}}
 
 // Address returns the host:port at which the node serves predictions.
-func (g *Supervisor) Address() string { return g.address }
+func (s *Supervisor) Address() string { return s.address }
 
-func (g *Supervisor) childFile() string { return filepath.Join(g.cfg.Dir, "gateway.child") }
+func (s *Supervisor) childFile() string { return filepath.Join(s.cfg.Dir, "gateway.child") }
 
 // adopt makes child the supervised process, and waits for it in the background.
-func (g *Supervisor) adopt(child process.Detached) {
-	g.child, g.exited = child, make(chan struct{})
-	go func(ended chan struct{}) { // returns when the gateway exits or is detached
+func (s *Supervisor) adopt(child process.Detached) {
+	s.child, s.exited = child, make(chan struct{})
+	go func(exited chan struct{}) { // returns when the gateway exits or is detached
 		child.Wait()
-		close(ended)
-	}(g.exited)
+		close(exited)
+	}(s.exited)
 }
 
-func (g *Supervisor) isRunning() bool {
-	return g.child != nil && !wait.IsClosed(g.exited)
+func (s *Supervisor) isRunning() bool {
+	return s.child != nil && !wait.IsClosed(s.exited)
 }
 
 // dial connects to the gateway's Unix socket.
-func (g *Supervisor) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	address, release, err := discovery.Socket(g.cfg.Dir, discovery.SocketFile)
+func (s *Supervisor) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	address, release, err := discovery.Socket(s.cfg.Dir, discovery.SocketFile)
 	if err != nil {
 		return nil, err
 	}
@@ -153,85 +153,85 @@ func (g *Supervisor) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // Run supervises the gateway until ctx is canceled, and passes each load report to onLoad.
-func (g *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) {
-	log := g.launch().Output
+func (s *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) {
+	log := s.launch().Output
 	ticks := time.Tick(loadInterval)
-	defer g.client.CloseIdleConnections()
+	defer s.client.CloseIdleConnections()
 	for {
-		g.updateCertificate()
-		load, err := g.fetchLoad(ctx)
+		s.updateCertificate()
+		load, err := s.fetchLoad(ctx)
 		if err == nil {
 			onLoad(load)
 		}
 		// A response does not prove that the gateway is alive: its serving child keeps running for a while after the
 		// process that owns the port has died.
-		if pid := g.info().PID; err == nil && pid != g.drainingPID && process.Identify(pid).Alive() {
-			g.backoff = minRestartBackoff
-			g.upgrade()
-		} else if ctx.Err() == nil && g.cfg.Launcher != nil && !g.isRunning() {
-			g.start()
+		if pid := s.info().PID; err == nil && pid != s.drainingPID && process.Identify(pid).Alive() {
+			s.backoff = minRestartBackoff
+			s.upgrade()
+		} else if ctx.Err() == nil && s.cfg.Launcher != nil && !s.isRunning() {
+			s.start()
 		}
 		if err := rotateLog(log); err != nil {
-			g.cfg.Logger.Warn("cannot truncate the gateway log", "log", log, "error", err)
+			s.cfg.Logger.Warn("cannot truncate the gateway log", "log", log, "error", err)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticks:
-		case <-g.exitChan():
-			wait.Sleep(ctx, time.Until(g.nextStart))
+		case <-s.exitChan():
+			wait.Sleep(ctx, time.Until(s.nextStart))
 		}
 	}
 }
 
 // updateCertificate writes the node's certificate for the gateway if it has changed.
-func (g *Supervisor) updateCertificate() {
-	if g.cfg.Certificate == nil {
+func (s *Supervisor) updateCertificate() {
+	if s.cfg.Certificate == nil {
 		return
 	}
-	newest := g.cfg.Certificate()
-	if newest == nil || newest == g.lastCertificate {
+	cert := s.cfg.Certificate()
+	if cert == nil || cert == s.lastCertificate {
 		return
 	}
-	content, err := pki.Encode(newest)
+	content, err := pki.Encode(cert)
 	if err == nil {
-		err = atomicfile.Replace(filepath.Join(g.cfg.Dir, discovery.CertificateFile), content)
+		err = atomicfile.Replace(filepath.Join(s.cfg.Dir, discovery.CertificateFile), content)
 	}
 	if err != nil {
-		g.cfg.Logger.Warn("cannot update the gateway certificate; keeping the current one", "error", err)
+		s.cfg.Logger.Warn("cannot update the gateway certificate; keeping the current one", "error", err)
 		return
 	}
-	g.lastCertificate = newest
+	s.lastCertificate = cert
 }
 
 // exitChan returns a channel that is closed when the gateway exits, or nil if it is not running.
-func (g *Supervisor) exitChan() <-chan struct{} {
-	if !g.isRunning() {
+func (s *Supervisor) exitChan() <-chan struct{} {
+	if !s.isRunning() {
 		return nil
 	}
-	return g.exited
+	return s.exited
 }
 
 // fetchLoad returns the gateway's load since the previous call.
-func (g *Supervisor) fetchLoad(ctx context.Context) (*weirv1.ServingLoad, error) {
+func (s *Supervisor) fetchLoad(ctx context.Context) (*weirv1.ServingLoad, error) {
 	load := new(weirv1.ServingLoad)
-	return load, g.get(ctx, "/load", load)
+	return load, s.get(ctx, "/load", load)
 }
 
 // ReloadRoutes makes the gateway read the routing table, and returns the index of the table that it uses.
-func (g *Supervisor) ReloadRoutes(ctx context.Context) (uint64, error) {
+func (s *Supervisor) ReloadRoutes(ctx context.Context) (uint64, error) {
 	applied := new(weirv1.RoutesApplied)
-	err := g.get(ctx, "/routes", applied)
+	err := s.get(ctx, "/routes", applied)
 	return applied.Index, err
 }
 
 // get sends a request to the gateway's socket and decodes the response.
-func (g *Supervisor) get(ctx context.Context, path string, into proto.Message) error {
+func (s *Supervisor) get(ctx context.Context, path string, dst proto.Message) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://gateway"+path, nil)
 	if err != nil {
 		return err
 	}
-	response, err := g.client.Do(request)
+	response, err := s.client.Do(request)
 	if err != nil {
 		return err
 	}
@@ -243,88 +243,88 @@ func (g *Supervisor) get(ctx context.Context, path string, into proto.Message) e
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("the gateway returned %s", response.Status)
 	}
-	return proto.Unmarshal(content, into)
+	return proto.Unmarshal(content, dst)
 }
 
 // upgrade makes a gateway of another release switch to the agent's binary. The gateway keeps its port and finishes its
 // requests (Q5).
-func (g *Supervisor) upgrade() {
-	found := g.info()
-	if !g.isRunning() || found.PID != g.child.PID() || found.PID == g.upgradedPID || found.Version == g.cfg.Version {
+func (s *Supervisor) upgrade() {
+	found := s.info()
+	if !s.isRunning() || found.PID != s.child.PID() || found.PID == s.upgradedPID || found.Version == s.cfg.Version {
 		return
 	}
-	g.upgradedPID = found.PID
-	own, err := os.Executable()
+	s.upgradedPID = found.PID
+	executable, err := os.Executable()
 	if err == nil {
-		err = discovery.SetProgram(g.cfg.Dir, own)
+		err = discovery.SetProgram(s.cfg.Dir, executable)
 	}
 	if err != nil {
-		g.cfg.Logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
+		s.cfg.Logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
 	}
-	g.cfg.Logger.Info("upgrading the gateway to the new binary", "from", found.Version, "to", g.cfg.Version)
+	s.cfg.Logger.Info("upgrading the gateway to the new binary", "from", found.Version, "to", s.cfg.Version)
 	_ = syscall.Kill(found.PID, syscall.SIGHUP) // only the parent, not its process group; fails only if it has just exited
 }
 
-func (g *Supervisor) launch() process.Launch {
+func (s *Supervisor) launch() process.Launch {
 	return process.Launch{
-		Spec: gatewaySpec, Environment: g.cfg.Environment, Output: filepath.Join(g.cfg.Dir, "gateway.log"),
-		Arguments:    []string{"gateway", "--dir", g.cfg.Dir, "--listen", g.address},
+		Spec: gatewaySpec, Environment: s.cfg.Environment, Output: filepath.Join(s.cfg.Dir, "gateway.log"),
+		Arguments:    []string{"gateway", "--dir", s.cfg.Dir, "--listen", s.address},
 		KeepChildren: true, // the serving child keeps responding until the next gateway is up
 	}
 }
 
 // start starts a gateway, unless the restart backoff has not elapsed.
-func (g *Supervisor) start() {
-	if time.Now().Before(g.nextStart) {
+func (s *Supervisor) start() {
+	if time.Now().Before(s.nextStart) {
 		return
 	}
-	g.nextStart, g.backoff = time.Now().Add(g.backoff), min(2*g.backoff, maxRestartBackoff)
-	log := g.launch().Output
-	if g.child != nil && g.info().PID == g.child.PID() {
-		g.cfg.Logger.Warn("gateway exited; restarting it", "said", lastLine(log), "log", log)
-	} else if g.child != nil {
-		g.cfg.Logger.Error("gateway exits during startup; this node cannot serve predictions", "address", g.address, "said", lastLine(log), "log", log)
+	s.nextStart, s.backoff = time.Now().Add(s.backoff), min(2*s.backoff, maxRestartBackoff)
+	log := s.launch().Output
+	if s.child != nil && s.info().PID == s.child.PID() {
+		s.cfg.Logger.Warn("gateway exited; restarting it", "said", lastLine(log), "log", log)
+	} else if s.child != nil {
+		s.cfg.Logger.Error("gateway exits during startup; this node cannot serve predictions", "address", s.address, "said", lastLine(log), "log", log)
 	}
-	proc, err := g.cfg.Launcher.Start(g.launch())
+	proc, err := s.cfg.Launcher.Start(s.launch())
 	if err != nil {
-		g.cfg.Logger.Warn("cannot start the gateway", "error", err)
+		s.cfg.Logger.Warn("cannot start the gateway", "error", err)
 		return
 	}
-	g.adopt(proc.(process.Detached)) // because the launch has an Output
-	if content, err := json.Marshal(childRecord{Identity: g.child.Identity(), Listen: g.address}); err == nil {
-		_ = atomicfile.Replace(g.childFile(), content) // without the record, the next agent starts a second gateway, which finds the port in use and exits
+	s.adopt(proc.(process.Detached)) // because the launch has an Output
+	if content, err := json.Marshal(childRecord{Identity: s.child.Identity(), Listen: s.address}); err == nil {
+		_ = atomicfile.Replace(s.childFile(), content) // without the record, the next agent starts a second gateway, which finds the port in use and exits
 	}
-	g.cfg.Logger.Info("gateway started", "pid", g.child.PID(), "address", g.address, "log", log)
+	s.cfg.Logger.Info("gateway started", "pid", s.child.PID(), "address", s.address, "log", log)
 }
 
 // Detach leaves the gateway running without supervision. Run must have returned.
-func (g *Supervisor) Detach() {
-	if g.isRunning() {
-		g.child.Detach()
-		<-g.exited
+func (s *Supervisor) Detach() {
+	if s.isRunning() {
+		s.child.Detach()
+		<-s.exited
 	}
 }
 
 // Stop terminates the gateway, unless it is supervised externally. Run must have returned.
-func (g *Supervisor) Stop() {
-	if !g.isRunning() {
+func (s *Supervisor) Stop() {
+	if !s.isRunning() {
 		return
 	}
-	g.child.Signal(syscall.SIGTERM)
+	s.child.Signal(syscall.SIGTERM)
 	select {
-	case <-g.exited:
+	case <-s.exited:
 	case <-time.After(stopGrace):
-		g.child.Signal(syscall.SIGKILL)
-		<-g.exited
+		s.child.Signal(syscall.SIGKILL)
+		<-s.exited
 	}
 }
 
 // freePort returns a free port below the kernel's ephemeral range. An ephemeral port could be taken by an outgoing
 // connection while the gateway restarts.
-func freePort(free func(port int) bool) (int, error) {
+func freePort(isFree func(port int) bool) (int, error) {
 	const first, last, attempts = 20000, 32000, 1000
 	for range attempts {
-		if port := first + rand.IntN(last-first); free(port) {
+		if port := first + rand.IntN(last-first); isFree(port) {
 			return port, nil
 		}
 	}
@@ -360,14 +360,14 @@ func rotateLog(path string) error {
 
 // lastLine returns the last line of a log, or "" if it cannot be read.
 func lastLine(path string) string {
-	const longest = 4 << 10
+	const maxBytes = 4 << 10
 	file, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer file.Close()
 	end, _ := file.Seek(0, io.SeekEnd) // 0 if the file is not seekable
-	content := make([]byte, min(end, longest))
+	content := make([]byte, min(end, maxBytes))
 	n, _ := file.ReadAt(content, end-int64(len(content))) // a partial read is good enough
 	content = bytes.TrimSpace(content[:n])
 	return string(content[bytes.LastIndexByte(content, '\n')+1:])

@@ -50,11 +50,11 @@ type Host struct {
 // and process.Process, so the agent supervises all of them as one process.
 type Job struct {
 	weirv1.UnimplementedJobNodeServiceServer
-	manager *Manager
-	host    Host
-	spec    *weirv1.TaskSpec
-	place   *weirv1.JobPlace
-	w       *workdir.Dir
+	manager   *Manager
+	host      Host
+	spec      *weirv1.TaskSpec
+	placement *weirv1.JobPlace
+	w         *workdir.Dir
 
 	// The fields below are read-only once the main process has started.
 
@@ -68,23 +68,23 @@ type Job struct {
 	serve       func()
 	address     string
 	main        process.Process
-	// log is the task log, and errors is the script's standard error.
+	// log is the task log, and stderr is the script's standard error.
 	log    struct{ stdout, stderr io.Writer }
-	errors io.Writer
+	stderr io.Writer
 	// Closing release ends the idle shell. It is nil for a script.
 	release *os.File
 	// cleanups are called in order after the main process has exited.
 	cleanups []func()
 
-	serving sync.WaitGroup
+	serveWG sync.WaitGroup
 	// ended is closed when the job is asked to stop or its main process exits.
 	ended   chan struct{}
 	endOnce sync.Once
 	// killed is closed when the job's grace period is over; see outputFile.
 	killed     chan struct{}
 	killedOnce sync.Once
-	// announcing tracks the write of the cancellation message.
-	announcing sync.WaitGroup
+	// announceWG tracks the write of the cancellation message.
+	announceWG sync.WaitGroup
 
 	mu sync.Mutex // guards the fields below
 	// tasks are the running step tasks, and tasksExited waits for them.
@@ -114,7 +114,7 @@ type Job struct {
 
 func newJob(m *Manager, host Host, spec *weirv1.TaskSpec, w *workdir.Dir) *Job {
 	return &Job{
-		manager: m, host: host, spec: spec, place: spec.Job, w: w, ended: make(chan struct{}), killed: make(chan struct{}),
+		manager: m, host: host, spec: spec, placement: spec.Job, w: w, ended: make(chan struct{}), killed: make(chan struct{}),
 		tasks: make(map[*stepTask]bool), steps: newStepTable(spec.Job), report: &weirv1.JobReport{Number: 1, Restarts: spec.Job.Restarts},
 	}
 }
@@ -122,10 +122,10 @@ func newJob(m *Manager, host Host, spec *weirv1.TaskSpec, w *workdir.Dir) *Job {
 // Secrets returns the exported values that must be redacted from the job's log.
 func (j *Job) Secrets() [][]byte { return j.secrets }
 
-func (j *Job) node() string { return j.place.Layout.Nodes[j.place.Node] }
+func (j *Job) node() string { return j.placement.Layout.Nodes[j.placement.Node] }
 
 func (j *Job) runsScript() bool {
-	return j.place.Node == 0 && j.place.Spec.GetKind() == weirv1.JobKind_JOB_KIND_BATCH
+	return j.placement.Node == 0 && j.placement.Spec.GetKind() == weirv1.JobKind_JOB_KIND_BATCH
 }
 
 // notef adds a note for the job's owner. It must be called before the job starts.
@@ -138,12 +138,12 @@ func (j *Job) notef(format string, args ...any) {
 
 // names returns this node's values for the placeholders in file name patterns.
 func (j *Job) names() batch.Names {
-	return batch.Names{Job: j.place.Id, Name: j.place.Spec.Name, User: j.place.User, Array: j.place.Task, Node: j.node(), NodeID: j.place.Node}
+	return batch.Names{Job: j.placement.Id, Name: j.placement.Spec.Name, User: j.placement.User, Array: j.placement.Task, Node: j.node(), NodeID: j.placement.Node}
 }
 
 // Start starts the main process and the server for job steps.
 func (j *Job) Start(l process.Launch) (_ process.Process, err error) {
-	j.mainEnv, j.errors, l.BeforeCleanup = batch.ParseEnvironment(l.Environment), io.Discard, j.awaitTasks
+	j.mainEnv, j.stderr, l.BeforeCleanup = batch.ParseEnvironment(l.Environment), io.Discard, j.awaitTasks
 	j.log.stdout, j.log.stderr = l.Stdout, l.Stderr
 	var inherited []*os.File // closed here once the child has its own descriptors
 	if j.runsScript() {
@@ -158,12 +158,12 @@ func (j *Job) Start(l process.Launch) (_ process.Process, err error) {
 	closeAll(inherited...)
 	if err != nil {
 		j.markKilled()
-		fmt.Fprintf(j.errors, "slurmstepd: error: %v\n", err)
+		fmt.Fprintf(j.stderr, "slurmstepd: error: %v\n", err)
 		j.runCleanups()
 		return nil, err
 	}
-	j.serving.Go(j.serve)
-	if j.place.Node == 0 && !j.runsScript() {
+	j.serveWG.Go(j.serve)
+	if j.placement.Node == 0 && !j.runsScript() {
 		j.awaitHolder()
 	}
 	j.manager.register(j)
@@ -172,10 +172,10 @@ func (j *Job) Start(l process.Launch) (_ process.Process, err error) {
 
 // redirectIO opens the script's input, and sends its output to its output files and the task log.
 func (j *Job) redirectIO(l *process.Launch) (inherited []*os.File, err error) {
-	spec := j.place.Spec
-	input, output, errors := j.names().Files(spec)
+	spec := j.placement.Spec
+	input, output, errorPath := j.names().Files(spec)
 	if spec.Directory == "" { // A workflow step has only the task log.
-		input, output, errors = os.DevNull, os.DevNull, os.DevNull
+		input, output, errorPath = os.DevNull, os.DevNull, os.DevNull
 	}
 	if input != os.DevNull {
 		if l.Stdin, err = j.w.User.OpenRegular(input); err != nil {
@@ -183,8 +183,8 @@ func (j *Job) redirectIO(l *process.Launch) (inherited []*os.File, err error) {
 		}
 		inherited = append(inherited, l.Stdin)
 	}
-	var ends []*os.File
-	for i, path := range slices.Compact([]string{output, errors}) {
+	var writeEnds []*os.File
+	for i, path := range slices.Compact([]string{output, errorPath}) {
 		to, err := j.outputWriter(path, []string{spec.Output, spec.Error}[i], []io.Writer{l.Stdout, l.Stderr}[i])
 		if err != nil {
 			return inherited, err
@@ -193,12 +193,12 @@ func (j *Job) redirectIO(l *process.Launch) (inherited []*os.File, err error) {
 		if err != nil {
 			return inherited, err
 		}
-		inherited, ends, j.errors, j.cleanups = append(inherited, end), append(ends, end), to, slices.Insert(j.cleanups, 0, wait)
+		inherited, writeEnds, j.stderr, j.cleanups = append(inherited, end), append(writeEnds, end), to, slices.Insert(j.cleanups, 0, wait)
 	}
 	if j.report.Note != "" {
 		fmt.Fprintf(j.log.stderr, "weir: %s\n", j.report.Note)
 	}
-	l.Stdout, l.Stderr = ends[0], ends[len(ends)-1]
+	l.Stdout, l.Stderr = writeEnds[0], writeEnds[len(writeEnds)-1]
 	return inherited, nil
 }
 
@@ -211,18 +211,18 @@ const outputDirTimeout = 2 * time.Second
 func (j *Job) outputWriter(path, pattern string, log io.Writer) (io.Writer, error) {
 	if !j.sharesFiles && !filepath.IsAbs(pattern) {
 		if path != os.DevNull {
-			j.notef("output goes to the run log instead of %s; see 'weir run logs %d'", filepath.Base(path), j.place.Id)
+			j.notef("output goes to the run log instead of %s; see 'weir run logs %d'", filepath.Base(path), j.placement.Id)
 		}
 		return log, nil
 	}
-	file, err := j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
-	for until := time.Now().Add(outputDirTimeout); j.sharesFiles && errors.Is(err, fs.ErrNotExist) && time.Now().Before(until); {
+	file, err := j.openOutput(path, j.placement.Spec.Append, j.placement.Spec.Umask)
+	for deadline := time.Now().Add(outputDirTimeout); j.sharesFiles && errors.Is(err, fs.ErrNotExist) && time.Now().Before(deadline); {
 		time.Sleep(outputDirTimeout / 100)
-		file, err = j.openOutput(path, j.place.Spec.Append, j.place.Spec.Umask)
+		file, err = j.openOutput(path, j.placement.Spec.Append, j.placement.Spec.Umask)
 	}
 	switch {
 	case err != nil && (!j.sharesFiles || j.w.User != nil && errors.Is(err, fs.ErrPermission)):
-		j.notef("%s cannot write %s (%v), so output goes to the run log; see 'weir run logs %d'", j.principal(), path, errors.Unwrap(err), j.place.Id)
+		j.notef("%s cannot write %s (%v), so output goes to the run log; see 'weir run logs %d'", j.principal(), path, errors.Unwrap(err), j.placement.Id)
 	case err != nil:
 		return nil, fmt.Errorf("the job cannot write its output: %w", err)
 	case file != nil:
@@ -251,7 +251,7 @@ func (j *Job) Close() {
 	if j.main == nil {
 		j.serve() // closes the listener and returns immediately
 	}
-	j.serving.Wait()
+	j.serveWG.Wait()
 }
 
 func (j *Job) end() { j.endOnce.Do(func() { close(j.ended) }) }
@@ -274,12 +274,12 @@ func (j *Job) Signal(signal syscall.Signal) {
 	warned := j.warnOfPreemption()
 	j.mu.Lock()
 	announced := make(chan struct{})
-	if ending := j.endState(); j.closed || ending == weirv1.JobState_JOB_STATE_COMPLETED {
+	if endState := j.endState(); j.closed || endState == weirv1.JobState_JOB_STATE_COMPLETED {
 		close(announced)
 	} else {
-		j.announcing.Go(func() {
+		j.announceWG.Go(func() {
 			defer close(announced)
-			fmt.Fprintf(j.errors, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.place.Id, j.node(), slurm.FormatTime(time.Now()), dueTo[ending])
+			fmt.Fprintf(j.stderr, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.placement.Id, j.node(), slurm.FormatTime(time.Now()), dueTo[endState])
 		})
 	}
 	j.closed, j.terminating = true, true
@@ -310,12 +310,12 @@ func (j *Job) terminate() {
 // PreemptParameters=send_user_signal, and reports whether the job needs time to handle it. A job that is close to its
 // time limit has already received the signal, and does not receive it twice.
 func (j *Job) warnOfPreemption() bool {
-	warning := j.place.Spec.Warning
+	warning := j.placement.Spec.Warning
 	j.mu.Lock()
-	due := j.order.GetPreempted() && !j.order.GetSuspended() && warning != nil && !j.closed
-	hasRecipient := len(j.tasks) > 0 || len(j.place.Layout.Nodes) > 1 || warning.GetTarget() == weirv1.JobSignal_TARGET_BATCH
+	shouldWarn := j.order.GetPreempted() && !j.order.GetSuspended() && warning != nil && !j.closed
+	hasRecipient := len(j.tasks) > 0 || len(j.placement.Layout.Nodes) > 1 || warning.GetTarget() == weirv1.JobSignal_TARGET_BATCH
 	j.mu.Unlock()
-	if !due || !hasRecipient {
+	if !shouldWarn || !hasRecipient {
 		return false
 	}
 	j.warn()
@@ -353,10 +353,10 @@ func (j *Job) awaitTasks() {
 // Wait blocks until the job has ended on this node, and returns its exit.
 func (j *Job) Wait() *weirv1.Exit {
 	exit := j.main.Wait()
-	j.announcing.Wait()
+	j.announceWG.Wait()
 	if exit.GetOutOfMemory() {
 		exit.Message = fmt.Sprintf("it exceeded its memory limit of %s per node; raise --mem", slurm.FormatSize(j.spec.GetResources().GetMemoryBytes()))
-		fmt.Fprintf(j.errors, "slurmstepd: error: Detected an oom-kill event in job %d: %s\n", j.place.Id, exit.Message)
+		fmt.Fprintf(j.stderr, "slurmstepd: error: Detected an oom-kill event in job %d: %s\n", j.placement.Id, exit.Message)
 	}
 	j.runCleanups()
 	j.mu.Lock()
@@ -396,7 +396,7 @@ func (j *Job) resendStatus() {
 // sendStatus reports the current status. The caller holds j.reportMu.
 func (j *Job) sendStatus() {
 	status := proto.CloneOf(j.status)
-	if j.place.Node == 0 {
+	if j.placement.Node == 0 {
 		j.report.Number++
 		status.Job = proto.CloneOf(j.report)
 		j.mu.Lock()
@@ -409,7 +409,7 @@ func (j *Job) sendStatus() {
 // applyOrder applies the changes in an order from the leader: new signals, suspension and the time limit.
 func (j *Job) applyOrder(order receivedOrder) {
 	j.mu.Lock()
-	before := j.order
+	previous := j.order
 	j.order = order.JobOrder
 	var signals []*weirv1.JobSignal
 	for _, signal := range order.GetSignals() {
@@ -420,12 +420,12 @@ func (j *Job) applyOrder(order receivedOrder) {
 	if j.warning != nil {
 		j.warning.Stop()
 	}
-	if spec := j.place.Spec; order.GetRemainingMs() > 0 && spec.Warning != nil && !j.warned {
-		due := order.at.Add(time.Duration(int64(order.RemainingMs)-int64(spec.WarningMs)) * time.Millisecond)
-		j.warning = time.AfterFunc(max(time.Until(due), minWarningDelay), j.warn)
+	if spec := j.placement.Spec; order.GetRemainingMs() > 0 && spec.Warning != nil && !j.warned {
+		warnAt := order.receivedAt.Add(time.Duration(int64(order.RemainingMs)-int64(spec.WarningMs)) * time.Millisecond)
+		j.warning = time.AfterFunc(max(time.Until(warnAt), minWarningDelay), j.warn)
 	}
 	j.mu.Unlock()
-	if order.GetSuspended() != before.GetSuspended() {
+	if order.GetSuspended() != previous.GetSuspended() {
 		j.Signal(map[bool]syscall.Signal{true: syscall.SIGSTOP, false: syscall.SIGCONT}[order.GetSuspended()])
 	}
 	for _, signal := range signals {
@@ -439,37 +439,37 @@ const minWarningDelay = time.Second
 // warn sends the warning signal, at most once.
 func (j *Job) warn() {
 	j.mu.Lock()
-	sent := j.warned
+	alreadySent := j.warned
 	j.warned = true
 	j.mu.Unlock()
-	if !sent {
-		j.deliverSignal(j.place.Spec.Warning)
+	if !alreadySent {
+		j.deliverSignal(j.placement.Spec.Warning)
 	}
 }
 
 // deliverSignal sends a signal to the processes that it targets.
 func (j *Job) deliverSignal(signal *weirv1.JobSignal) {
-	number := unix.SignalNum(signal.GetName())
-	if number == 0 {
+	signum := unix.SignalNum(signal.GetName())
+	if signum == 0 {
 		return // this OS has no such signal
 	}
-	if number == syscall.SIGKILL && signal.Target == weirv1.JobSignal_TARGET_ALL && signal.Step == nil {
+	if signum == syscall.SIGKILL && signal.Target == weirv1.JobSignal_TARGET_ALL && signal.Step == nil {
 		j.markKilled()
 	}
 	if signal.Target != weirv1.JobSignal_TARGET_BATCH {
-		j.signalTasks(number, signal.Step)
+		j.signalTasks(signum, signal.Step)
 	}
 	if !j.runsScript() || signal.Step != nil {
 		return
 	}
 	switch signal.Target {
 	case weirv1.JobSignal_TARGET_ALL:
-		j.main.Signal(number)
+		j.main.Signal(signum)
 	case weirv1.JobSignal_TARGET_BATCH:
 		j.mu.Lock()
 		defer j.mu.Unlock()
 		if !j.closed { // the PID has not been reused
-			_ = unix.Kill(j.main.PID(), number) // fails only if it has exited
+			_ = unix.Kill(j.main.PID(), signum) // fails only if it has exited
 		}
 	}
 }

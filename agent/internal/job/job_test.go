@@ -36,15 +36,15 @@ func (s srunStream) Send(output *weirv1.TasksOutput) error {
 	return nil
 }
 
-// idleLauncher returns processes that have already exited, so that thousands are cheap.
-type idleLauncher struct{ process.Process }
+// exitedLauncher returns processes that have already exited, so that thousands are cheap.
+type exitedLauncher struct{ process.Process }
 
-func (l idleLauncher) Start(process.Launch) (process.Process, error) { return l, nil }
-func (idleLauncher) Wait() *weirv1.Exit                              { return new(weirv1.Exit) }
+func (l exitedLauncher) Start(process.Launch) (process.Process, error) { return l, nil }
+func (exitedLauncher) Wait() *weirv1.Exit                              { return new(weirv1.Exit) }
 
 func jobOn(m *Manager) *Job {
 	layout := &weirv1.JobLayout{Nodes: []string{"n1"}, Cpus: []uint32{1}, Tasks: []uint32{1}}
-	return newJob(m, Host{Launcher: idleLauncher{}}, &weirv1.TaskSpec{Job: &weirv1.JobPlace{Spec: new(weirv1.JobSpec), Layout: layout}}, new(workdir.Dir))
+	return newJob(m, Host{Launcher: exitedLauncher{}}, &weirv1.TaskSpec{Job: &weirv1.JobPlace{Spec: new(weirv1.JobSpec), Layout: layout}}, new(workdir.Dir))
 }
 
 func TestStepWithoutTasksIsRejected(t *testing.T) {
@@ -54,22 +54,22 @@ func TestStepWithoutTasksIsRejected(t *testing.T) {
 	}
 }
 
-// submitit creates a job's output directory only after sbatch has returned the job id.
+// The submitit library creates a job's output directory only after sbatch has returned the job id.
 func TestJobWaitsForOutputDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := jobOn(new(Manager))
 		j.sharesFiles = true
 		defer j.runCleanups()
-		late, never := filepath.Join(t.TempDir(), "7"), filepath.Join(t.TempDir(), "8")
+		lateDir, missingDir := filepath.Join(t.TempDir(), "7"), filepath.Join(t.TempDir(), "8")
 		time.AfterFunc(outputDirTimeout/2, func() {
-			if err := os.Mkdir(late, 0o700); err != nil {
+			if err := os.Mkdir(lateDir, 0o700); err != nil {
 				t.Error(err)
 			}
 		})
-		if _, err := j.outputWriter(filepath.Join(late, "out"), "%j/out", io.Discard); err != nil {
+		if _, err := j.outputWriter(filepath.Join(lateDir, "out"), "%j/out", io.Discard); err != nil {
 			t.Errorf("directory created late: %v", err)
 		}
-		if _, err := j.outputWriter(filepath.Join(never, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := j.outputWriter(filepath.Join(missingDir, "out"), "%j/out", io.Discard); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("directory never created: %v", err)
 		}
 	})
@@ -78,10 +78,10 @@ func TestJobWaitsForOutputDirectory(t *testing.T) {
 func TestJobTasksAreBounded(t *testing.T) {
 	m := new(Manager)
 	stream := srunStream{outputs: make(chan *weirv1.TasksOutput, 1)}
-	want := func(p *localStep, refusal string) {
+	want := func(step *localStep, wantErr string) {
 		t.Helper()
-		if err := p.admit(new(stepTask), process.Launch{}); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
-			t.Fatalf("admit = %v, want %q", err, refusal)
+		if err := step.admit(new(stepTask), process.Launch{}); (err == nil) != (wantErr == "") || err != nil && !strings.Contains(err.Error(), wantErr) {
+			t.Fatalf("admit = %v, want %q", err, wantErr)
 		}
 	}
 	var full *localStep
@@ -104,11 +104,11 @@ func TestJobTasksAreBounded(t *testing.T) {
 func TestInputIsFedOneChunkAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stream := srunStream{outputs: make(chan *weirv1.TasksOutput)}
-		p := &localStep{feeding: make(chan struct{}, 1), stream: stream}
-		p.feed(new(weirv1.TasksInput))
+		step := &localStep{feedSem: make(chan struct{}, 1), stream: stream}
+		step.feed(new(weirv1.TasksInput))
 		fed := false
 		go func() {
-			p.feed(new(weirv1.TasksInput))
+			step.feed(new(weirv1.TasksInput))
 			fed = true
 		}()
 		if synctest.Wait(); fed {

@@ -12,7 +12,7 @@ import (
 // receivedOrder is an order and its arrival time, from which its remaining time counts.
 type receivedOrder struct {
 	*weirv1.JobOrder
-	at time.Time
+	receivedAt time.Time
 }
 
 // Manager holds the state that the jobs of a node share. It routes the leader's orders to them, and keeps the orders of

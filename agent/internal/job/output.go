@@ -32,10 +32,10 @@ func pipeTo(to io.Writer) (end *os.File, wait func(), err error) {
 // copyFrom is like pipeTo for a file that is already open. wait closes the file.
 func copyFrom(from *os.File, to io.Writer) (wait func()) {
 	var ended atomic.Bool
-	var copying sync.WaitGroup
-	copying.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		buffer := make([]byte, 32<<10)
-		for left := maxDrainBytes; left > 0; {
+		for remaining := maxDrainBytes; remaining > 0; {
 			last := ended.Load()
 			if last {
 				_ = from.SetReadDeadline(time.Now().Add(drainReadTimeout)) // pipes and terminals support deadlines
@@ -45,7 +45,7 @@ func copyFrom(from *os.File, to io.Writer) (wait func()) {
 				_, _ = to.Write(buffer[:n]) // a failed destination must not block the process
 			}
 			if last {
-				left -= n
+				remaining -= n
 			}
 			if err != nil && (last || !os.IsTimeout(err)) {
 				return
@@ -55,7 +55,7 @@ func copyFrom(from *os.File, to io.Writer) (wait func()) {
 	return func() {
 		ended.Store(true)
 		_ = from.SetReadDeadline(time.Now().Add(drainReadTimeout)) // pipes and terminals support deadlines
-		copying.Wait()
+		wg.Wait()
 		closeAll(from)
 	}
 }

@@ -128,7 +128,7 @@ func (j *Job) checkDir(dir string) error {
 // chooseDir returns the job's working directory. If the submission directory is not accessible, the node shares no file
 // system with the submitter, and the job gets an empty directory. A workflow step uses its work directory.
 func (j *Job) chooseDir() (string, error) {
-	spec := j.place.Spec
+	spec := j.placement.Spec
 	if spec.Directory == "" && j.w.Cwd != "" {
 		return j.w.Cwd, nil
 	}
@@ -173,13 +173,13 @@ func secretsIn(variables batch.Environment) (values [][]byte) {
 
 // loadExported returns the environment that was submitted with the job.
 func (j *Job) loadExported(ctx context.Context) (batch.Environment, error) {
-	digest := j.place.Spec.EnvironmentDigest
+	digest := j.placement.Spec.EnvironmentDigest
 	if digest == "" {
 		return make(batch.Environment), nil
 	}
 	content, err := cas.New(j.host.Store).Get(ctx, digest, maxVariablesBytes)
 	if err == nil {
-		content, err = vault.Unwrap(j.place.EnvironmentKey, content)
+		content, err = vault.Unwrap(j.placement.EnvironmentKey, content)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the job's environment variables: %w", err)
@@ -192,8 +192,8 @@ func (j *Job) loadExported(ctx context.Context) (batch.Environment, error) {
 // writeScript writes the batch script and returns the command that runs it. The command names the interpreter
 // explicitly, because executing a new file fails with ETXTBSY while a concurrent fork of the agent still has it open.
 func (j *Job) writeScript(ctx context.Context) (command []string, err error) {
-	script := j.place.Spec.Script
-	if digest := j.place.Spec.ScriptDigest; digest != "" {
+	script := j.placement.Spec.Script
+	if digest := j.placement.Spec.ScriptDigest; digest != "" {
 		if script, err = cas.New(j.host.Store).Get(ctx, digest, batch.MaxScriptBytes); err != nil {
 			return nil, fmt.Errorf("read the script: %w", err)
 		}
@@ -219,25 +219,25 @@ func (j *Job) umaskOf(submitted *uint32) *uint32 {
 
 // environment returns the complete environment of a process of the job: the node's base variables, the given ones, and
 // those that depend on the node.
-func (j *Job) environment(given batch.Environment, dir string) []string {
+func (j *Job) environment(exported batch.Environment, dir string) []string {
 	e := maps.Clone(j.baseEnv)
-	for name, value := range given {
+	for name, value := range exported {
 		inaccessible := (name == "HOME" || name == "TMPDIR") && j.checkDir(value) != nil
 		if !inaccessible && !strings.HasPrefix(name, "WEIR_") {
 			e[name] = value
 		}
 	}
-	maps.Copy(e, batch.NodeVariables(j.place))
+	maps.Copy(e, batch.NodeVariables(j.placement))
 	path := filepath.SplitList(e["PATH"])
 	if len(path) == 0 || path[0] != j.manager.tools.Path {
 		path = append([]string{j.manager.tools.Path}, path...)
 	}
-	if own := j.baseEnv["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], own) { // The submitter's PATH may be useless on this node.
-		path = append(path, own)
+	if nodePath := j.baseEnv["PATH"]; !j.sharesFiles && !strings.HasSuffix(e["PATH"], nodePath) { // The submitter's PATH may be useless on this node.
+		path = append(path, nodePath)
 	}
 	e["PATH"], e["PWD"], e["TMPDIR"] = strings.Join(path, string(filepath.ListSeparator)), dir, cmp.Or(e["TMPDIR"], "/tmp")
-	if e["USER"] == "" && j.place.User != "" {
-		e["USER"] = j.place.User
+	if e["USER"] == "" && j.placement.User != "" {
+		e["USER"] = j.placement.User
 	}
 	e["SLURM_JOB_UID"], e["SLURM_JOB_GID"] = fmt.Sprint(cmp.Or(int(j.w.User.UID()), os.Getuid())), fmt.Sprint(cmp.Or(int(j.w.User.UID()), os.Getgid()))
 	list := j.w.User.Environment(e.List())
@@ -249,13 +249,13 @@ func (j *Job) environment(given batch.Environment, dir string) []string {
 
 // openOutput opens an output file with the job's permissions. It returns nil for /dev/null, /dev/stdout and
 // /dev/stderr.
-func (j *Job) openOutput(path string, appends bool, umask *uint32) (*outputFile, error) {
+func (j *Job) openOutput(path string, appendMode bool, umask *uint32) (*outputFile, error) {
 	if path == os.DevNull || path == "/dev/stdout" || path == "/dev/stderr" {
 		return nil, nil
 	}
 	// Without O_NONBLOCK, opening a FIFO that has no reader would block forever.
 	flags, mode := os.O_WRONLY|os.O_CREATE|os.O_APPEND|unix.O_NONBLOCK, fs.FileMode(0o644)
-	if !appends {
+	if !appendMode {
 		flags |= os.O_TRUNC
 	}
 	if umask != nil && j.w.User == nil {
@@ -263,8 +263,8 @@ func (j *Job) openOutput(path string, appends bool, umask *uint32) (*outputFile,
 	}
 	var file *os.File
 	err := j.w.User.Do(func() (err error) {
-		_, absent := os.Lstat(path)
-		if file, err = os.OpenFile(path, flags, mode); err == nil && absent != nil {
+		_, statErr := os.Lstat(path)
+		if file, err = os.OpenFile(path, flags, mode); err == nil && statErr != nil {
 			_ = file.Chmod(mode) // overrides the agent's umask; some file systems have no modes
 		}
 		return err

@@ -66,12 +66,12 @@ func (j *Job) listen(ctx context.Context) error {
 	}
 	j.address = net.JoinHostPort(j.host.Host, strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
 	j.steps.addresses[j.node()] = j.address
-	ticket := launch.Ticket{Job: j.place.Id, Key: j.place.Key, Token: j.place.Token, Coordinators: j.host.Coordinators(), Authority: j.host.Authority()}
-	if len(j.place.Layout.Nodes) > 1 {
-		err = j.host.Store.PutUnsynced(ctx, j.addressKey(int(j.place.Node)), []byte(j.address))
+	ticket := launch.Ticket{Job: j.placement.Id, Key: j.placement.Key, Token: j.placement.Token, Coordinators: j.host.Coordinators(), Authority: j.host.Authority()}
+	if len(j.placement.Layout.Nodes) > 1 {
+		err = j.host.Store.PutUnsynced(ctx, j.addressKey(int(j.placement.Node)), []byte(j.address))
 	}
 	if err == nil {
-		ticket.Address, err = j.addressOf(ctx, j.place.Layout.Nodes[0])
+		ticket.Address, err = j.addressOf(ctx, j.placement.Layout.Nodes[0])
 	}
 	if err == nil {
 		err = ticket.Write(j.baseEnv[launch.TicketVariable])
@@ -80,7 +80,7 @@ func (j *Job) listen(ctx context.Context) error {
 		_ = listener.Close() // it was never used
 		return fmt.Errorf("exchange the addresses of the job's nodes: %w", err)
 	}
-	j.server = grpc.NewServer(grpc.Creds(launch.Credentials(j.place.Key)), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(10*time.Second))
+	j.server = grpc.NewServer(grpc.Creds(launch.Credentials(j.placement.Key)), grpc.WaitForHandlers(true), grpc.ConnectionTimeout(10*time.Second))
 	weirv1.RegisterJobNodeServiceServer(j.server, j)
 	j.serve = func() { _ = j.server.Serve(listener) } // srun reports a failure to connect
 	return nil
@@ -98,7 +98,7 @@ func (j *Job) addressOf(ctx context.Context, node string) (address string, err e
 	if address != "" {
 		return address, nil
 	}
-	if address, err = j.host.AwaitAddress(ctx, j.addressKey(slices.Index(j.place.Layout.Nodes, node))); err != nil {
+	if address, err = j.host.AwaitAddress(ctx, j.addressKey(slices.Index(j.placement.Layout.Nodes, node))); err != nil {
 		return "", err
 	}
 	j.mu.Lock()
@@ -114,7 +114,7 @@ var (
 
 // OpenStep allocates CPUs to a step for the lifetime of the stream.
 func (j *Job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
-	if j.place.Node != 0 {
+	if j.placement.Node != 0 {
 		return errNotFirst
 	}
 	request, err := stream.Recv()
@@ -145,11 +145,11 @@ func (j *Job) OpenStep(stream weirv1.JobNodeService_OpenStepServer) error {
 }
 
 // checkNodes terminates the job if it has lost a node. The coordinators take longer to notice, and the script would
-// continue meanwhile as after an ordinary step failure. leaving lists the nodes that have announced their shutdown. The
-// others are probed, since they may be unreachable only from srun.
-func (j *Job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving []string) {
-	at := slices.IndexFunc(nodes, func(node *weirv1.StepNode) bool {
-		if slices.Contains(leaving, node.Name) {
+// continue meanwhile as after an ordinary step failure. shuttingDown lists the nodes that have announced their
+// shutdown. The others are probed, since they may be unreachable only from srun.
+func (j *Job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, shuttingDown []string) {
+	index := slices.IndexFunc(nodes, func(node *weirv1.StepNode) bool {
+		if slices.Contains(shuttingDown, node.Name) {
 			return true
 		}
 		connection, err := (&net.Dialer{Timeout: nodeDialTimeout}).DialContext(ctx, "tcp", node.Address)
@@ -159,9 +159,9 @@ func (j *Job) checkNodes(ctx context.Context, nodes []*weirv1.StepNode, leaving 
 		return err != nil && ctx.Err() == nil
 	})
 	j.mu.Lock()
-	lost := at >= 0 && !j.closed
+	lost := index >= 0 && !j.closed
 	if lost {
-		j.exit = &weirv1.Exit{Code: 1, WithNode: true, Message: "the job lost node " + nodes[at].Name}
+		j.exit = &weirv1.Exit{Code: 1, WithNode: true, Message: "the job lost node " + nodes[index].Name}
 		j.kill = time.AfterFunc(taskspec.Grace(j.spec), func() { j.Signal(unix.SIGKILL) })
 	}
 	j.mu.Unlock()
@@ -266,11 +266,11 @@ func (j *Job) releaseAllocation(exit *weirv1.Exit) {
 
 // Hold keeps the allocation until the client releases it or disconnects.
 func (j *Job) Hold(stream weirv1.JobNodeService_HoldServer) error {
-	if j.place.Node != 0 || j.runsScript() || !j.claim() {
+	if j.placement.Node != 0 || j.runsScript() || !j.claim() {
 		return status.Error(codes.FailedPrecondition, "the job's allocation is held by another process")
 	}
 	exit := &weirv1.Exit{Code: 1, Message: "the srun or salloc that held the job has exited"}
-	err := stream.Send(&weirv1.HoldAnswer{Environment: batch.Variables(j.place, j.spec.GetResources().GetMemoryBytes()).List()})
+	err := stream.Send(&weirv1.HoldAnswer{Environment: batch.Variables(j.placement, j.spec.GetResources().GetMemoryBytes()).List()})
 	if err != nil {
 		j.releaseAllocation(exit)
 		return err
@@ -292,8 +292,8 @@ func (j *Job) Hold(stream weirv1.JobNodeService_HoldServer) error {
 		return nil
 	case <-j.ended:
 		j.mu.Lock()
-		ending := cmp.Or(j.endState(), weirv1.JobState_JOB_STATE_CANCELLED)
+		endState := cmp.Or(j.endState(), weirv1.JobState_JOB_STATE_CANCELLED)
 		j.mu.Unlock()
-		return stream.Send(&weirv1.HoldAnswer{Ending: ending})
+		return stream.Send(&weirv1.HoldAnswer{Ending: endState})
 	}
 }

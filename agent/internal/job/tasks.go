@@ -41,10 +41,10 @@ const maxStepTasks = 4096
 type stepTask struct {
 	step, rank uint32
 	process    process.Process
-	// input is the write end of the task's standard input, or nil if srun does not feed it. If terminal is set, it is
-	// the master side of the task's pseudo-terminal.
-	input    *os.File
-	terminal bool
+	// input is the write end of the task's standard input, or nil if srun does not feed it. If hasTerminal is set, it
+	// is the master side of the task's pseudo-terminal.
+	input       *os.File
+	hasTerminal bool
 	// cleanups are called in order after the task has exited.
 	cleanups []func()
 	// terminated deduplicates SIGTERM, which both the node and srun send. It is guarded by Job.mu.
@@ -70,11 +70,11 @@ type localStep struct {
 	// files are the open output files by path, since tasks may share one.
 	files map[string]*outputFile
 	tasks []*stepTask
-	// feeding is a semaphore that is held while a chunk of input is written to the tasks.
-	feeding chan struct{}
+	// feedSem is a semaphore that is held while a chunk of input is written to the tasks.
+	feedSem chan struct{}
 
-	sending sync.Mutex // guards stream.Send
-	stream  weirv1.JobNodeService_RunTasksServer
+	sendMu sync.Mutex // guards stream.Send
+	stream weirv1.JobNodeService_RunTasksServer
 }
 
 // RunTasks runs a step's tasks on this node, and returns when all have exited.
@@ -84,88 +84,88 @@ func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 		return err
 	}
 	start := first.GetStart()
-	at := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
-	if at < 0 || len(start.Command) == 0 || len(start.Step.Nodes[at].Ranks) == 0 || len(start.Step.Nodes[at].Ranks) > batch.MaxTasksPerNode {
+	nodeIndex := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
+	if nodeIndex < 0 || len(start.Command) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) > batch.MaxTasksPerNode {
 		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
 	}
-	p := &localStep{Job: j, start: start, nodeIndex: at, dir: start.Directory, files: make(map[string]*outputFile), feeding: make(chan struct{}, 1), stream: stream}
+	step := &localStep{Job: j, start: start, nodeIndex: nodeIndex, dir: start.Directory, files: make(map[string]*outputFile), feedSem: make(chan struct{}, 1), stream: stream}
 	defer func() {
-		for _, file := range p.files {
+		for _, file := range step.files {
 			file.close()
 		}
 	}()
 	if err := j.checkDir(start.Directory); err != nil || !filepath.IsAbs(start.Directory) {
-		if p.dir = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.place.Node == 0 {
-			p.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[at].Ranks[0], Stderr: fmt.Appendf(nil,
-				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.principal(), start.Directory, p.dir)})
+		if step.dir = j.spec.Directory; j.sharesFiles || !j.runsScript() && j.placement.Node == 0 {
+			step.send(&weirv1.TasksOutput{Rank: start.Step.Nodes[nodeIndex].Ranks[0], Stderr: fmt.Appendf(nil,
+				"slurmstepd: %s cannot enter %s, so the step works in %s\n", j.principal(), start.Directory, step.dir)})
 		}
 	}
-	p.redactor = p.redactor.With(j.spec, secretsIn(batch.ParseEnvironment(start.Environment)))
+	step.redactor = step.redactor.With(j.spec, secretsIn(batch.ParseEnvironment(start.Environment)))
 	var running sync.WaitGroup
-	for local, rank := range start.Step.Nodes[at].Ranks {
-		task, err := p.startTask(local, rank)
+	for localRank, rank := range start.Step.Nodes[nodeIndex].Ranks {
+		task, err := step.startTask(localRank, rank)
 		if err != nil {
-			p.reportStartError(rank, err)
+			step.reportStartError(rank, err)
 			continue
 		}
-		p.tasks = append(p.tasks, task)
-		running.Go(func() { p.await(task) })
+		step.tasks = append(step.tasks, task)
+		running.Go(func() { step.await(task) })
 	}
-	go p.receiveInput() // exits with the stream
+	go step.receiveInput() // exits with the stream
 	running.Wait()
 	return nil
 }
 
-func (p *localStep) send(output *weirv1.TasksOutput) {
-	p.sending.Lock()
-	defer p.sending.Unlock()
-	_ = p.stream.Send(output) // receiveInput handles a broken stream
+func (ls *localStep) send(output *weirv1.TasksOutput) {
+	ls.sendMu.Lock()
+	defer ls.sendMu.Unlock()
+	_ = ls.stream.Send(output) // receiveInput handles a broken stream
 }
 
 // reportStartError reports a task that could not start. As in Slurm, its exit code is the errno.
-func (p *localStep) reportStartError(rank uint32, err error) {
+func (ls *localStep) reportStartError(rank uint32, err error) {
 	code, message := unix.EPERM, status.Convert(err).Message()
 	if errors.As(err, &code) {
 		text := code.Error()
 		message = strings.Replace(message, text, strings.ToUpper(text[:1])+text[1:], 1)
 	}
-	p.send(&weirv1.TasksOutput{Rank: rank, Stderr: fmt.Appendf(nil, "slurmstepd: error: %s\n", message)})
-	p.send(&weirv1.TasksOutput{Rank: rank, End: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_FAILED, ExitCode: int32(code)}})
+	ls.send(&weirv1.TasksOutput{Rank: rank, Stderr: fmt.Appendf(nil, "slurmstepd: error: %s\n", message)})
+	ls.send(&weirv1.TasksOutput{Rank: rank, End: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_FAILED, ExitCode: int32(code)}})
 }
 
-// variables returns the environment of the task with the given local index.
-func (p *localStep) variables(local int) batch.Environment {
-	given := batch.ParseEnvironment(p.start.Environment)
-	own := given["SLURM_JOB_ID"] == strconv.FormatUint(p.place.Id, 10) // if so, the script may have changed some variables on purpose
-	for name, value := range batch.Variables(p.place, p.spec.GetResources().GetMemoryBytes()) {
-		if _, set := given[name]; !set || !own {
-			given[name] = value
+// taskEnvironment returns the environment of the task with the given local index.
+func (ls *localStep) taskEnvironment(localRank int) batch.Environment {
+	exported := batch.ParseEnvironment(ls.start.Environment)
+	sameJob := exported["SLURM_JOB_ID"] == strconv.FormatUint(ls.placement.Id, 10) // if so, the script may have changed some variables on purpose
+	for name, value := range batch.Variables(ls.placement, ls.spec.GetResources().GetMemoryBytes()) {
+		if _, set := exported[name]; !set || !sameJob {
+			exported[name] = value
 		}
 	}
-	maps.Copy(given, batch.TaskVariables(p.start.Step, p.nodeIndex, local))
-	if p.start.CpusPerTask > 0 {
-		given["SLURM_CPUS_PER_TASK"] = strconv.Itoa(int(p.start.CpusPerTask))
+	maps.Copy(exported, batch.TaskVariables(ls.start.Step, ls.nodeIndex, localRank))
+	if ls.start.CpusPerTask > 0 {
+		exported["SLURM_CPUS_PER_TASK"] = strconv.Itoa(int(ls.start.CpusPerTask))
 	}
-	e := batch.ParseEnvironment(p.environment(given, p.dir))
-	for name, value := range p.mainEnv {
-		if strings.HasPrefix(name, "WEIR_") || slices.ContainsFunc(p.spec.Secrets, func(s *weirv1.TaskSecret) bool { return s.Variable == name }) {
+	e := batch.ParseEnvironment(ls.environment(exported, ls.dir))
+	for name, value := range ls.mainEnv {
+		if strings.HasPrefix(name, "WEIR_") || slices.ContainsFunc(ls.spec.Secrets, func(s *weirv1.TaskSecret) bool { return s.Variable == name }) {
 			e[name] = value
 		}
 	}
 	for _, name := range append(slices.Clip(taskenv.ThreadVariables), batch.ThreadsVariable) {
-		if _, chosen := given[name]; !chosen && p.start.CpusPerTask > 0 && e[name] == p.baseEnv[batch.ThreadsVariable] {
-			e[name] = strconv.Itoa(int(p.start.CpusPerTask))
+		if _, explicit := exported[name]; !explicit && ls.start.CpusPerTask > 0 && e[name] == ls.baseEnv[batch.ThreadsVariable] {
+			e[name] = strconv.Itoa(int(ls.start.CpusPerTask))
 		}
 	}
-	if from, ok := peer.FromContext(p.stream.Context()); ok {
+	if from, ok := peer.FromContext(ls.stream.Context()); ok {
 		e["SLURM_LAUNCH_NODE_IPADDR"], _, _ = net.SplitHostPort(from.Addr.String()) // a TCP address always splits
 	}
-	gpus := p.start.Step.Nodes[p.nodeIndex].Gpus
-	if each := int(p.start.GpusPerTask); each > 0 && len(gpus) >= (local+1)*each {
-		gpus = gpus[local*each : (local+1)*each]
+	gpus := ls.start.Step.Nodes[ls.nodeIndex].Gpus
+	if gpusPerTask := int(ls.start.GpusPerTask); gpusPerTask > 0 && len(gpus) >= (localRank+1)*gpusPerTask {
+		gpus = gpus[localRank*gpusPerTask : (localRank+1)*gpusPerTask]
 	}
 	for _, name := range device.GPUVariables {
-		if all, managed := p.mainEnv[name]; managed {
+		if all, managed := ls.mainEnv[name]; managed {
 			e[name] = selectItems(all, gpus)
 		}
 	}
@@ -174,40 +174,40 @@ func (p *localStep) variables(local int) batch.Environment {
 
 // selectItems returns the items of a comma-separated list at the given indexes, or the whole list if there are no
 // indexes.
-func selectItems(list string, positions []uint32) string {
-	if len(positions) == 0 || list == "" {
+func selectItems(list string, indexes []uint32) string {
+	if len(indexes) == 0 || list == "" {
 		return list
 	}
-	var some []string
+	var selected []string
 	for i, item := range strings.Split(list, ",") {
-		if slices.Contains(positions, uint32(i)) {
-			some = append(some, item)
+		if slices.Contains(indexes, uint32(i)) {
+			selected = append(selected, item)
 		}
 	}
-	return strings.Join(some, ",")
+	return strings.Join(selected, ",")
 }
 
 // startTask starts one task of the step.
-func (p *localStep) startTask(local int, rank uint32) (task *stepTask, err error) {
-	variables, name := p.variables(local), string(p.start.Command[0])
-	program, err := p.lookPath(name, variables["PATH"], p.dir)
+func (ls *localStep) startTask(local int, rank uint32) (task *stepTask, err error) {
+	variables, name := ls.taskEnvironment(local), string(ls.start.Command[0])
+	program, err := ls.lookPath(name, variables["PATH"], ls.dir)
 	if err != nil {
 		return nil, fmt.Errorf("execve(): %s: %w", name, err)
 	}
 	command := []string{program}
-	for _, argument := range p.start.Command[1:] {
+	for _, argument := range ls.start.Command[1:] {
 		command = append(command, string(argument))
 	}
-	spec := &weirv1.TaskSpec{TaskId: p.spec.TaskId, Role: p.spec.Role, Directory: p.dir, Resources: proto.CloneOf(p.spec.Resources)}
-	l := process.Launch{Spec: spec, Arguments: command, Umask: p.umaskOf(p.start.Umask), Environment: variables.List(), User: p.w.User, Within: p.main}
-	task = &stepTask{step: p.start.Step.Number, rank: rank, terminal: p.start.Terminal != nil && rank == 0}
-	connect := p.redirectIO
-	if task.terminal {
-		connect = p.attachTerminal
+	spec := &weirv1.TaskSpec{TaskId: ls.spec.TaskId, Role: ls.spec.Role, Directory: ls.dir, Resources: proto.CloneOf(ls.spec.Resources)}
+	l := process.Launch{Spec: spec, Arguments: command, Umask: ls.umaskOf(ls.start.Umask), Environment: variables.List(), User: ls.w.User, Within: ls.main}
+	task = &stepTask{step: ls.start.Step.Number, rank: rank, hasTerminal: ls.start.Terminal != nil && rank == 0}
+	connectIO := ls.redirectIO
+	if task.hasTerminal {
+		connectIO = ls.attachTerminal
 	}
-	inherited, err := connect(task, &l)
+	inherited, err := connectIO(task, &l)
 	if err == nil {
-		err = p.admit(task, l)
+		err = ls.admit(task, l)
 	}
 	if closeAll(inherited...); err != nil {
 		task.cleanUp()
@@ -217,27 +217,27 @@ func (p *localStep) startTask(local int, rank uint32) (task *stepTask, err error
 }
 
 // admit launches a task unless the job is ending or a limit on the number of tasks is reached.
-func (p *localStep) admit(task *stepTask, l process.Launch) (err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
+func (ls *localStep) admit(task *stepTask, l process.Launch) (err error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.closed {
 		return errJobEnding
 	}
-	if len(p.Job.tasks) >= batch.MaxTasksPerNode {
+	if len(ls.Job.tasks) >= batch.MaxTasksPerNode {
 		return fmt.Errorf("a job can run at most %d concurrent tasks per node", batch.MaxTasksPerNode)
 	}
-	if p.manager.numTasks.Add(1) > maxStepTasks {
-		err = fmt.Errorf("node %s can run at most %d concurrent tasks across all jobs", p.node(), maxStepTasks)
+	if ls.manager.numTasks.Add(1) > maxStepTasks {
+		err = fmt.Errorf("node %s can run at most %d concurrent tasks across all jobs", ls.node(), maxStepTasks)
 	} else {
-		task.process, err = p.host.Launcher.Start(l)
+		task.process, err = ls.host.Launcher.Start(l)
 	}
 	if err != nil {
-		p.manager.numTasks.Add(-1)
+		ls.manager.numTasks.Add(-1)
 		return err
 	}
-	p.Job.tasks[task] = true
-	p.tasksExited.Add(1)
-	if p.order.GetSuspended() {
+	ls.Job.tasks[task] = true
+	ls.tasksExited.Add(1)
+	if ls.order.GetSuspended() {
 		task.signal(syscall.SIGSTOP)
 	}
 	return nil
@@ -251,34 +251,34 @@ func (t *stepTask) cleanUp() {
 }
 
 // expandPath expands a file name pattern for a task.
-func (p *localStep) expandPath(pattern string, rank uint32) string {
+func (ls *localStep) expandPath(pattern string, rank uint32) string {
 	if pattern == "none" {
 		return os.DevNull
 	}
-	names := p.names()
-	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(p.start.Step.Number)), rank, uint32(p.nodeIndex)
-	return names.Expand(pattern, p.dir)
+	names := ls.names()
+	names.Step, names.Rank, names.NodeID = strconv.Itoa(int(ls.start.Step.Number)), rank, uint32(ls.nodeIndex)
+	return names.Expand(pattern, ls.dir)
 }
 
 // redirectIO connects a task's standard streams to files or to srun.
-func (p *localStep) redirectIO(task *stepTask, l *process.Launch) (inherited []*os.File, err error) {
+func (ls *localStep) redirectIO(task *stepTask, l *process.Launch) (inherited []*os.File, err error) {
 	switch {
-	case p.start.Input != "":
-		if path := p.expandPath(p.start.Input, task.rank); path != os.DevNull {
-			l.Stdin, err = p.w.User.OpenRegular(path)
+	case ls.start.Input != "":
+		if path := ls.expandPath(ls.start.Input, task.rank); path != os.DevNull {
+			l.Stdin, err = ls.w.User.OpenRegular(path)
 		}
-	case p.start.InputRank == nil || *p.start.InputRank == task.rank:
+	case ls.start.InputRank == nil || *ls.start.InputRank == task.rank:
 		l.Stdin, task.input, err = os.Pipe()
 	}
 	if inherited = append(inherited, l.Stdin); err != nil {
 		return inherited, fmt.Errorf("Could not open stdin file: %w", err)
 	}
-	for i, pattern := range []string{p.start.Output, p.start.Error} {
-		if i == 1 && pattern != "" && pattern == p.start.Output {
+	for i, pattern := range []string{ls.start.Output, ls.start.Error} {
+		if i == 1 && pattern != "" && pattern == ls.start.Output {
 			l.Stderr = l.Stdout
 			break
 		}
-		to, err := p.outputWriter(task, pattern, i == 1)
+		to, err := ls.outputWriter(task, pattern, i == 1)
 		if err != nil {
 			return inherited, fmt.Errorf("Could not open output file: %w", err)
 		}
@@ -293,47 +293,47 @@ func (p *localStep) redirectIO(task *stepTask, l *process.Launch) (inherited []*
 }
 
 // outputWriter returns the destination of a task's standard output or standard error.
-func (p *localStep) outputWriter(task *stepTask, pattern string, isStderr bool) (io.Writer, error) {
+func (ls *localStep) outputWriter(task *stepTask, pattern string, isStderr bool) (io.Writer, error) {
 	if pattern == "" {
-		return p.streamWriter(task, isStderr), nil
+		return ls.streamWriter(task, isStderr), nil
 	}
-	path := p.expandPath(pattern, task.rank)
-	file, opened := p.files[path]
+	path := ls.expandPath(pattern, task.rank)
+	file, opened := ls.files[path]
 	if !opened {
 		var err error
-		if file, err = p.openOutput(path, p.start.Append, p.start.Umask); err != nil {
+		if file, err = ls.openOutput(path, ls.start.Append, ls.start.Umask); err != nil {
 			return nil, err
 		}
-		p.files[path] = file
+		ls.files[path] = file
 	}
 	switch {
 	case file == nil && path != os.DevNull:
-		return p.streamWriter(task, isStderr), nil
+		return ls.streamWriter(task, isStderr), nil
 	case file == nil:
 		return io.Discard, nil
-	case !p.start.Label:
+	case !ls.start.Label:
 		return file, nil
 	}
-	lines := launch.NewLineWriter(file, launch.Label(task.rank, p.start.Step))
+	lines := launch.NewLineWriter(file, launch.Label(task.rank, ls.start.Step))
 	task.cleanups = append(task.cleanups, lines.Flush)
 	return lines, nil
 }
 
 // streamWriter returns a writer that sends to srun. For an allocation it also writes to the task log; in a batch job
 // the output reaches the log through srun.
-func (p *localStep) streamWriter(task *stepTask, isStderr bool) io.Writer {
+func (ls *localStep) streamWriter(task *stepTask, isStderr bool) io.Writer {
 	stream := writerFunc(func(data []byte) {
 		output := &weirv1.TasksOutput{Rank: task.rank, Stdout: slices.Clone(data)}
 		if isStderr {
 			output.Stdout, output.Stderr = nil, output.Stdout
 		}
-		p.send(output)
+		ls.send(output)
 	})
-	if p.place.Spec.Kind != weirv1.JobKind_JOB_KIND_INTERACTIVE || task.terminal {
+	if ls.placement.Spec.Kind != weirv1.JobKind_JOB_KIND_INTERACTIVE || task.hasTerminal {
 		return stream
 	}
-	lines := launch.NewLineWriter(map[bool]io.Writer{false: p.log.stdout, true: p.log.stderr}[isStderr], "")
-	log := p.redactor.Writer(lines)
+	lines := launch.NewLineWriter(map[bool]io.Writer{false: ls.log.stdout, true: ls.log.stderr}[isStderr], "")
+	log := ls.redactor.Writer(lines)
 	task.cleanups = append(task.cleanups, func() { _ = log.Close(); lines.Flush() }) // the log never fails
 	return io.MultiWriter(stream, log)
 }
@@ -346,23 +346,23 @@ func (f writerFunc) Write(p []byte) (int, error) {
 }
 
 // attachTerminal gives a task a pseudo-terminal that is connected to srun.
-func (p *localStep) attachTerminal(task *stepTask, l *process.Launch) (inherited []*os.File, err error) {
+func (ls *localStep) attachTerminal(task *stepTask, l *process.Launch) (inherited []*os.File, err error) {
 	master, tty, err := pty.Open()
 	if err != nil {
 		return nil, fmt.Errorf("open a terminal: %w", err)
 	}
 	defer closeAll(master)
 	// The nonblocking duplicate is registered with Go's poller, so reads from it can be interrupted.
-	copied, err := unix.FcntlInt(master.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	dupFD, err := unix.FcntlInt(master.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return []*os.File{tty}, err
 	}
-	err = unix.SetNonblock(copied, true)
-	task.input = os.NewFile(uintptr(copied), "terminal")
-	task.resize(p.start.Terminal)
+	err = unix.SetNonblock(dupFD, true)
+	task.input = os.NewFile(uintptr(dupFD), "terminal")
+	task.resize(ls.start.Terminal)
 	l.Stdin, l.Stdout, l.Stderr, l.Terminal = tty, tty, tty, true
-	task.cleanups = append(task.cleanups, copyFrom(task.input, p.streamWriter(task, false)))
-	return []*os.File{tty}, errors.Join(err, p.w.User.Chown(tty.Name()))
+	task.cleanups = append(task.cleanups, copyFrom(task.input, ls.streamWriter(task, false)))
+	return []*os.File{tty}, errors.Join(err, ls.w.User.Chown(tty.Name()))
 }
 
 func (t *stepTask) resize(size *weirv1.TerminalSize) {
@@ -374,23 +374,23 @@ func (t *stepTask) resize(size *weirv1.TerminalSize) {
 }
 
 // await waits for a task and sends srun its result, after all of its output.
-func (p *localStep) await(task *stepTask) {
+func (ls *localStep) await(task *stepTask) {
 	exit := task.process.Wait()
-	p.manager.numTasks.Add(-1)
-	p.mu.Lock()
-	delete(p.Job.tasks, task)
-	withNode := p.terminating && p.endState() == 0 // no order gave a reason, so the agent is shutting down
-	p.mu.Unlock()
+	ls.manager.numTasks.Add(-1)
+	ls.mu.Lock()
+	delete(ls.Job.tasks, task)
+	withNode := ls.terminating && ls.endState() == 0 // no order gave a reason, so the agent is shutting down
+	ls.mu.Unlock()
 	// The job waits for the task's remaining output, unless srun has stopped reading.
-	gone := sync.OnceFunc(p.tasksExited.Done)
-	timeout := time.AfterFunc(process.OutputDelay, gone)
+	markExited := sync.OnceFunc(ls.tasksExited.Done)
+	timeout := time.AfterFunc(process.OutputDelay, markExited)
 	defer timeout.Stop()
-	defer gone()
+	defer markExited()
 	task.cleanUp()
 	end := &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED, CpuSeconds: exit.GetCpuSeconds(), PeakMemoryBytes: exit.GetPeakMemoryBytes()}
 	switch {
-	case withNode && p.place.Node > 0:
-		end.State, end.ExitCode, end.Nodes = weirv1.JobState_JOB_STATE_NODE_FAIL, 1, []string{p.node()}
+	case withNode && ls.placement.Node > 0:
+		end.State, end.ExitCode, end.Nodes = weirv1.JobState_JOB_STATE_NODE_FAIL, 1, []string{ls.node()}
 	case exit.GetOutOfMemory():
 		end.State = weirv1.JobState_JOB_STATE_OUT_OF_MEMORY
 	case exit.GetSignal() != "":
@@ -398,64 +398,64 @@ func (p *localStep) await(task *stepTask) {
 	case exit.GetCode() != 0:
 		end.State, end.ExitCode = weirv1.JobState_JOB_STATE_FAILED, exit.Code
 	}
-	p.send(&weirv1.TasksOutput{Rank: task.rank, End: end})
+	ls.send(&weirv1.TasksOutput{Rank: task.rank, End: end})
 }
 
 // receiveInput forwards signals and input from srun. If srun disconnects, the tasks are killed, unless they are in
 // their grace period.
-func (p *localStep) receiveInput() {
+func (ls *localStep) receiveInput() {
 	for {
-		input, err := p.stream.Recv()
+		input, err := ls.stream.Recv()
 		signal := unix.SignalNum(input.GetSignal())
-		p.mu.Lock()
-		if err != nil && !p.terminating {
+		ls.mu.Lock()
+		if err != nil && !ls.terminating {
 			signal = syscall.SIGKILL
 		}
-		for _, task := range p.tasks {
-			if signal != 0 && p.Job.tasks[task] {
+		for _, task := range ls.tasks {
+			if signal != 0 && ls.Job.tasks[task] {
 				task.signal(signal)
 			}
 		}
-		p.mu.Unlock()
+		ls.mu.Unlock()
 		if err != nil {
 			return
 		}
 		if input.GetSignal() == "" {
-			p.feed(input)
+			ls.feed(input)
 		}
 	}
 }
 
 // feed writes a chunk of input to the tasks asynchronously. srun sends the next chunk only after this one is
 // acknowledged, so signals never queue behind input.
-func (p *localStep) feed(input *weirv1.TasksInput) {
+func (ls *localStep) feed(input *weirv1.TasksInput) {
 	if input.Size != nil {
-		for _, task := range p.tasks {
-			if task.terminal {
+		for _, task := range ls.tasks {
+			if task.hasTerminal {
 				task.resize(input.Size)
 			}
 		}
 		return
 	}
 	select {
-	case p.feeding <- struct{}{}:
-	case <-p.stream.Context().Done():
+	case ls.feedSem <- struct{}{}:
+	case <-ls.stream.Context().Done():
 		return
 	}
 	go func() { // exits when the tasks have read the chunk or exited
-		defer func() { <-p.feeding }()
-		for _, task := range p.tasks {
+		defer func() { <-ls.feedSem }()
+		for _, task := range ls.tasks {
 			if task.input == nil {
 				continue
 			}
 			_, _ = task.input.Write(input.Data) // a task need not read its input
-			if input.EndOfData && task.terminal {
+			if input.EndOfData && task.hasTerminal {
 				_, _ = task.input.Write([]byte{endOfText}) // a task need not read its input
 			} else if input.EndOfData {
 				closeAll(task.input)
 			}
 		}
-		p.send(&weirv1.TasksOutput{Taken: true})
+		ls.send(&weirv1.TasksOutput{Taken: true})
 	}()
 }
 

@@ -72,10 +72,10 @@ func (m *Monitor) Check() *Fault {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	before := m.fault.Load()
+	previous := m.fault.Load()
 	var fault *Fault
 	for _, p := range m.probes {
-		err := p.Run(before != nil && before.Probe == p.Name)
+		err := p.Run(previous != nil && previous.Probe == p.Name)
 		full := errors.Is(err, errFull)
 		if err == nil {
 			m.passed[p.Name] = true
@@ -84,8 +84,8 @@ func (m *Monitor) Check() *Fault {
 			break
 		}
 	}
-	if fault == before || fault != nil && before != nil && *fault == *before {
-		return before
+	if fault == previous || fault != nil && previous != nil && *fault == *previous {
+		return previous
 	}
 	m.fault.Store(fault)
 	m.changed(fault)

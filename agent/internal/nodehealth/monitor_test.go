@@ -52,8 +52,8 @@ func TestFullDiskNeedsMoreSpaceToRecover(t *testing.T) {
 		{Space{Size: 1 << 40, Free: 128 << 20}, false, false},
 		{Space{}, false, false},
 	} {
-		if full, still := test.space.full(false), test.space.full(true); full != test.full || still != test.stillFull {
-			t.Errorf("%+v: full %v, while recovering %v", test.space, full, still)
+		if full, stillFull := test.space.isFull(false), test.space.isFull(true); full != test.full || stillFull != test.stillFull {
+			t.Errorf("%+v: full %v, while recovering %v", test.space, full, stillFull)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestWritable(t *testing.T) {
 	if Writable(absent)(false) == nil {
 		t.Error("a missing directory passed")
 	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("the probes left %v, %v", left, err)
+	if leftover, err := os.ReadDir(dir); err != nil || len(leftover) > 0 {
+		t.Errorf("the probes left %v, %v", leftover, err)
 	}
 }

@@ -31,8 +31,8 @@ func SpaceOf(path string) (Space, error) {
 	return Space{Size: stat.Blocks * uint64(stat.Bsize), Free: stat.Bavail * uint64(stat.Bsize)}, nil
 }
 
-// full is false for file systems that report no size, as some FUSE mounts do.
-func (s Space) full(recovering bool) bool {
+// isFull is false for file systems that report no size, as some FUSE mounts do.
+func (s Space) isFull(recovering bool) bool {
 	reserve := min(s.Size/100, maxReserveBytes)
 	if recovering {
 		reserve *= 2
@@ -43,7 +43,7 @@ func (s Space) full(recovering bool) bool {
 // Writable returns a probe function that fails if a directory is nearly full or a file cannot be written there.
 func Writable(dir string) func(recovering bool) error {
 	return func(recovering bool) error {
-		if space, err := SpaceOf(dir); err == nil && space.full(recovering) {
+		if space, err := SpaceOf(dir); err == nil && space.isFull(recovering) {
 			return fmt.Errorf("the disk of %s %w", dir, errFull)
 		}
 		return DiskError(dir, writeFile(dir))

@@ -14,7 +14,7 @@ import (
 
 // startDetached starts a process that outlives the agent. It has its own session, writes to a file, and runs in a
 // cgroup that neither the next agent nor systemd kills (Q1).
-func (p Local) startDetached(proc *child, l Launch) error {
+func (local Local) startDetached(proc *child, l Launch) error {
 	output, err := os.OpenFile(l.Output, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("open the output file: %w", err)
@@ -23,7 +23,7 @@ func (p Local) startDetached(proc *child, l Launch) error {
 	proc.command.Stdout, proc.command.Stderr = output, output
 	proc.command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	proc.detached, proc.keepChildren = make(chan struct{}), l.KeepChildren
-	if proc.group, err = p.Groups.CreateDetached(l.Spec); err != nil {
+	if proc.group, err = local.Groups.CreateDetached(l.Spec); err != nil {
 		return err
 	}
 	started := make(chan error, 1)
@@ -32,13 +32,13 @@ func (p Local) startDetached(proc *child, l Launch) error {
 }
 
 // Adopt implements Detacher.
-func (p Local) Adopt(l Launch, identity Identity) Detached {
+func (local Local) Adopt(l Launch, identity Identity) Detached {
 	found := &child{
-		identity: identity, done: make(chan struct{}), detached: make(chan struct{}), groups: p.Groups, keepChildren: l.KeepChildren,
+		identity: identity, done: make(chan struct{}), detached: make(chan struct{}), groups: local.Groups, keepChildren: l.KeepChildren,
 	}
 	found.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if identity.Alive() {
-		found.group = p.Groups.FindDetached(identity.PID)
+		found.group = local.Groups.FindDetached(identity.PID)
 	}
 	go func() {
 		defer close(found.done)
@@ -48,37 +48,37 @@ func (p Local) Adopt(l Launch, identity Identity) Detached {
 }
 
 // Identity implements Detached.
-func (p *child) Identity() Identity { return p.identity }
+func (c *child) Identity() Identity { return c.identity }
 
 // Resize implements Detached.
-func (p *child) Resize(spec *weirv1.TaskSpec) error {
-	p.memory.Store(spec.GetResources().GetMemoryBytes())
-	if p.group == nil {
+func (c *child) Resize(spec *weirv1.TaskSpec) error {
+	c.memory.Store(spec.GetResources().GetMemoryBytes())
+	if c.group == nil {
 		return nil
 	}
-	return p.groups.Resize(p.group, spec)
+	return c.groups.Resize(c.group, spec)
 }
 
 // Detach implements Detached.
-func (p *child) Detach() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !wait.IsClosed(p.detached) {
-		close(p.detached)
+func (c *child) Detach() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !wait.IsClosed(c.detached) {
+		close(c.detached)
 	}
 }
 
 // Alive reports whether the identified process is still running.
-func (t Identity) Alive() bool { return t.PID > 0 && t.StartTime != "" && Identify(t.PID) == t }
+func (id Identity) Alive() bool { return id.PID > 0 && id.StartTime != "" && Identify(id.PID) == id }
 
 // pollExit implements AwaitExit on systems that cannot wait for a process that is not a child.
-func (t Identity) pollExit(cancel <-chan struct{}) (ended bool) {
-	const pause = 100 * time.Millisecond
-	for t.Alive() {
+func (id Identity) pollExit(cancel <-chan struct{}) (exited bool) {
+	const interval = 100 * time.Millisecond
+	for id.Alive() {
 		select {
 		case <-cancel:
 			return false
-		case <-time.After(pause):
+		case <-time.After(interval):
 		}
 	}
 	return true

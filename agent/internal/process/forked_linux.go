@@ -24,25 +24,25 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 	var children []byte                                                 // the kernel lists children per thread
 	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(parent) + "/task") // empty after the process exits, here and below
 	for _, thread := range threads {
-		of, _ := os.ReadFile("/proc/" + strconv.Itoa(parent) + "/task/" + thread.Name() + "/children")
-		children = append(append(children, of...), ' ')
+		list, _ := os.ReadFile("/proc/" + strconv.Itoa(parent) + "/task/" + thread.Name() + "/children")
+		children = append(append(children, list...), ' ')
 	}
-	var common uint64
+	var serverBytes uint64
 	for _, field := range bytes.Fields(children) {
 		pid, err := strconv.Atoi(string(field))
 		if err != nil {
 			continue
 		}
-		if of, err := unix.Getpgid(pid); err != nil || of != group {
+		if pgid, err := unix.Getpgid(pid); err != nil || pgid != group {
 			continue
 		}
-		if common == 0 {
+		if serverBytes == 0 {
 			if fields := statm(parent); fields != nil {
-				common = privateMemory(fields)
+				serverBytes = privateMemory(fields)
 			}
 		}
 		used := treeMemory(pid)
-		bytesUsed += used - min(common, used)
+		bytesUsed += used - min(serverBytes, used)
 		f[pid] = max(f[pid], cpuTicks(pid))
 	}
 	return bytesUsed

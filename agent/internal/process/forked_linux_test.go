@@ -36,7 +36,7 @@ func TestForkedProgramsAreChargedToTheirTask(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = command.Wait() // the shell's read fails at EOF
-	if took := command.ProcessState.UserTime() + command.ProcessState.SystemTime(); mine.cpuSeconds() > took.Seconds()+0.02 {
-		t.Errorf("charged %g s, but the program used %s", mine.cpuSeconds(), took)
+	if cpuTime := command.ProcessState.UserTime() + command.ProcessState.SystemTime(); mine.cpuSeconds() > cpuTime.Seconds()+0.02 {
+		t.Errorf("charged %g s, but the program used %s", mine.cpuSeconds(), cpuTime)
 	}
 }

@@ -17,4 +17,4 @@ func Identify(pid int) Identity {
 }
 
 // AwaitExit returns true when the process exits, or false if cancel is closed first.
-func (t Identity) AwaitExit(cancel <-chan struct{}) (ended bool) { return t.pollExit(cancel) }
+func (id Identity) AwaitExit(cancel <-chan struct{}) (exited bool) { return id.pollExit(cancel) }

@@ -25,8 +25,8 @@ import (
 type memoryUse struct {
 	peak, limit   uint64  // bytes
 	forkedSeconds float64 // CPU seconds used by programs from the fork server
-	exceeded      bool    // an OOM kill happened
-	certain       bool    // the killed process is known to belong to this task
+	oomKilled     bool    // an OOM kill happened
+	attributed    bool    // the killed process is known to belong to this task
 	machine       bool    // the whole machine ran out of memory
 }
 
@@ -57,23 +57,23 @@ const (
 )
 
 // Start starts the process of a task.
-func (p Local) Start(l Launch) (Process, error) {
-	command, err := p.command(l)
+func (local Local) Start(l Launch) (Process, error) {
+	command, err := local.command(l)
 	if err != nil {
 		return nil, err
 	}
-	proc := &child{command: command, done: make(chan struct{}), groups: p.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
+	proc := &child{command: command, done: make(chan struct{}), groups: local.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
 	proc.sandbox = l.User.Sandbox()
 	proc.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
-		if err := p.startDetached(proc, l); err != nil {
+		if err := local.startDetached(proc, l); err != nil {
 			return nil, err
 		}
 		return proc, nil
 	}
 	if l.Within != nil {
 		proc.group, proc.sharesGroup = groupOf(l.Within), true
-	} else if proc.group, err = p.Groups.Create(l.Spec); err != nil {
+	} else if proc.group, err = local.Groups.Create(l.Spec); err != nil {
 		return nil, err
 	}
 	started := make(chan error, 1)
@@ -86,14 +86,14 @@ func (p Local) Start(l Launch) (Process, error) {
 
 // groupOf returns the cgroup of a process that Local started, or nil.
 func groupOf(p Process) cgroup.Group {
-	if own, ok := p.(*child); ok {
-		return own.group
+	if c, ok := p.(*child); ok {
+		return c.group
 	}
 	return nil
 }
 
-func (p Local) command(l Launch) (*exec.Cmd, error) {
-	name, arguments := p.Program, l.Arguments
+func (local Local) command(l Launch) (*exec.Cmd, error) {
+	name, arguments := local.Program, l.Arguments
 	if l.Spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		name, arguments = l.Arguments[0], l.Arguments[1:]
 	} else if name == "" {
@@ -141,23 +141,23 @@ type child struct {
 	exited bool       // the process group id may be reused from here on
 }
 
-func (p *child) PID() int {
-	if p.command == nil {
-		return p.identity.PID
+func (c *child) PID() int {
+	if c.command == nil {
+		return c.identity.PID
 	}
-	return p.command.Process.Pid
+	return c.command.Process.Pid
 }
 
-func (p *child) Wait() *weirv1.Exit {
-	<-p.done
-	return p.exit
+func (c *child) Wait() *weirv1.Exit {
+	<-c.done
+	return c.exit
 }
 
-func (p *child) Signal(signal syscall.Signal) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.exited && (p.command != nil || p.identity.Alive()) {
-		_ = unix.Kill(-p.PID(), signal) // fails only if the whole group has exited
+func (c *child) Signal(signal syscall.Signal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.exited && (c.command != nil || c.identity.Alive()) {
+		_ = unix.Kill(-c.PID(), signal) // fails only if the whole group has exited
 	}
 }
 
@@ -166,101 +166,101 @@ func (p *child) Signal(signal syscall.Signal) {
 // The goroutine locks its thread and never unlocks it, so the thread exits with it. There are two reasons: Linux sends
 // the parent-death signal when the forking thread exits, not the process; and the thread's priority, which the child
 // inherits, cannot be raised again.
-func (p *child) run(started chan<- error) {
+func (c *child) run(started chan<- error) {
 	runtime.LockOSThread()
 	if onMainThread() {
 		// The main thread never exits, and its cgroup is charged with the agent's memory. Keep it locked, so that the
 		// new goroutine runs on another thread.
-		go p.run(started)
-		<-p.done
+		go c.run(started)
+		<-c.done
 		runtime.UnlockOSThread()
 		return
 	}
-	defer close(p.done)
-	if p.detached == nil { // serving is latency-sensitive and keeps its priority
+	defer close(c.done)
+	if c.detached == nil { // serving is latency-sensitive and keeps its priority
 		lowerPriority(taskNice)
 	}
-	if err := p.start(); err != nil {
+	if err := c.start(); err != nil {
 		started <- err
 		return
 	}
-	setRlimits(p.PID())
-	if p.detached != nil {
-		p.identity = Identify(p.PID())
+	setRlimits(c.PID())
+	if c.detached != nil {
+		c.identity = Identify(c.PID())
 		started <- nil
-		p.watch(func() bool { return p.identity.AwaitExit(p.detached) })
+		c.watch(func() bool { return c.identity.AwaitExit(c.detached) })
 		return
 	}
 	started <- nil
-	p.watch(func() bool { AwaitChild(p.PID()); return true })
+	c.watch(func() bool { AwaitChild(c.PID()); return true })
 }
 
 // watch monitors the process until await returns. If await returns true, it cleans up and records the exit.
-func (p *child) watch(await func() (ended bool)) {
-	watched := make(chan memoryUse, 1)
+func (c *child) watch(await func() (exited bool)) {
+	memoryResult := make(chan memoryUse, 1)
 	stop := make(chan struct{})
-	go func() { watched <- p.watchMemory(stop) }()
-	ended := await()
-	if p.beforeCleanup != nil {
-		p.beforeCleanup()
+	go func() { memoryResult <- c.watchMemory(stop) }()
+	exited := await()
+	if c.beforeCleanup != nil {
+		c.beforeCleanup()
 	}
 	close(stop)
-	memory := <-watched // reads the cgroup, so it must finish before the cgroup is removed
-	if !ended {
+	memory := <-memoryResult // reads the cgroup, so it must finish before the cgroup is removed
+	if !exited {
 		return
 	}
-	p.killDescendants()
-	if p.command == nil {
-		p.exit = adoptedExit(memory)
+	c.killDescendants()
+	if c.command == nil {
+		c.exit = adoptedExit(memory)
 		return
 	}
-	err := p.command.Wait()
-	p.exit = exitOf(p.command.ProcessState, err, memory)
+	err := c.command.Wait()
+	c.exit = exitOf(c.command.ProcessState, err, memory)
 }
 
 // sharedUmask is held while the whole agent temporarily has a task's umask.
 var sharedUmask sync.Mutex
 
 // start starts the command in its sandbox and cgroup, if it has them.
-func (p *child) start() error {
-	if p.umask != nil {
+func (c *child) start() error {
+	if c.umask != nil {
 		if !unshareUmask() { // The change then briefly affects the whole agent.
 			sharedUmask.Lock()
 			defer sharedUmask.Unlock()
 		}
-		defer unix.Umask(unix.Umask(int(*p.umask & 0o777)))
+		defer unix.Umask(unix.Umask(int(*c.umask & 0o777)))
 	}
-	if p.group == nil {
-		return p.sandbox.StartOnThread(p.command, p.command.Start)
+	if c.group == nil {
+		return c.sandbox.StartOnThread(c.command, c.command.Start)
 	}
-	err := p.sandbox.StartOnThread(p.command, func() error { return p.group.Start(p.command) })
-	if err != nil && !p.sharesGroup {
-		_ = cgroup.Destroy(p.group) // at the latest, it is removed with the agent's cgroups
+	err := c.sandbox.StartOnThread(c.command, func() error { return c.group.Start(c.command) })
+	if err != nil && !c.sharesGroup {
+		_ = cgroup.Destroy(c.group) // at the latest, it is removed with the agent's cgroups
 	}
 	return err
 }
 
 // killDescendants kills the remaining processes of the task and removes its cgroup. The child has not been reaped, so
 // its process group id cannot have been reused.
-func (p *child) killDescendants() {
-	p.mu.Lock()
-	if p.command != nil && !p.keepChildren {
-		_ = unix.Kill(-p.PID(), unix.SIGKILL) // usually nothing is left
+func (c *child) killDescendants() {
+	c.mu.Lock()
+	if c.command != nil && !c.keepChildren {
+		_ = unix.Kill(-c.PID(), unix.SIGKILL) // usually nothing is left
 	}
-	p.exited = true
-	p.mu.Unlock()
+	c.exited = true
+	c.mu.Unlock()
 	switch {
-	case p.group == nil || p.sharesGroup:
-	case p.keepChildren:
-		cgroup.RemoveIfEmpty(p.group)
+	case c.group == nil || c.sharesGroup:
+	case c.keepChildren:
+		cgroup.RemoveIfEmpty(c.group)
 	default:
-		_ = cgroup.Destroy(p.group) // at the latest, it is removed with the agent's cgroups
+		_ = cgroup.Destroy(c.group) // at the latest, it is removed with the agent's cgroups
 	}
 }
 
 // adoptedExit returns the exit of an adopted process. Its exit code is unknown, since it is not a child.
 func adoptedExit(memory memoryUse) *weirv1.Exit {
-	exit := &weirv1.Exit{PeakMemoryBytes: memory.peak, OutOfMemory: memory.exceeded && memory.certain}
+	exit := &weirv1.Exit{PeakMemoryBytes: memory.peak, OutOfMemory: memory.oomKilled && memory.attributed}
 	if exit.OutOfMemory {
 		exit.Message = memory.String()
 	}
@@ -279,7 +279,7 @@ func exitOf(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
 	}
 	// A cgroup attributes OOM kills to its task. Without one there is only a machine-wide counter, so require SIGKILL
 	// too.
-	if exit.OutOfMemory = memory.exceeded && (memory.certain || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
+	if exit.OutOfMemory = memory.oomKilled && (memory.attributed || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
 		exit.Message = memory.String()
 	}
 	var failed *exec.ExitError

@@ -39,7 +39,7 @@ func AwaitChild(pid int) {
 func KillStrays(string) {}
 
 // watchMemory only waits: macOS does not report the memory of a process group.
-func (p *child) watchMemory(stop <-chan struct{}) memoryUse {
+func (c *child) watchMemory(stop <-chan struct{}) memoryUse {
 	<-stop
 	return memoryUse{}
 }

@@ -16,10 +16,10 @@ func sysProcAttr() *syscall.SysProcAttr {
 }
 
 // lowerPriority raises the nice value of the calling thread, which the processes that it starts inherit.
-func lowerPriority(by int) {
+func lowerPriority(increment int) {
 	// The system call returns 20 minus the nice value, so that the result is never negative.
 	if priority, err := unix.Getpriority(unix.PRIO_PROCESS, 0); err == nil {
-		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, min(20-priority+by, 19)) // needs no privileges
+		_ = unix.Setpriority(unix.PRIO_PROCESS, 0, min(20-priority+increment, 19)) // needs no privileges
 	}
 }
 
@@ -54,16 +54,16 @@ func AwaitChild(pid int) {
 // KillStrays kills the descendants of the commands of a crashed agent that used this task directory. The parent-death
 // signal killed the commands, but not their children, which are identified by their environment.
 func KillStrays(directory string) {
-	mark := []byte("WEIR_OUTPUTS=" + directory + "/")
+	marker := []byte("WEIR_OUTPUTS=" + directory + "/")
 	// Repeat until nothing is found: a process takes a moment to die, and may fork meanwhile.
-	const attempts = 100
-	for range attempts {
+	const maxAttempts = 100
+	for range maxAttempts {
 		found := false
 		environments, _ := filepath.Glob("/proc/[0-9]*/environ") // fails only for an invalid pattern
 		for _, path := range environments {
 			// The read fails for processes that have exited or belong to other users.
 			environment, _ := os.ReadFile(path)
-			if !bytes.HasPrefix(environment, mark) && !bytes.Contains(environment, append([]byte{0}, mark...)) {
+			if !bytes.HasPrefix(environment, marker) && !bytes.Contains(environment, append([]byte{0}, marker...)) {
 				continue
 			}
 			if pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path))); err == nil && unix.Kill(pid, unix.SIGKILL) == nil {
@@ -97,44 +97,44 @@ func privateMemory(fields [][]byte) uint64 {
 const memoryInterval = 500 * time.Millisecond
 
 // watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
-func (p *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
+func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	ticks := time.Tick(memoryInterval)
 	var kills uint64 // machine-wide count, used only without a cgroup
-	if p.group == nil {
+	if c.group == nil {
 		kills = oomKills()
 	}
 	programs := make(forkedPrograms)
 	defer func() { use.forkedSeconds = programs.cpuSeconds() }()
 	for {
-		use.limit = p.memory.Load()
+		use.limit = c.memory.Load()
 		select {
 		case <-stop:
-			if p.group == nil {
+			if c.group == nil {
 				// An OOM kill since the last sample is attributed to this process if it died of SIGKILL.
-				use.exceeded, use.machine = oomKills() > kills, true
+				use.oomKilled, use.machine = oomKills() > kills, true
 				return use
 			}
 			var limited bool
-			use.exceeded, limited = p.group.OutOfMemory()
-			use.certain, use.machine = true, !limited
+			use.oomKilled, limited = c.group.OutOfMemory()
+			use.attributed, use.machine = true, !limited
 			return use
 		case <-ticks:
 			kills = oomKills()
 		}
-		used := treeMemory(p.PID()) + programs.sample(p.forkServer.PID(), p.PID())
+		used := treeMemory(c.PID()) + programs.sample(c.forkServer.PID(), c.PID())
 		use.peak = max(use.peak, used)
-		if p.group != nil {
-			if killed, _ := p.group.OutOfMemory(); killed {
+		if c.group != nil {
+			if killed, _ := c.group.OutOfMemory(); killed {
 				// The kernel may have killed only one process, and the others could mistake that for the end of their
 				// input.
-				p.Signal(unix.SIGKILL)
+				c.Signal(unix.SIGKILL)
 			}
 			continue
 		}
 		// An address space limit would not work: a Go program reserves far more than it touches.
 		if use.limit > 0 && used > use.limit+use.limit/4 {
-			p.Signal(unix.SIGKILL)
-			use.exceeded, use.certain = true, true
+			c.Signal(unix.SIGKILL)
+			use.oomKilled, use.attributed = true, true
 			return use
 		}
 	}
@@ -164,8 +164,8 @@ func treeMemory(pid int) uint64 {
 
 // oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.
 func oomKills() uint64 {
-	statistics, _ := os.ReadFile("/proc/vmstat")
-	_, rest, _ := bytes.Cut(statistics, []byte("\noom_kill "))
+	vmstat, _ := os.ReadFile("/proc/vmstat")
+	_, rest, _ := bytes.Cut(vmstat, []byte("\noom_kill "))
 	number, _, _ := bytes.Cut(rest, []byte("\n"))
 	kills, _ := strconv.ParseUint(string(number), 10, 64)
 	return kills

@@ -80,7 +80,7 @@ func AddressKey(taskID string) string {
 
 // AwaitAddress polls the blob store until an address is published at key.
 func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
-	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
+	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
 		content, err := n.Store.Get(ctx, key, maxAddressBytes)
 		if err == nil {
 			return string(content), nil
@@ -88,7 +88,7 @@ func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
 		if !errors.Is(err, blob.ErrNotFound) && ctx.Err() == nil {
 			n.Logger.Debug("the address of process 0 is not known yet", "key", key, "error", err)
 		}
-		if !wait.Sleep(ctx, pause) {
+		if !wait.Sleep(ctx, backoff) {
 			return "", context.Cause(ctx)
 		}
 	}
@@ -97,20 +97,20 @@ func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
 // gangEnvironment returns a process's rank variables: those of torch.distributed, which DeepSpeed, Accelerate and
 // Lightning also use; the defaults of torchrun, which treats each process as a node; and those of JAX.
 func gangEnvironment(gang *weirv1.GangPlace, host, port string, gpus uint32, shared bool) []string {
-	number := func(v uint32) string { return strconv.FormatUint(uint64(v), 10) }
-	rank, size, local := number(gang.GetRank()), number(gang.GetSize()), number(gang.GetLocalRank())
+	format := func(v uint32) string { return strconv.FormatUint(uint64(v), 10) }
+	rank, size, localRank := format(gang.GetRank()), format(gang.GetSize()), format(gang.GetLocalRank())
 	environment := []string{
-		"RANK=" + rank, "WORLD_SIZE=" + size, "LOCAL_RANK=" + local, "LOCAL_WORLD_SIZE=" + number(gang.GetLocalSize()),
-		"GROUP_RANK=" + number(gang.GetNodeRank()), "GROUP_WORLD_SIZE=" + number(gang.GetNodes()), "NODE_RANK=" + number(gang.GetNodeRank()),
+		"RANK=" + rank, "WORLD_SIZE=" + size, "LOCAL_RANK=" + localRank, "LOCAL_WORLD_SIZE=" + format(gang.GetLocalSize()),
+		"GROUP_RANK=" + format(gang.GetNodeRank()), "GROUP_WORLD_SIZE=" + format(gang.GetNodes()), "NODE_RANK=" + format(gang.GetNodeRank()),
 		"MASTER_ADDR=" + host, "MASTER_PORT=" + port,
 		"PET_NNODES=" + size, "PET_NODE_RANK=" + rank, "PET_MASTER_ADDR=" + host, "PET_MASTER_PORT=" + port,
 		"JAX_COORDINATOR_ADDRESS=" + net.JoinHostPort(host, port), "JAX_NUM_PROCESSES=" + size, "JAX_PROCESS_ID=" + rank,
 	}
 	if gpus > 1 {
-		environment = append(environment, "PET_NPROC_PER_NODE="+number(gpus))
+		environment = append(environment, "PET_NPROC_PER_NODE="+format(gpus))
 	}
 	if shared { // JAX would otherwise use every visible GPU.
-		environment = append(environment, "JAX_LOCAL_DEVICE_IDS="+local)
+		environment = append(environment, "JAX_LOCAL_DEVICE_IDS="+localRank)
 	}
 	return environment
 }
@@ -133,18 +133,18 @@ func elasticEnvironment(spec *weirv1.TaskSpec) []string {
 // interfaceEnvironment points the communication libraries to the network interface of this node. By default Gloo uses
 // the address of the host name, which is often a loopback address, and NCCL the first interface, which may be a bridge.
 // A choice in the base environment or in ncclConf, the contents of /etc/nccl.conf, takes precedence.
-func interfaceEnvironment(device string, base []string, ncclConf string) (environment []string) {
-	if device == "" {
+func interfaceEnvironment(iface string, base []string, ncclConf string) (environment []string) {
+	if iface == "" {
 		return nil
 	}
 	for _, name := range []string{"GLOO_SOCKET_IFNAME", "TP_SOCKET_IFNAME"} {
 		if !taskenv.Has(base, name) {
-			environment = append(environment, name+"="+device)
+			environment = append(environment, name+"="+iface)
 		}
 	}
 	const nccl = "NCCL_SOCKET_IFNAME"
 	if !taskenv.Has(base, nccl) && !taskenv.Has(base, "NCCL_CONF_FILE") && !taskenv.Has(strings.Split(ncclConf, "\n"), nccl) {
-		environment = append(environment, nccl+"=="+device) // Without the second "=" it is a prefix: eth1 matches eth10.
+		environment = append(environment, nccl+"=="+iface) // Without the second "=" it is a prefix: eth1 matches eth10.
 	}
 	return environment
 }
@@ -156,11 +156,11 @@ func interfaceOf(host string) string {
 		return ""
 	}
 	interfaces, _ := net.Interfaces() // on failure, the libraries use their defaults
-	for _, device := range interfaces {
-		own, _ := device.Addrs()
-		for _, address := range own {
+	for _, iface := range interfaces {
+		addrs, _ := iface.Addrs()
+		for _, address := range addrs {
 			if network, ok := address.(*net.IPNet); ok && slices.Contains(addresses, network.IP.String()) {
-				return device.Name
+				return iface.Name
 			}
 		}
 	}

@@ -37,13 +37,13 @@ type Task struct {
 // Tracker tracks the scratch space of a node's running tasks. The zero value is ready for concurrent use.
 type Tracker struct {
 	mu    sync.Mutex // guards tasks and their mutable fields
-	tasks map[*tracked]bool
+	tasks map[*trackedTask]bool
 }
 
-type tracked struct {
+type trackedTask struct {
 	Task
-	// shared is set once another task has had the same home, which then no longer counts toward the limit.
-	shared bool
+	// sharesHome is set once another task has had the same home, which then no longer counts toward the limit.
+	sharesHome bool
 	// reason is why the task was killed.
 	reason string
 }
@@ -51,58 +51,58 @@ type tracked struct {
 // Track watches a task until finish is called, after its exit. finish takes a last sample, and returns why the task
 // must count as failed, or "".
 func (t *Tracker) Track(task Task) (finish func() (reason string)) {
-	own := &tracked{Task: task}
+	entry := &trackedTask{Task: task}
 	t.mu.Lock()
 	if t.tasks == nil {
-		t.tasks = make(map[*tracked]bool)
+		t.tasks = make(map[*trackedTask]bool)
 	}
 	for other := range t.tasks {
 		if task.Home != "" && other.Home == task.Home {
-			own.shared, other.shared = true, true
+			entry.sharesHome, other.sharesHome = true, true
 		}
 	}
-	t.tasks[own] = true
+	t.tasks[entry] = true
 	t.mu.Unlock()
 
 	stop := make(chan struct{})
-	var sampling sync.WaitGroup
+	var wg sync.WaitGroup
 	if task.LimitBytes > 0 {
-		sampling.Go(func() { t.enforce(own, stop) })
+		wg.Go(func() { t.enforce(entry, stop) })
 	}
 	return func() string {
 		close(stop)
-		sampling.Wait()
+		wg.Wait()
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		delete(t.tasks, own)
-		return own.reason
+		delete(t.tasks, entry)
+		return entry.reason
 	}
 }
 
 // enforce samples a task until it exceeds its limit, or until one sample after stop is closed.
-func (t *Tracker) enforce(task *tracked, stop <-chan struct{}) {
-	for pause, last := minInterval, false; !last; {
+func (t *Tracker) enforce(task *trackedTask, stop <-chan struct{}) {
+	for interval, last := minInterval, false; !last; {
 		select {
 		case <-stop:
 			last = true
-		case <-time.After(pause):
+		case <-time.After(interval):
 		}
-		began := time.Now()
+		start := time.Now()
 		t.mu.Lock()
 		home, runTmp := task.Home, task.RunTmp
-		if task.shared {
+		if task.sharesHome {
 			home, runTmp = "", ""
 		}
 		t.mu.Unlock()
 		if used := usage(task.Dir) + usage(task.Tmp) + usage(home) + usage(runTmp); used > task.LimitBytes {
-			t.kill(task, fmt.Sprintf("exceeded its disk limit: it used %s of %s; raise resources.disk", mebibytes(used), mebibytes(task.LimitBytes)))
+			t.kill(task, fmt.Sprintf("exceeded its disk limit: it used %s of %s; raise resources.disk", formatMiB(used), formatMiB(task.LimitBytes)))
 			return
 		}
-		pause = max(minInterval, pauseFactor*time.Since(began))
+		interval = max(minInterval, pauseFactor*time.Since(start))
 	}
 }
 
-func (t *Tracker) kill(task *tracked, reason string) {
+func (t *Tracker) kill(task *trackedTask, reason string) {
 	t.mu.Lock()
 	task.reason = cmp.Or(task.reason, reason)
 	t.mu.Unlock()
@@ -112,7 +112,7 @@ func (t *Tracker) kill(task *tracked, reason string) {
 // Evict kills the task with the most scratch data on a full disk of which diskUsedBytes are in use. It kills nothing
 // unless tasks hold at least half of that: otherwise something else has filled the disk, and would fill it again.
 func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
-	var tasks []*tracked
+	var tasks []*trackedTask
 	t.mu.Lock()
 	for task := range t.tasks {
 		if task.reason != "" { // Its space is about to be freed.
@@ -123,24 +123,24 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 	}
 	t.mu.Unlock()
 
-	var victim *tracked
-	var most, total uint64
+	var victim *trackedTask
+	var largest, total uint64
 	homes := make(map[string]uint64)
 	for _, task := range tasks {
 		if _, known := homes[task.Home]; !known {
 			homes[task.Home] = usage(task.Home) + usage(task.RunTmp)
 			total += homes[task.Home]
 		}
-		own := usage(task.Dir) + usage(task.Tmp)
-		total += own
-		if used := own + homes[task.Home]; used > most {
-			victim, most = task, used
+		taskBytes := usage(task.Dir) + usage(task.Tmp)
+		total += taskBytes
+		if used := taskBytes + homes[task.Home]; used > largest {
+			victim, largest = task, used
 		}
 	}
 	if victim == nil || total < diskUsedBytes/2 {
 		return false
 	}
-	t.kill(victim, fmt.Sprintf("was evicted: its node's disk stayed full, and this task used the most scratch space (%s); write less data, or use a node with a larger disk", mebibytes(most)))
+	t.kill(victim, fmt.Sprintf("was evicted: its node's disk stayed full, and this task used the most scratch space (%s); write less data, or use a node with a larger disk", formatMiB(largest)))
 	return true
 }
 
@@ -150,7 +150,7 @@ func usage(dir string) (bytes uint64) {
 	if dir == "" {
 		return 0
 	}
-	linked := make(map[uint64]bool)
+	seenInodes := make(map[uint64]bool)
 	_ = filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error { // The callback returns no error.
 		if err != nil {
 			return nil
@@ -161,10 +161,10 @@ func usage(dir string) (bytes uint64) {
 		}
 		stat := info.Sys().(*syscall.Stat_t)
 		if stat.Nlink > 1 && !entry.IsDir() {
-			if linked[stat.Ino] {
+			if seenInodes[stat.Ino] {
 				return nil
 			}
-			linked[stat.Ino] = true
+			seenInodes[stat.Ino] = true
 		}
 		bytes += uint64(stat.Blocks) * 512
 		return nil
@@ -172,4 +172,4 @@ func usage(dir string) (bytes uint64) {
 	return bytes
 }
 
-func mebibytes(bytes uint64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
+func formatMiB(bytes uint64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }

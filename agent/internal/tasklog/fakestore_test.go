@@ -26,32 +26,32 @@ func newFakeStore() *fakeStore {
 	return &fakeStore{objects: make(map[string][]byte)}
 }
 
-func (m *fakeStore) Put(_ context.Context, key string, content []byte) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.failure != nil {
-		return m.failure
+func (s *fakeStore) Put(_ context.Context, key string, content []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failure != nil {
+		return s.failure
 	}
-	m.objects[key] = append([]byte(nil), content...)
+	s.objects[key] = append([]byte(nil), content...)
 	return nil
 }
 
-func (m *fakeStore) fail(err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.failure = err
+func (s *fakeStore) fail(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failure = err
 }
 
 // logLines returns a task's log, with each line as "stream: text".
-func (m *fakeStore) logLines(id string) []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (s *fakeStore) logLines(id string) []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var lines []string
-	for _, key := range slices.Sorted(maps.Keys(m.objects)) {
+	for _, key := range slices.Sorted(maps.Keys(s.objects)) {
 		if !strings.HasPrefix(key, "logs/"+id+"/") {
 			continue
 		}
-		for line := range strings.Lines(string(m.objects[key])) {
+		for line := range strings.Lines(string(s.objects[key])) {
 			var l struct {
 				T    time.Time
 				S, M string

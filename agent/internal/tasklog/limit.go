@@ -24,7 +24,7 @@ type logLimit struct {
 	limitBytes           int64
 	headBytes, tailBytes int64 // what is left for the head, and the size of the tail
 
-	reached      time.Time // when the head was full; zero before
+	reachedAt    time.Time // when the head was full; zero before
 	tail         []logLine // oldest first
 	tailUsed     int64     // lower bound of the encoded size of tail
 	droppedLines int64
@@ -32,7 +32,7 @@ type logLimit struct {
 }
 
 type logLine struct {
-	at           time.Time
+	time         time.Time
 	stream, text string
 }
 
@@ -51,12 +51,12 @@ func (l *logLimit) admit(line logLine) []byte {
 		return line.encode()
 	}
 	var notice []byte
-	if l.reached.IsZero() {
+	if l.reachedAt.IsZero() {
 		encoded := line.encode()
 		if l.headBytes -= int64(len(encoded)); l.headBytes >= 0 {
 			return encoded
 		}
-		l.reached = line.at
+		l.reachedAt = line.time
 		notice = l.notice("the log has reached its limit of %.4g MiB; its last lines will be stored when the task exits (to raise the limit, use 'weir agent --log-limit')",
 			float64(l.limitBytes)/(1<<20))
 	}
@@ -83,10 +83,10 @@ func (l *logLimit) finish() []byte {
 		return nil
 	}
 	var kept [][]byte // newest first
-	left := l.tailBytes
+	remaining := l.tailBytes
 	for _, line := range slices.Backward(l.tail) {
 		encoded := line.encode()
-		if left -= int64(len(encoded)); left < 0 {
+		if remaining -= int64(len(encoded)); remaining < 0 {
 			break
 		}
 		kept = append(kept, encoded)
@@ -103,5 +103,5 @@ func (l *logLimit) finish() []byte {
 
 // notice encodes a line of the agent. It has the time of the gap, so that it sorts between head and tail.
 func (l *logLimit) notice(format string, args ...any) []byte {
-	return logLine{l.reached, "stderr", "weir: " + fmt.Sprintf(format, args...)}.encode()
+	return logLine{l.reachedAt, "stderr", "weir: " + fmt.Sprintf(format, args...)}.encode()
 }

@@ -219,7 +219,7 @@ func (l logLine) encode() []byte {
 		Time   time.Time `json:"t"`
 		Stream string    `json:"s"`
 		Text   string    `json:"m"`
-	}{l.at.UTC(), l.stream, l.text})
+	}{l.time.UTC(), l.stream, l.text})
 	if err != nil {
 		panic(fmt.Sprintf("agent: marshal a log line: %v", err)) // possible only after the year 9999
 	}

@@ -66,7 +66,7 @@ func TestLinesAreBatched(t *testing.T) {
 		s := Open(store, "logs/x", slog.New(slog.DiscardHandler), 0, 0, nil)
 		l := s.newLineWriter("stdout")
 		const lines = 10 * 600
-		began := time.Now()
+		start := time.Now()
 		for i := range lines {
 			fmt.Fprintln(l, i)
 			time.Sleep(100 * time.Millisecond)
@@ -78,8 +78,8 @@ func TestLinesAreBatched(t *testing.T) {
 		if got := len(store.logLines("x")); got != lines {
 			t.Errorf("%d lines are stored, want %d", got, lines)
 		}
-		if most := int(time.Since(began)/maxBatchDelay) + 250; len(store.objects) > most {
-			t.Errorf("ten minutes of output made %d chunks, want at most %d", len(store.objects), most)
+		if maxChunks := int(time.Since(start)/maxBatchDelay) + 250; len(store.objects) > maxChunks {
+			t.Errorf("ten minutes of output made %d chunks, want at most %d", len(store.objects), maxChunks)
 		}
 	})
 }
@@ -121,10 +121,10 @@ func TestCloseTimesOutWhenStoreFails(t *testing.T) {
 		store.fail(errors.New("no route to host"))
 		s := Open(store, "logs/x", slog.New(slog.DiscardHandler), 0, 0, nil)
 		fmt.Fprintln(s.newLineWriter("stdout"), "last words")
-		began := time.Now()
+		start := time.Now()
 		s.Close()
-		if took := time.Since(began); took > closeTimeout {
-			t.Errorf("close took %v, want at most %v", took, closeTimeout)
+		if elapsed := time.Since(start); elapsed > closeTimeout {
+			t.Errorf("close took %v, want at most %v", elapsed, closeTimeout)
 		}
 	})
 }

@@ -29,9 +29,9 @@ type position struct {
 // tailer copies the output file of a detached process to its task log. It saves its position, so the next agent does
 // not upload the same lines again.
 type tailer struct {
-	path    string
-	shipper *Shipper
-	freed   int64 // disk space has been freed up to this offset
+	path        string
+	shipper     *Shipper
+	freedOffset int64 // disk space has been freed up to this offset
 }
 
 // Tail starts copying the output file at path to the log below prefix. It resumes at the position that an earlier
@@ -45,12 +45,12 @@ func Tail(store blob.Store, prefix, path string, logger *slog.Logger) (stop func
 	}
 	t.shipper = Open(store, prefix, logger, 0, from.Chunk, t.commit)
 	lines := t.shipper.newLineWriter("stderr")
-	stopping := make(chan struct{})
-	var reading sync.WaitGroup
-	reading.Go(func() { t.follow(lines, from.Offset, stopping) })
+	stopCh := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() { t.follow(lines, from.Offset, stopCh) })
 	return func(exited bool) {
-		close(stopping)
-		reading.Wait()
+		close(stopCh)
+		wg.Wait()
 		if exited {
 			lines.finish()
 		}
@@ -63,9 +63,9 @@ func (t *tailer) commit(chunk int, offset int64) {
 	if content, err := json.Marshal(position{chunk, offset}); err == nil {
 		_ = os.WriteFile(t.path+".mark", content, 0o600) // on failure, the next agent repeats lines
 	}
-	if offset-t.freed >= punchBytes {
+	if offset-t.freedOffset >= punchBytes {
 		punchHole(t.path, offset)
-		t.freed = offset
+		t.freedOffset = offset
 	}
 }
 

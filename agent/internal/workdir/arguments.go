@@ -20,11 +20,11 @@ import (
 // store.
 type argument string
 
-func (m *argument) UnmarshalJSON(value []byte) error {
+func (a *argument) UnmarshalJSON(value []byte) error {
 	if value[0] == '"' {
-		return json.Unmarshal(value, (*string)(m))
+		return json.Unmarshal(value, (*string)(a))
 	}
-	*m = argument(value)
+	*a = argument(value)
 	return nil
 }
 

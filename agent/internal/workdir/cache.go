@@ -111,22 +111,22 @@ func (c *Cache) download(ctx context.Context, f cas.File, path string) error {
 		return err
 	}
 	defer os.RemoveAll(tempDir) // leftovers are evicted with the entry
-	fetched := filepath.Join(tempDir, f.Name)
-	if err := c.Objects.Fetch(ctx, f, fetched); err != nil {
+	tempPath := filepath.Join(tempDir, f.Name)
+	if err := c.Objects.Fetch(ctx, f, tempPath); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(path); err != nil { // a modified copy
 		return err
 	}
-	return os.Rename(fetched, path)
+	return os.Rename(tempPath, path)
 }
 
 // evictFor evicts unpinned entries, least recently used first, until f fits.
 func (c *Cache) evictFor(f cas.File) error {
 	type entry struct {
-		path  string
-		bytes int64
-		used  time.Time
+		path     string
+		bytes    int64
+		lastUsed time.Time
 	}
 	var entries []entry
 	total := int64(0)
@@ -139,7 +139,7 @@ func (c *Cache) evictFor(f cas.File) error {
 		if err != nil || dir.Name() == f.Digest {
 			continue
 		}
-		e := entry{path: filepath.Join(c.Dir, dir.Name()), used: info.ModTime()}
+		e := entry{path: filepath.Join(c.Dir, dir.Name()), lastUsed: info.ModTime()}
 		_ = filepath.WalkDir(e.path, func(_ string, found fs.DirEntry, err error) error {
 			if err == nil { // otherwise it is being deleted
 				if info, err := found.Info(); err == nil {
@@ -153,13 +153,13 @@ func (c *Cache) evictFor(f cas.File) error {
 	}
 	limit := c.MaxBytes
 	if limit <= 0 {
-		var space unix.Statfs_t
-		if err := unix.Statfs(c.Dir, &space); err != nil {
+		var stat unix.Statfs_t
+		if err := unix.Statfs(c.Dir, &stat); err != nil {
 			return err
 		}
-		limit = (int64(space.Bavail)*int64(space.Bsize) + total) / 2
+		limit = (int64(stat.Bavail)*int64(stat.Bsize) + total) / 2
 	}
-	slices.SortFunc(entries, func(m, b entry) int { return cmp.Or(m.used.Compare(b.used), cmp.Compare(m.path, b.path)) })
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(a.lastUsed.Compare(b.lastUsed), cmp.Compare(a.path, b.path)) })
 	for _, e := range entries {
 		if total+f.Bytes <= limit {
 			return nil

@@ -23,7 +23,7 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 	if values["notes"] != "" && json.Unmarshal([]byte(values["notes"]), &notes) != nil {
 		return nil // the command uses this output for something else
 	}
-	existing := len(notes)
+	numNotes := len(notes)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		var path string
 		if w.Cwd == "" || json.Unmarshal([]byte(values[name]), &path) != nil || path == "" || w.files[name] != "" {
@@ -43,17 +43,17 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 			notes = append(notes, fmt.Sprintf("output %s refers to %s, which was deleted with the command's work directory; to pass the file to later steps, add 'files: {%s: %s}' to the step", name, path, name, relative))
 		}
 	}
-	if written := w.writtenFiles(); len(notes) == existing && len(w.files) == 0 && len(written) > 0 {
+	if written := w.writtenFiles(); len(notes) == numNotes && len(w.files) == 0 && len(written) > 0 {
 		names := strings.Join(written[:min(len(written), maxListedFiles)], ", ")
-		if more := len(written) - maxListedFiles; more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
+		if omitted := len(written) - maxListedFiles; omitted > 0 {
+			names += fmt.Sprintf(" and %d more", omitted)
 		}
 		notes = append(notes, fmt.Sprintf("the command's work directory was deleted, including %s; to pass a file to later steps, list it in the step's 'files' setting; to keep it on the node, write it to an absolute path", names))
 	}
 	if w.Warning != "" {
 		notes = append(notes, w.Warning)
 	}
-	if len(notes) == existing {
+	if len(notes) == numNotes {
 		return nil
 	}
 	encoded, err := json.Marshal(notes)
@@ -65,8 +65,8 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 
 // fileStamp detects whether a file was modified.
 type fileStamp struct {
-	size     int64
-	modified time.Time
+	size    int64
+	modTime time.Time
 }
 
 // stampFiles returns the stamps of the files below dir by relative path. It skips hidden files and Python's bytecode
@@ -96,9 +96,9 @@ func (w *Dir) writtenFiles() (names []string) {
 	if w.Cwd == "" {
 		return nil
 	}
-	now := stampFiles(w.Cwd)
-	for _, name := range slices.Sorted(maps.Keys(now)) {
-		if before, ok := w.initial[name]; !ok || before != now[name] {
+	current := stampFiles(w.Cwd)
+	for _, name := range slices.Sorted(maps.Keys(current)) {
+		if old, ok := w.initialStamps[name]; !ok || old != current[name] {
 			names = append(names, name)
 		}
 	}

@@ -21,14 +21,14 @@ type rewriter struct {
 	spec  *weirv1.TaskSpec
 	dir   string // holds the directories of symbolic links
 	stage func(cas.File) (string, error)
-	// readable reports whether the command may read a local path.
-	readable func(string) bool
-	paths    []string          // candidates for replacement, longest first
-	known    map[string]string // caches their replacements
+	// canRead reports whether the command may read a local path.
+	canRead func(string) bool
+	paths   []string          // candidates for replacement, longest first
+	known   map[string]string // caches their replacements
 }
 
-func newRewriter(spec *weirv1.TaskSpec, dir string, stage func(cas.File) (string, error), readable func(string) bool) *rewriter {
-	r := &rewriter{spec: spec, dir: dir, stage: stage, readable: readable, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
+func newRewriter(spec *weirv1.TaskSpec, dir string, stage func(cas.File) (string, error), canRead func(string) bool) *rewriter {
+	r := &rewriter{spec: spec, dir: dir, stage: stage, canRead: canRead, paths: slices.Clone(spec.GetInputPaths()), known: make(map[string]string)}
 	slices.SortFunc(r.paths, func(m, b string) int { return cmp.Or(cmp.Compare(len(b), len(m)), cmp.Compare(m, b)) })
 	return r
 }
@@ -89,7 +89,7 @@ func (r *rewriter) localize(path string) (string, error) {
 
 // inPlace reports whether a file can be read where it was submitted.
 func (r *rewriter) inPlace(file *weirv1.InputFile) bool {
-	return source.InPlace(file) && r.readable(file.GetPath())
+	return source.InPlace(file) && r.canRead(file.GetPath())
 }
 
 // fetch returns a local path that has the file's submitted contents.
@@ -103,7 +103,7 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 		})
 	}
 	info, err := os.Stat(file.GetPath())
-	if err == nil && !r.readable(file.GetPath()) {
+	if err == nil && !r.canRead(file.GetPath()) {
 		err = fs.ErrPermission
 	}
 	if err != nil {
@@ -120,24 +120,24 @@ func (r *rewriter) fetch(file *weirv1.InputFile) (string, error) {
 // linkFiles creates a directory of symbolic links to the files that a directory or glob matched, and returns the
 // equivalent of path in it.
 func (r *rewriter) linkFiles(path string, files []*weirv1.InputFile) (string, error) {
-	top := path // becomes the common directory of the files
+	commonDir := path // becomes the common directory of the files
 	if !slices.ContainsFunc(files, func(f *weirv1.InputFile) bool { return filepath.Dir(f.GetPath()) == filepath.Clean(path) }) {
-		for strings.ContainsAny(top, `*?[\`) {
-			top = filepath.Dir(top)
+		for strings.ContainsAny(commonDir, `*?[\`) {
+			commonDir = filepath.Dir(commonDir)
 		}
 	}
-	dir := filepath.Join(r.dir, fmt.Sprint(len(r.known)), filepath.Base(top))
+	dir := filepath.Join(r.dir, fmt.Sprint(len(r.known)), filepath.Base(commonDir))
 	for _, file := range files {
 		local, err := r.fetch(file)
 		if err != nil {
 			return "", err
 		}
-		name, err := filepath.Rel(top, file.GetPath())
+		name, err := filepath.Rel(commonDir, file.GetPath())
 		if err != nil {
 			return "", err
 		}
 		if !filepath.IsLocal(name) { // The agent would create the link outside the work directory.
-			return "", fmt.Errorf("%s: the file is outside %s; write its path without '..'", file.GetPath(), top)
+			return "", fmt.Errorf("%s: the file is outside %s; write its path without '..'", file.GetPath(), commonDir)
 		}
 		link := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(link), 0o755); err != nil {
@@ -147,5 +147,5 @@ func (r *rewriter) linkFiles(path string, files []*weirv1.InputFile) (string, er
 			return "", err
 		}
 	}
-	return dir + strings.TrimPrefix(path, filepath.Clean(top)), nil
+	return dir + strings.TrimPrefix(path, filepath.Clean(commonDir)), nil
 }

@@ -47,8 +47,8 @@ type Dir struct {
 	outputs outputsFile
 	// files maps the name of each file output to its path.
 	files map[string]string
-	// initial has the stamps of the files in Cwd before the command starts.
-	initial map[string]fileStamp
+	// initialStamps has the stamps of the files in Cwd before the command starts.
+	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
 	staged map[cas.File]string
 	// Warning is added to the step's notes if the command succeeds.
@@ -97,7 +97,7 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 		return m.stage(ctx, f, w)
 	}
 	private := m.Private()
-	readable := func(path string) bool { return !private.Contains(path) && w.User.CanRead(path) }
+	canRead := func(path string) bool { return !private.Contains(path) && w.User.CanRead(path) }
 	settings, err := cas.Localize(spec.GetConfig(), stage)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	if err := json.Unmarshal([]byte(settings), &config); err != nil {
 		return nil, fmt.Errorf("invalid command settings: %w", err)
 	}
-	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, readable)
+	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, canRead)
 	spec.Command, spec.Environment = nil, make(map[string]string)
 	for _, value := range config.Command {
 		word, err := paths.rewrite(string(value))
@@ -144,7 +144,7 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	if err := w.writeValueFiles(config.ValueFiles, paths); err != nil {
 		return nil, err
 	}
-	w.initial = stampFiles(w.Cwd)
+	w.initialStamps = stampFiles(w.Cwd)
 	return spec, nil
 }
 

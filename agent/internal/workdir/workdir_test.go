@@ -56,32 +56,32 @@ func commandSpec(t *testing.T, config map[string]any) *weirv1.TaskSpec {
 // A run uses its files as they were submitted, even if they have been changed or deleted since.
 func TestCommandsSeeInputsAsSubmitted(t *testing.T) {
 	m, dir := newManager(t), t.TempDir()
-	same := writeInput(t, filepath.Join(dir, "same.csv"), "same")
+	unchanged := writeInput(t, filepath.Join(dir, "same.csv"), "same")
 	changed := writeInput(t, filepath.Join(dir, "parts/1.csv"), "as submitted")
-	gone := writeInput(t, filepath.Join(dir, "parts/2.csv"), "gone")
+	deleted := writeInput(t, filepath.Join(dir, "parts/2.csv"), "gone")
 	for _, content := range []string{"as submitted", "gone"} {
 		if _, err := cas.New(m.Store).Put(t.Context(), []byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	changed.Stored, gone.Stored = true, true
+	changed.Stored, deleted.Stored = true, true
 	writeInput(t, changed.Path, "another version")
-	if err := os.Remove(gone.Path); err != nil {
+	if err := os.Remove(deleted.Path); err != nil {
 		t.Fatal(err)
 	}
 	glob := filepath.Join(dir, "parts/*.csv")
 	spec := commandSpec(t, map[string]any{
-		"command":     []string{"cat", same.Path, "--from=" + changed.Path + ",x", changed.Path + ".old", glob},
-		"environment": map[string]string{"GONE": gone.Path},
+		"command":     []string{"cat", unchanged.Path, "--from=" + changed.Path + ",x", changed.Path + ".old", glob},
+		"environment": map[string]string{"GONE": deleted.Path},
 	})
-	spec.Files, spec.InputPaths = []*weirv1.InputFile{same, changed, gone}, []string{same.Path, changed.Path, gone.Path, glob}
+	spec.Files, spec.InputPaths = []*weirv1.InputFile{unchanged, changed, deleted}, []string{unchanged.Path, changed.Path, deleted.Path, glob}
 	w := new(Dir)
 	defer w.Remove()
 	resolved, err := m.Prepare(t.Context(), spec, w)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resolved.Command[1] != same.Path || resolved.Command[3] != changed.Path+".old" {
+	if resolved.Command[1] != unchanged.Path || resolved.Command[3] != changed.Path+".old" {
 		t.Errorf("an unchanged file and an unrelated path must not be rewritten: %q", resolved.Command)
 	}
 	read := func(path string) string {
@@ -217,15 +217,15 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 		}
 		return resolved.Command[1], resolved.Command[2]
 	}
-	check := func(who, dir, file string) {
+	check := func(label, dir, file string) {
 		t.Helper()
 		for _, path := range []string{filepath.Join(dir, "t.csv"), filepath.Join(dir, "link"), file} {
 			if content, err := os.ReadFile(path); err != nil || string(content) != "1,2\n" {
-				t.Errorf("%s reads %q, %v in %s", who, content, err, path)
+				t.Errorf("%s reads %q, %v in %s", label, content, err, path)
 			}
 		}
 		if entries, err := os.ReadDir(dir); err != nil || len(entries) != 3 {
-			t.Errorf("%s finds %v, %v", who, entries, err)
+			t.Errorf("%s finds %v, %v", label, entries, err)
 		}
 	}
 	dir1, file1 := prepare()
@@ -254,7 +254,7 @@ func TestStagedInputsArePrivateCopies(t *testing.T) {
 func TestCacheEvictsUnpinnedEntries(t *testing.T) {
 	m := newManager(t)
 	m.Cache.MaxBytes = 100_000
-	take := func(content string) (path string, release func(), err error) {
+	acquire := func(content string) (path string, release func(), err error) {
 		t.Helper()
 		ref, err := cas.New(m.Store).Put(t.Context(), []byte(content))
 		if err != nil {
@@ -262,31 +262,31 @@ func TestCacheEvictsUnpinnedEntries(t *testing.T) {
 		}
 		return m.Cache.acquire(t.Context(), cas.File{Name: "a", Bytes: ref.Bytes, Digest: ref.Digest})
 	}
-	used, release, err := take(strings.Repeat("1", 40_000))
+	used, release, err := acquire(strings.Repeat("1", 40_000))
 	if err != nil {
 		t.Fatal(err)
 	}
-	unused, unpin, err := take(strings.Repeat("2", 40_000))
+	unused, unpin, err := acquire(strings.Repeat("2", 40_000))
 	if err != nil {
 		t.Fatal(err)
 	}
 	unpin()
-	if _, unpin, err = take(strings.Repeat("3", 40_000)); err != nil {
+	if _, unpin, err = acquire(strings.Repeat("3", 40_000)); err != nil {
 		t.Fatal(err)
 	}
-	for path, kept := range map[string]bool{used: true, unused: false} {
-		if _, err := os.Stat(path); (err == nil) != kept {
+	for path, wantKept := range map[string]bool{used: true, unused: false} {
+		if _, err := os.Stat(path); (err == nil) != wantKept {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
-	if _, _, err := take(strings.Repeat("4", 40_000)); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, _, err := acquire(strings.Repeat("4", 40_000)); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("acquire from a full cache: %v", err)
 	}
 	release()
 	unpin()
 	// A modified entry is downloaded again.
 	writeInput(t, used, "changed")
-	path, release, err := take(strings.Repeat("1", 40_000))
+	path, release, err := acquire(strings.Repeat("1", 40_000))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -78,7 +78,7 @@ func (opts *loginOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	c, found := saved[args[0]]
 	if !found {
-		if c, err = parseLoginTarget(cmd, args[0]); err != nil {
+		if c, err = resolveLoginTarget(cmd, args[0]); err != nil {
 			return err
 		}
 	}
@@ -118,17 +118,18 @@ func printClusters(out io.Writer, saved map[string]login.Cluster) error {
 	}
 	rows := [][]string{{"", "CLUSTER", "ADDRESS"}}
 	for _, name := range slices.Sorted(maps.Keys(saved)) {
-		mark := ""
+		marker := ""
 		if name == current.Label() && len(current.Addresses) > 0 {
-			mark = "*"
+			marker = "*"
 		}
-		rows = append(rows, []string{mark, name, strings.Join(saved[name].Addresses, ", ")})
+		rows = append(rows, []string{marker, name, strings.Join(saved[name].Addresses, ", ")})
 	}
 	return output.Table(out, rows)
 }
 
-// parseLoginTarget returns the cluster that an argument of login names.
-func parseLoginTarget(cmd *cobra.Command, target string) (login.Cluster, error) {
+// resolveLoginTarget returns the cluster that an argument of login names. If the argument has no token, it obtains one
+// through the browser.
+func resolveLoginTarget(cmd *cobra.Command, target string) (login.Cluster, error) {
 	credential, hosts, hasCredential := strings.Cut(target, "@")
 	if !hasCredential {
 		credential, hosts = "", target

@@ -119,11 +119,11 @@ func loginCommandLine(ctx context.Context, client weirv1.ControlClient, c login.
 	return "weir login " + token + "@" + strings.Join(login.CoordinatorAddresses(c, cluster), ","), nil
 }
 
-func formatExpiry(at *timestamppb.Timestamp) string {
-	if at == nil {
+func formatExpiry(expiresAt *timestamppb.Timestamp) string {
+	if expiresAt == nil {
 		return "until revoked"
 	}
-	return "until " + at.AsTime().Local().Format("2 January 2006, 15:04")
+	return "until " + expiresAt.AsTime().Local().Format("2 January 2006, 15:04")
 }
 
 func listTokens(tokens []*weirv1.PersonToken, now time.Time) output.List {

@@ -245,7 +245,7 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 // openExistingStore opens a blob store. It returns nil for a local directory that does not exist, instead of creating
 // it.
 func openExistingStore(ctx context.Context, storage string) (blob.Store, error) {
-	if dir, local := blob.DirectoryOf(storage); local {
+	if dir, isLocal := blob.DirectoryOf(storage); isLocal {
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
 		}
@@ -302,9 +302,9 @@ func restoreSecret(file, directory string) (string, error) {
 func describeLosses(restored *coordinator.Restored) string {
 	var text strings.Builder
 	list := func(title string, items []string) {
-		const shown = 50
-		if more := len(items) - shown; more > 0 {
-			items = append(items[:shown:shown], fmt.Sprintf("and %d more", more))
+		const maxShown = 50
+		if omitted := len(items) - maxShown; omitted > 0 {
+			items = append(items[:maxShown:maxShown], fmt.Sprintf("and %d more", omitted))
 		}
 		if len(items) > 0 {
 			fmt.Fprintf(&text, "  %s: %s\n", title, strings.Join(items, ", "))

@@ -115,7 +115,7 @@ func existingAncestor(path string) string {
 }
 
 func checkDisk(directory string) finding {
-	const low = 5 << 30
+	const minFreeBytes = 5 << 30
 	var s unix.Statfs_t
 	dir := existingAncestor(directory)
 	if err := unix.Statfs(dir, &s); err != nil {
@@ -123,7 +123,7 @@ func checkDisk(directory string) finding {
 	}
 	free := s.Bavail * uint64(s.Bsize)
 	f := finding{"disk", "ok", fmt.Sprintf("%s free in %s", humanize.Bytes(free), dir)}
-	if free < low {
+	if free < minFreeBytes {
 		f.State, f.Detail = "warning", f.Detail+"; coordinators stop writing when the disk is full"
 	}
 	return f
@@ -132,8 +132,8 @@ func checkDisk(directory string) finding {
 // checkFsync measures the fsync latency, which every Raft commit waits for.
 func checkFsync(directory string) finding {
 	const (
-		writes = 50
-		slow   = 50 * time.Millisecond
+		numWrites     = 50
+		slowThreshold = 50 * time.Millisecond
 	)
 	file, err := os.CreateTemp(existingAncestor(directory), ".weir-doctor-")
 	if err != nil {
@@ -141,7 +141,7 @@ func checkFsync(directory string) finding {
 	}
 	defer os.Remove(file.Name())
 	defer file.Close()
-	times := make([]time.Duration, writes)
+	times := make([]time.Duration, numWrites)
 	block := make([]byte, 4096)
 	for i := range times {
 		start := time.Now()
@@ -154,8 +154,8 @@ func checkFsync(directory string) finding {
 		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
-	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", times[writes/2].Round(time.Microsecond), times[writes-1].Round(time.Microsecond), writes)}
-	if times[writes/2] > slow {
+	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond), numWrites)}
+	if times[numWrites/2] > slowThreshold {
 		f.State, f.Detail = "warning", f.Detail+"; this latency is added to every coordinator write"
 	}
 	return f
@@ -255,9 +255,9 @@ func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) 
 	err := login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		stream, err := client.ExamineCluster(ctx, &weirv1.ExamineClusterRequest{})
 		for err == nil {
-			var more *weirv1.ExamineClusterResponse
-			if more, err = stream.Recv(); err == nil {
-				findings = append(findings, more.GetFindings()...)
+			var page *weirv1.ExamineClusterResponse
+			if page, err = stream.Recv(); err == nil {
+				findings = append(findings, page.GetFindings()...)
 			}
 		}
 		if errors.Is(err, io.EOF) {

@@ -100,8 +100,8 @@ agent restarts.`,
 func labelNode(cmd *cobra.Command, args []string) error {
 	labels := make(map[string]string)
 	for _, text := range args[1:] {
-		name, value, given := strings.Cut(text, "=")
-		if !given {
+		name, value, hasValue := strings.Cut(text, "=")
+		if !hasValue {
 			var remove bool
 			if name, remove = strings.CutSuffix(text, "-"); !remove {
 				return exitcode.Usagef("invalid label %q; use NAME=VALUE, or NAME- to remove a label", text)
@@ -174,18 +174,18 @@ func awaitDrained(ctx context.Context, client weirv1.ControlClient, out io.Write
 		if err != nil {
 			return err
 		}
-		var left []string
+		var pending []string
 		for _, n := range cluster.GetNodes() {
 			if n.GetNode().GetName() == name {
 				for _, work := range n.GetWork() {
-					left = append(left, work.GetName())
+					pending = append(pending, work.GetName())
 				}
 			}
 		}
-		if len(left) == 0 {
+		if len(pending) == 0 {
 			return output.Printf(out, "%s is drained; you can stop its agent, or return it to service with 'weir node undrain %[1]s'\n", name)
 		}
-		if remaining := strings.Join(left, ", "); remaining != printed {
+		if remaining := strings.Join(pending, ", "); remaining != printed {
 			printed = remaining
 			if _, err := fmt.Fprintf(out, "still on %s: %s\n", name, remaining); err != nil {
 				return err
@@ -291,11 +291,11 @@ func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, clien
 // explainToken prints instructions for a join command. w is standard error, so that scripts can capture the command
 // alone.
 func explainToken(w io.Writer, role string, token *weirv1.CreateJoinTokenResponse) {
-	until := token.GetExpiresAt().AsTime().Local().Format("2 Jan 15:04")
+	expiry := token.GetExpiresAt().AsTime().Local().Format("2 Jan 15:04")
 	if role == state.RoleCoordinator {
-		fmt.Fprintf(w, "Run this on the new coordinator's machine. The token can be used once, until %s.\n", until)
+		fmt.Fprintf(w, "Run this on the new coordinator's machine. The token can be used once, until %s.\n", expiry)
 	} else {
-		fmt.Fprintf(w, "Run this on each machine that should join. The token is valid until %s.\n", until)
+		fmt.Fprintf(w, "Run this on each machine that should join. The token is valid until %s.\n", expiry)
 	}
 	fmt.Fprintln(w, "Weir hides the token from the process list, but sudo does not: use a root shell, or pass it in WEIR_JOIN.")
 	if host, _, err := net.SplitHostPort(token.GetCoordinators()[0]); err == nil && net.ParseIP(host).IsLoopback() {

@@ -73,8 +73,8 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
-	if more := len(response.GetShares()) - len(shown); more > 0 {
-		fmt.Fprintf(w, "and %d smaller entries; list them with --all\n", more)
+	if omitted := len(response.GetShares()) - len(shown); omitted > 0 {
+		fmt.Fprintf(w, "and %d smaller entries; list them with --all\n", omitted)
 	}
 	if err := printTeamUsage(w, response.GetTeams()); err != nil {
 		return err

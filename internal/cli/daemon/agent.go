@@ -76,7 +76,7 @@ running while the agent is down, and the agent reattaches to them when it restar
 	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
 	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
 	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
-	flags.BoolVar(&opts.quota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
+	flags.BoolVar(&opts.enforceQuota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
 	registerLimitFlags(flags, &opts.cfg)
 	opts.engines.register(flags)
@@ -90,7 +90,7 @@ type agentOptions struct {
 	taskPorts      string
 	servePort      int
 	metricsAddress string
-	quota          bool
+	enforceQuota   bool
 	cacheSize      uint64
 	startGateway   bool
 	sandboxed      bool
@@ -116,7 +116,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	var cgroups *agent.Cgroups
 	if opts.engines.name == "" {
-		if cgroups, err = openCgroups(opts.quota, cfg.Logger); err != nil {
+		if cgroups, err = openCgroups(opts.enforceQuota, cfg.Logger); err != nil {
 			return err
 		}
 		defer closeCgroups(cgroups, cfg.Logger)
@@ -174,9 +174,9 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	renewCtx, stopRenewing := context.WithCancel(ctx)
-	var renewing sync.WaitGroup
-	renewing.Go(func() { renew(renewCtx) })
-	defer renewing.Wait()
+	var renewWG sync.WaitGroup
+	renewWG.Go(func() { renew(renewCtx) })
+	defer renewWG.Wait()
 	defer stopRenewing()
 	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
@@ -230,15 +230,15 @@ func defaultServingDir(node, storage string) string {
 	return filepath.Join(bootstrap.StateDir(), "serving", hex.EncodeToString(digest[:6]))
 }
 
-// openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless quota
-// requires them.
-func openCgroups(quota bool, logger *slog.Logger) (*agent.Cgroups, error) {
-	cgroups, err := agent.OpenCgroups(quota)
+// openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless
+// enforceQuota requires them.
+func openCgroups(enforceQuota bool, logger *slog.Logger) (*agent.Cgroups, error) {
+	cgroups, err := agent.OpenCgroups(enforceQuota)
 	switch {
 	case err == nil:
 		logger.Info("each task runs in its own cgroup", "in", cgroups.String())
 		return cgroups, nil
-	case quota:
+	case enforceQuota:
 		return nil, fmt.Errorf("--cpu-quota: cgroups are unavailable: %w", err)
 	}
 	logger.Warn("cgroups are unavailable: "+NoCgroupsWarning, "error", err)

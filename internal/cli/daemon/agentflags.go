@@ -78,8 +78,8 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 		}
 		cfg.Resources.MemoryBytes = uint64(bytes)
 	}
-	visible, limited := os.LookupEnv("CUDA_VISIBLE_DEVICES")
-	found, warnings := agent.FindGPUs(os.DirFS("/"), agent.ListNVIDIA, visible, limited)
+	visible, visibleSet := os.LookupEnv("CUDA_VISIBLE_DEVICES")
+	found, warnings := agent.FindGPUs(os.DirFS("/"), agent.ListNVIDIA, visible, visibleSet)
 	if f.gpus != 0 {
 		cfg.DeviceWarnings = warnings
 	}
@@ -95,11 +95,11 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 	}
 	cfg.Labels = agent.NodeLabels(runtime.GOOS, runtime.GOARCH, found)
 	for _, text := range f.devices {
-		others, err := agent.ParseDevices(text)
+		devices, err := agent.ParseDevices(text)
 		if err != nil {
 			return exitcode.Usagef("--device: %w", err)
 		}
-		found = append(found, others...)
+		found = append(found, devices...)
 	}
 	for _, text := range f.labels {
 		name, value, _ := strings.Cut(text, "=")

@@ -103,12 +103,12 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	cfg.Development = os.Getenv(bootstrap.DevelopmentVariable) == "true"
 	cfg.Numerics, cfg.Version = kernel.Numerics, cmdline.CurrentVersion().Version
 	if cfg.Storage == "" {
-		absolute, err := filepath.Abs(cfg.Directory)
+		absDir, err := filepath.Abs(cfg.Directory)
 		if err != nil {
 			return err
 		}
 		var warning string
-		if cfg.Storage, warning = bootstrap.DefaultStorage(absolute, absolute); warning != "" {
+		if cfg.Storage, warning = bootstrap.DefaultStorage(absDir, absDir); warning != "" {
 			logger.Warn(warning)
 		}
 	} else if err := bootstrap.CheckStorageURL(cfg.Storage); err != nil {
@@ -141,11 +141,11 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	defer stop()
 	instructionsCtx, stopInstructions := context.WithCancel(ctx)
-	var instructions sync.WaitGroup
-	defer instructions.Wait()
+	var printWG sync.WaitGroup
+	defer printWG.Wait()
 	defer stopInstructions()
 	if created {
-		instructions.Go(func() { bootstrap.WriteInstructions(instructionsCtx, cfg, os.Stdout, logger) })
+		printWG.Go(func() { bootstrap.WriteInstructions(instructionsCtx, cfg, os.Stdout, logger) })
 	}
 	return c.Run(ctx)
 }

@@ -88,13 +88,13 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	opts.cfg.Cache = cmp.Or(opts.cfg.Cache, filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid())))
 	opts.cfg.Environment, opts.cfg.Version = os.Environ(), cmdline.CurrentVersion().Version
-	lost, err := agent.RunOrders(cmd.Context(), orders, store, opts.cfg)
+	lostExit, err := agent.RunOrders(cmd.Context(), orders, store, opts.cfg)
 	if err != nil {
 		agent.RejectOrders(orders, store, err, opts.cfg.Logger)
 		return err
 	}
-	if lost != nil && parts == 1 { // The cluster already has the reason. With several parts, a nonzero exit could make the engine kill the others.
-		return exitcode.Silent(max(int(lost.GetCode()), exitcode.Failed))
+	if lostExit != nil && parts == 1 { // The cluster already has the reason. With several parts, a nonzero exit could make the engine kill the others.
+		return exitcode.Silent(max(int(lostExit.GetCode()), exitcode.Failed))
 	}
 	return nil
 }
@@ -109,12 +109,12 @@ func newInstallCommand() *cobra.Command {
 				return err
 			}
 			defer program.Close() // read-only
-			copied, err := os.OpenFile(args[0], os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o755)
+			dst, err := os.OpenFile(args[0], os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o755)
 			if err != nil {
 				return err
 			}
-			_, err = io.Copy(copied, program)
-			return errors.Join(err, copied.Close())
+			_, err = io.Copy(dst, program)
+			return errors.Join(err, dst.Close())
 		},
 	}
 }
@@ -125,12 +125,12 @@ const messageKeyVariable = "WEIR_LETTERS_KEY"
 // readOrders returns the task orders in one part of a file, and the number of parts.
 func readOrders(input io.Reader, file string, part int) (orders []agent.Order, parts int, err error) {
 	if file != "-" {
-		opened, err := os.Open(file)
+		f, err := os.Open(file)
 		if err != nil {
 			return nil, 0, err
 		}
-		defer opened.Close() // read-only
-		input = opened
+		defer f.Close() // read-only
+		input = f
 	}
 	unpacked, err := engine.Unpack(input)
 	if err != nil {

@@ -51,12 +51,12 @@ func startTaskMetrics(ctx context.Context, logger *slog.Logger) (registry promet
 	}
 	// Recording outlives ctx, so that it includes the task's shutdown.
 	recordCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var recording sync.WaitGroup
-	recording.Go(func() { telemetry.Record(recordCtx, path, series, logger) })
+	var wg sync.WaitGroup
+	wg.Go(func() { telemetry.Record(recordCtx, path, series, logger) })
 	return series, func() {
 		stopServing()
 		cancel()
-		recording.Wait()
+		wg.Wait()
 	}
 }
 
@@ -71,8 +71,8 @@ type metricsAuthorizer struct {
 }
 
 type authResult struct {
-	err error
-	at  time.Time
+	err       error
+	checkedAt time.Time
 }
 
 const (
@@ -83,8 +83,8 @@ const (
 
 // newAgentGuard returns a guard that admits callers with at least the cluster-wide viewer role.
 func newAgentGuard(client *control.Client, keys *pki.Keyring, certificate func() *tls.Certificate) *telemetry.Guard {
-	w := &metricsAuthorizer{client: client, keys: keys, cache: make(map[[sha256.Size]byte]authResult)}
-	return &telemetry.Guard{May: w.authorize, Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	authorizer := &metricsAuthorizer{client: client, keys: keys, cache: make(map[[sha256.Size]byte]authResult)}
+	return &telemetry.Guard{May: authorizer.authorize, Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		if cert := certificate(); cert != nil {
 			return cert, nil
 		}
@@ -92,35 +92,35 @@ func newAgentGuard(client *control.Client, keys *pki.Keyring, certificate func()
 	}}
 }
 
-func (w *metricsAuthorizer) authorize(ctx context.Context, token string) error {
+func (a *metricsAuthorizer) authorize(ctx context.Context, token string) error {
 	key := sha256.Sum256([]byte(token))
-	w.mu.Lock()
-	last, known := w.cache[key]
-	w.mu.Unlock()
-	if known && time.Since(last.at) < authCacheTTL {
+	a.mu.Lock()
+	last, known := a.cache[key]
+	a.mu.Unlock()
+	if known && time.Since(last.checkedAt) < authCacheTTL {
 		return last.err
 	}
-	err, decided := w.verify(ctx, token)
-	if !decided {
+	err, definitive := a.verify(ctx, token)
+	if !definitive {
 		return err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.cache) >= maxAuthCacheEntries {
-		clear(w.cache)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.cache) >= maxAuthCacheEntries {
+		clear(a.cache)
 	}
-	w.cache[key] = authResult{err, time.Now()}
+	a.cache[key] = authResult{err, time.Now()}
 	return err
 }
 
-// verify checks a token with the coordinators. decided is false if none responded, in which case the result must not be
-// cached.
-func (w *metricsAuthorizer) verify(ctx context.Context, token string) (err error, decided bool) {
-	pins, err := w.keys.Pins()
+// verify checks a token with the coordinators. definitive is false if none responded, in which case the result must not
+// be cached.
+func (a *metricsAuthorizer) verify(ctx context.Context, token string) (err error, definitive bool) {
+	pins, err := a.keys.Pins()
 	if err != nil {
 		return err, false
 	}
-	client, err := control.New(control.Config{Addresses: w.client.Addresses(), Token: token, Keys: pki.NewKeyring(pins, nil)})
+	client, err := control.New(control.Config{Addresses: a.client.Addresses(), Token: token, Keys: pki.NewKeyring(pins, nil)})
 	if err != nil {
 		return err, false
 	}

@@ -99,12 +99,12 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	} else if role == "worker" {
 		faults.At(fault.WorkerStarted, fault.LatestVersion)
 	}
-	opened, err := bucket.Open(ctx, os.Getenv("WEIR_STORAGE"))
+	bucketStore, err := bucket.Open(ctx, os.Getenv("WEIR_STORAGE"))
 	if err != nil {
 		return fmt.Errorf("WEIR_STORAGE: %w", err)
 	}
-	defer opened.Close()
-	store := &blob.Watched{Store: inject.Store{Store: opened, Faults: faults}, URL: os.Getenv("WEIR_STORAGE")}
+	defer bucketStore.Close()
+	store := &blob.Watched{Store: inject.Store{Store: bucketStore, Faults: faults}, URL: os.Getenv("WEIR_STORAGE")}
 	hello := &weirv1.TaskHello{TaskId: id, Pid: uint32(os.Getpid()), CpuClass: kernel.Class(), Numerics: kernel.Numerics}
 	hello.Frames, hello.Copies = role == "serve", role != "serve"
 	var listener net.Listener
@@ -241,17 +241,17 @@ func runInSession(ctx context.Context, session *control.Session, work func(conte
 // ongoing failure is repeated, so that a new leader learns of it.
 func reportStoreErrors(ctx context.Context, store *blob.Watched, session *control.Session) {
 	const (
-		pollInterval = 500 * time.Millisecond
-		repeat       = 2 * time.Second
+		pollInterval   = 500 * time.Millisecond
+		repeatInterval = 2 * time.Second
 	)
 	ticks := time.Tick(pollInterval)
-	reported, at := "", time.Time{}
+	reported, reportedAt := "", time.Time{}
 	for wait.Tick(ctx, ticks) {
 		reason := store.BlockedReason()
-		if reason == reported && (reason == "" || time.Since(at) < repeat) {
+		if reason == reported && (reason == "" || time.Since(reportedAt) < repeatInterval) {
 			continue
 		}
-		reported, at = reason, time.Now()
+		reported, reportedAt = reason, time.Now()
 		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: reason}}})
 	}
 }

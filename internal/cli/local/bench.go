@@ -189,7 +189,7 @@ func (t *benchTable) printRow(row bench.Row) {
 		t.headerPrinted = true
 		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
 	}
-	fmt.Fprintf(t.out, layout, row.Name, significant(row.Value), significant(row.Reference), significant(row.Ratio), row.Unit, row.Conditions.Reference)
+	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference), formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
 }
 
 // printFooter prints the conditions that all rows share.
@@ -197,8 +197,8 @@ func (t *benchTable) printFooter(c bench.Conditions) error {
 	return output.Printf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
 }
 
-// significant formats a number with about three significant digits.
-func significant(value float64) string {
+// formatSignificant formats a number with about three significant digits.
+func formatSignificant(value float64) string {
 	switch {
 	case value >= 100:
 		return fmt.Sprintf("%.0f", value)

@@ -55,11 +55,11 @@ its files are deleted at the end.`,
 type quickstartOptions struct{ format output.Format }
 
 func (opts *quickstartOptions) run(cmd *cobra.Command, _ []string) error {
-	narration := cmd.OutOrStdout()
+	progressOut := cmd.OutOrStdout()
 	if opts.format != "text" {
-		narration = io.Discard
+		progressOut = io.Discard
 	}
-	result, err := quickstart(cmd.Context(), narration, cmdline.IsVerbose(cmd))
+	result, err := quickstart(cmd.Context(), progressOut, cmdline.IsVerbose(cmd))
 	if err != nil {
 		return err
 	}
@@ -238,10 +238,10 @@ type demoWatcher struct {
 }
 
 // Show implements runs.Watcher.
-func (v *demoWatcher) Show(run *weirv1.Run, progress []*weirv1.Progress, leaderless string) {
-	v.lines.Show(run, progress, leaderless)
-	v.recovery.observe(run, progress)
-	v.demo.recordContributions(progress)
+func (w *demoWatcher) Show(run *weirv1.Run, progress []*weirv1.Progress, leaderless string) {
+	w.lines.Show(run, progress, leaderless)
+	w.recovery.observe(run, progress)
+	w.demo.recordContributions(progress)
 }
 
 // recordContributions stores the latest contribution counts of the first, faulty run.
@@ -259,23 +259,23 @@ func (d *demo) recordContributions(progress []*weirv1.Progress) {
 
 // recoveryTimer measures from the loss of a process to the first progress under the next assignment.
 type recoveryTimer struct {
-	lost     time.Time
+	lostAt   time.Time
 	fence    uint64
 	duration time.Duration
 }
 
 func (r *recoveryTimer) observe(run *weirv1.Run, progress []*weirv1.Progress) {
 	for _, event := range run.GetEvents() {
-		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && r.lost.IsZero() {
-			r.lost, r.fence = event.GetTime().AsTime(), event.GetIndex()
+		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && r.lostAt.IsZero() {
+			r.lostAt, r.fence = event.GetTime().AsTime(), event.GetIndex()
 		}
 	}
-	if r.lost.IsZero() || r.duration > 0 {
+	if r.lostAt.IsZero() || r.duration > 0 {
 		return
 	}
 	for _, p := range progress {
 		if p.GetFence().GetIndex() > r.fence {
-			r.duration = time.Since(r.lost)
+			r.duration = time.Since(r.lostAt)
 		}
 	}
 }

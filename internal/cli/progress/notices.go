@@ -20,16 +20,16 @@ type Notice struct {
 // Notices selects the faults, recoveries, stragglers, preemptions and warnings among the events of a run, oldest first.
 // It omits routine scheduling, and the state changes that the run and its steps show anyway.
 func Notices(run *weirv1.Run) []Notice {
-	histories := make(map[string]*history)
+	histories := make(map[string]*stepHistory)
 	for _, step := range run.GetSteps() {
-		histories[step.GetName()] = &history{step: step}
+		histories[step.GetName()] = &stepHistory{step: step}
 	}
 	var notices []Notice
 	for i, event := range run.GetEvents() {
 		notice := Notice{Event: event, Text: strings.TrimPrefix(event.GetMessage(), event.GetStep()+" ")}
 		h := histories[event.GetStep()]
 		if h == nil {
-			h = new(history)
+			h = new(stepHistory)
 		}
 		keep := false
 		switch event.GetKind() {
@@ -41,9 +41,9 @@ func Notices(run *weirv1.Run) []Notice {
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			keep, h.lost = true, append(h.lost, parseTask(event.GetTaskId()))
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
-			notice.Text, notice.Recovery = h.started(event)
+			notice.Text, notice.Recovery = h.onStarted(event)
 		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
-			notice.Text, notice.Recovery = h.assigned(event)
+			notice.Text, notice.Recovery = h.onAssigned(event)
 		case weirv1.EventKind_EVENT_KIND_CHECKPOINT: // A damaged checkpoint makes the job fall back to an older one.
 			keep, h.checkpoint = h.checkpoint > 0 && event.GetVersion() <= h.checkpoint, event.GetVersion()
 		default:
@@ -76,13 +76,14 @@ func precedesStateChange(event *weirv1.Event, later []*weirv1.Event) bool {
 	return false
 }
 
-// history is the fault and checkpoint history of one step, accumulated from its events.
-type history struct {
+// stepHistory is the fault and checkpoint history of one step, accumulated from its events.
+type stepHistory struct {
 	step *weirv1.Step
 	// lost lists the tasks that failed since the last recovery.
 	lost []task
-	// checkpoint is the training step of the newest checkpoint, and restore that of the checkpoint last resumed from.
-	checkpoint, restore uint64
+	// checkpoint is the training step of the newest checkpoint, and restoredStep that of the checkpoint last resumed
+	// from.
+	checkpoint, restoredStep uint64
 }
 
 type task struct{ attempt, role, index string }
@@ -95,8 +96,8 @@ func parseTask(id string) task {
 	return task{parts[2], parts[3], parts[4]}
 }
 
-// started reports a recovery if a task replaces a lost one. A training job recovers with its next assignment instead.
-func (h *history) started(event *weirv1.Event) (text string, recovered bool) {
+// onStarted reports a recovery if a task replaces a lost one. A training job recovers with its next assignment instead.
+func (h *stepHistory) onStarted(event *weirv1.Event) (text string, recovered bool) {
 	started := parseTask(event.GetTaskId())
 	for i, lost := range h.lost {
 		if lost == started && !workflow.TraitsOf(h.step.GetOperator()).Trains {
@@ -107,10 +108,10 @@ func (h *history) started(event *weirv1.Event) (text string, recovered bool) {
 	return "", false
 }
 
-// assigned reports a recovery if an assignment is the first one after a fault.
-func (h *history) assigned(event *weirv1.Event) (text string, recovered bool) {
-	lost, rolledBack := h.lost, event.GetVersion() != h.restore
-	h.lost, h.restore = nil, event.GetVersion()
+// onAssigned reports a recovery if an assignment is the first one after a fault.
+func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bool) {
+	lost, rolledBack := h.lost, event.GetVersion() != h.restoredStep
+	h.lost, h.restoredStep = nil, event.GetVersion()
 	a := h.step.GetAssignment()
 	for _, task := range lost { // Without backup copies, the partitions of a failed server are lost.
 		rolledBack = rolledBack || task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1

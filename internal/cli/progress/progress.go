@@ -59,7 +59,7 @@ func Training(p *weirv1.Progress, eta time.Duration) string {
 		parts = append(parts, "ETA "+Duration(max(eta, 100*time.Millisecond).Round(100*time.Millisecond)))
 	}
 	if rate := p.GetExamplesPerSecond(); rate > 0 {
-		parts = append(parts, throughput(rate)+" examples/s")
+		parts = append(parts, formatThroughput(rate)+" examples/s")
 	}
 	parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))
 	if p.GetScoreName() != "" && p.GetBestScore() != p.GetScore() {
@@ -68,7 +68,7 @@ func Training(p *weirv1.Progress, eta time.Duration) string {
 	return strings.Join(parts, "  ")
 }
 
-func throughput(rate float64) string {
+func formatThroughput(rate float64) string {
 	switch {
 	case rate >= 999_500:
 		return fmt.Sprintf("%.1fM", rate/1e6)
@@ -83,15 +83,15 @@ func throughput(rate float64) string {
 // Bar draws the completed share of a training job.
 func Bar(p *weirv1.Progress) string {
 	const width = 8
-	full := int(min(p.GetVersion()*width/max(p.GetTotalVersions(), 1), width))
-	return strings.Repeat("█", full) + strings.Repeat("░", width-full)
+	filled := int(min(p.GetVersion()*width/max(p.GetTotalVersions(), 1), width))
+	return strings.Repeat("█", filled) + strings.Repeat("░", width-filled)
 }
 
 // Meter estimates the remaining time of one training job from successive progress reports.
 type Meter struct{ first, last sample }
 
 type sample struct {
-	at          time.Time
+	time        time.Time
 	step, fence uint64
 }
 
@@ -101,41 +101,41 @@ type sample struct {
 func (m *Meter) ETA(p *weirv1.Progress, elapsed time.Duration, now time.Time) time.Duration {
 	s := sample{now, p.GetVersion(), p.GetFence().GetIndex()}
 	switch {
-	case m.first.at.IsZero() || s.fence != m.last.fence || s.step < m.last.step:
+	case m.first.time.IsZero() || s.fence != m.last.fence || s.step < m.last.step:
 		m.first, m.last = s, s
 	case s.step > m.last.step:
 		m.last = s
 	}
-	left := float64(p.GetTotalVersions()) - float64(s.step)
+	remaining := float64(p.GetTotalVersions()) - float64(s.step)
 	switch {
-	case left <= 0:
+	case remaining <= 0:
 		return 0
 	case m.last.step > m.first.step:
-		return time.Duration(float64(m.last.at.Sub(m.first.at)) * left / float64(m.last.step-m.first.step))
+		return time.Duration(float64(m.last.time.Sub(m.first.time)) * remaining / float64(m.last.step-m.first.step))
 	case s.step*50 > p.GetTotalVersions(): // Before 2%, startup time dominates.
-		return time.Duration(float64(elapsed) * left / float64(s.step))
+		return time.Duration(float64(elapsed) * remaining / float64(s.step))
 	}
 	return 0
 }
 
 // Pacer limits the progress lines of one step where they cannot be redrawn, as in a CI log.
 type Pacer struct {
-	first, last time.Time
-	quarter     int
+	firstAt, lastAt time.Time
+	quarter         int
 }
 
 // Due reports whether to print a line for a step that has completed the given share of its work. A line is due at each
 // quarter, and otherwise at an interval that grows from 5 seconds to 5 minutes.
 func (p *Pacer) Due(share float64, now time.Time) bool {
-	if p.first.IsZero() {
-		p.first, p.last = now, now
+	if p.firstAt.IsZero() {
+		p.firstAt, p.lastAt = now, now
 	}
-	interval := min(max(now.Sub(p.first)/10, 5*time.Second), 5*time.Minute)
+	interval := min(max(now.Sub(p.firstAt)/10, 5*time.Second), 5*time.Minute)
 	quarter := int(4 * share)
-	if share >= 1 || quarter <= p.quarter && now.Sub(p.last) < interval {
+	if share >= 1 || quarter <= p.quarter && now.Sub(p.lastAt) < interval {
 		return false
 	}
-	p.last, p.quarter = now, max(p.quarter, quarter)
+	p.lastAt, p.quarter = now, max(p.quarter, quarter)
 	return true
 }
 

@@ -38,7 +38,7 @@ type policyResult struct {
 	trace.Metrics
 }
 
-func newComparison(source string, t *trace.Trace, policies []trace.Policy, figures []trace.Metrics, costs trace.Costs) *comparison {
+func newComparison(source string, t *trace.Trace, policies []trace.Policy, metrics []trace.Metrics, costs trace.Costs) *comparison {
 	capacity := trace.Capacity(t.Nodes)
 	c := &comparison{
 		Trace: source, Format: t.Format, Jobs: len(t.Jobs), LeftOut: make(map[trace.Omission]int), Overran: t.Overran,
@@ -54,14 +54,14 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, figur
 	if t.Recorded != nil {
 		c.Results = append(c.Results, policyResult{"recorded", trace.Measure(t, t.Recorded)})
 	}
-	if n := figures[0].NeverRan; n > 0 { // The first policy has no limits.
+	if n := metrics[0].NeverRan; n > 0 { // The first policy has no limits.
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the nodes are too small for %s, which the simulation skips; specify other nodes with --nodes", humanize.Amount(n, "job")))
 	}
 	for i, policy := range policies {
-		c.Results = append(c.Results, policyResult{policy.Name, figures[i]})
+		c.Results = append(c.Results, policyResult{policy.Name, metrics[i]})
 		warnings := slices.Concat(schedule.Overcommitted(policy.Settings, t.Nodes),
-			unusedAllowanceWarnings(figures[i].Teams, policy.Settings.GetTeams(), "teams"), unusedAllowanceWarnings(figures[i].People, policy.Settings.GetPeople(), "users"))
-		if n := figures[i].NeverRan - figures[0].NeverRan; n > 0 {
+			unusedAllowanceWarnings(metrics[i].Teams, policy.Settings.GetTeams(), "teams"), unusedAllowanceWarnings(metrics[i].People, policy.Settings.GetPeople(), "users"))
+		if n := metrics[i].NeverRan - metrics[0].NeverRan; n > 0 {
 			warnings = append(warnings, fmt.Sprintf("its quotas and limits prevent %s from ever starting, so its results cover less work", humanize.Amount(n, "job")))
 		}
 		for _, warning := range warnings {
@@ -73,34 +73,34 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, figur
 
 // unusedAllowanceWarnings warns about teams or users that have settings but no jobs in the trace.
 func unusedAllowanceWarnings(owners []trace.Owner, allowances map[string]*weirv1.Allowance, kind string) []string {
-	left := maps.Clone(allowances)
-	delete(left, schedule.Wildcard)
+	unused := maps.Clone(allowances)
+	delete(unused, schedule.Wildcard)
 	for _, owner := range owners {
-		delete(left, owner.Name)
+		delete(unused, owner.Name)
 	}
-	if len(left) == 0 {
+	if len(unused) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("these %s have no jobs in the trace: %s", kind, output.JoinFirst(slices.Sorted(maps.Keys(left))))}
+	return []string{fmt.Sprintf("these %s have no jobs in the trace: %s", kind, output.JoinFirst(slices.Sorted(maps.Keys(unused))))}
 }
 
-func omissions(leftOut map[trace.Omission]int) string {
+func describeOmissions(omitted map[trace.Omission]int) string {
 	var parts []string
-	for _, reason := range slices.Sorted(maps.Keys(leftOut)) {
-		parts = append(parts, fmt.Sprintf("%s %s", humanize.Count(leftOut[reason]), reason))
+	for _, reason := range slices.Sorted(maps.Keys(omitted)) {
+		parts = append(parts, fmt.Sprintf("%s %s", humanize.Count(omitted[reason]), reason))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// write prints the results of the policies side by side. If by is "team" or "user", it adds a table of wait times.
-func (c *comparison) write(w io.Writer, by string) error {
+// write prints the results of the policies side by side. If groupBy is "team" or "user", it adds a table of wait times.
+func (c *comparison) write(w io.Writer, groupBy string) error {
 	c.writeHeader(w)
-	if err := output.Table(w, c.figureRows()); err != nil {
+	if err := output.Table(w, c.metricRows()); err != nil {
 		return err
 	}
-	if by != "" {
-		fmt.Fprintf(w, "\nMean wait by %s:\n", by)
-		if err := output.Table(w, c.ownerRows(by)); err != nil {
+	if groupBy != "" {
+		fmt.Fprintf(w, "\nMean wait by %s:\n", groupBy)
+		if err := output.Table(w, c.ownerRows(groupBy)); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,7 @@ func (c *comparison) writeHeader(w io.Writer) {
 	fmt.Fprintf(w, "%s from %s in %s, on %s (%s)\n", humanize.Amount(c.Jobs, "job"), humanize.Amount(len(first.People), "user"),
 		humanize.Amount(len(first.Teams), "team"), humanize.Amount(c.Nodes, "node"), cluster)
 	if len(c.LeftOut) > 0 {
-		fmt.Fprintln(w, "Skipped: "+omissions(c.LeftOut))
+		fmt.Fprintln(w, "Skipped: "+describeOmissions(c.LeftOut))
 	}
 	if c.Overran > 0 {
 		fmt.Fprintf(w, "Cut off at the time limit, although they ran longer in the trace: %s\n", humanize.Amount(c.Overran, "job"))
@@ -142,7 +142,7 @@ func (c *comparison) row(cell func(r policyResult) string, labels ...string) []s
 
 func policyName(r policyResult) string { return output.OneLine(r.Policy) }
 
-func (c *comparison) figureRows() [][]string {
+func (c *comparison) metricRows() [][]string {
 	rows := [][]string{c.row(policyName, "")}
 	add := func(shown bool, label string, cell func(r policyResult) string) {
 		if shown {

@@ -114,8 +114,8 @@ func describeStart(g *weirv1.QueuedGang, now time.Time) string {
 	if g.Expected == nil {
 		return "-"
 	}
-	if left := g.Expected.AsTime().Sub(now); left >= time.Second {
-		return "in " + output.Duration(left)
+	if remaining := g.Expected.AsTime().Sub(now); remaining >= time.Second {
+		return "in " + output.Duration(remaining)
 	}
 	return "soon"
 }
@@ -153,8 +153,8 @@ func (opts *whyOptions) run(ctx context.Context, cmd *cobra.Command, client weir
 			}
 			printWaitReason(w, g, response.Total, time.Now())
 		}
-		if more := int(response.Matching) - len(response.Gangs); more > 0 {
-			fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", humanize.Count(more))
+		if omitted := int(response.Matching) - len(response.Gangs); omitted > 0 {
+			fmt.Fprintf(w, "\nOther queued steps of this run: %s.\n", humanize.Count(omitted))
 		}
 		return nil
 	})

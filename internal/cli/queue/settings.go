@@ -94,8 +94,8 @@ func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, err
 		return nil, fmt.Errorf("%s is empty; to restore the defaults, use a file that contains {}", name)
 	} else if err != nil {
 		if yamlErr, ok := errors.AsType[yaml.Error](err); ok && yamlErr.GetToken() != nil {
-			at := yamlErr.GetToken().Position
-			return nil, fmt.Errorf("%s:%d:%d: %s\n%s", name, at.Line, at.Column, yamlErr.GetMessage(), queueFileFields)
+			pos := yamlErr.GetToken().Position
+			return nil, fmt.Errorf("%s:%d:%d: %s\n%s", name, pos.Line, pos.Column, yamlErr.GetMessage(), queueFileFields)
 		}
 		return nil, fmt.Errorf("%s: %w\n%s", name, err, queueFileFields)
 	}
@@ -103,8 +103,8 @@ func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, err
 		return nil, fmt.Errorf("%s: found a second document after ---; put all settings in one document", name)
 	}
 	if file.MaxWait != nil && file.Patience != nil {
-		at := file.Patience.GetToken().Position
-		return nil, fmt.Errorf("%s:%d:%d: max_wait and patience are the same setting; remove one", name, at.Line, at.Column)
+		pos := file.Patience.GetToken().Position
+		return nil, fmt.Errorf("%s:%d:%d: max_wait and patience are the same setting; remove one", name, pos.Line, pos.Column)
 	}
 	r := &settingsReader{name: name}
 	settings := &weirv1.QueueSettings{
@@ -134,8 +134,8 @@ func (r *settingsReader) read(field string, node ast.Node, want string, parse fu
 	if node == nil || node.Type() == ast.NullType || r.err != nil {
 		return
 	}
-	_, single := node.(ast.ScalarNode)
-	if token := node.GetToken(); !single || !parse(token.Value) {
+	_, isScalar := node.(ast.ScalarNode)
+	if token := node.GetToken(); !isScalar || !parse(token.Value) {
 		r.err = fmt.Errorf("%s:%d:%d: %s must be %s, got %s", r.name, token.Position.Line, token.Position.Column, field, want, output.Excerpt(node.String()))
 	}
 }

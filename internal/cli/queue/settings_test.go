@@ -31,8 +31,8 @@ func TestQueueSettingsRoundTrip(t *testing.T) {
 		if quota := settings.Teams["vision"].Quota; quota.GetCpuMillis() != 500 || quota.GetMemoryBytes() != 3<<30 || settings.Teams["*"].Limit.Steps == nil {
 			t.Errorf("got %v", settings)
 		}
-		if shown := formatQueueSettings(settings); shown != sampleQueueSettings {
-			t.Errorf("formatted as\n%s", shown)
+		if formatted := formatQueueSettings(settings); formatted != sampleQueueSettings {
+			t.Errorf("formatted as\n%s", formatted)
 		}
 	}
 }
@@ -67,12 +67,12 @@ func FuzzQueueSettings(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := parseQueueSettings("shown", []byte(formatQueueSettings(settings)))
+		reparsed, err := parseQueueSettings("shown", []byte(formatQueueSettings(settings)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again.HalfLife, again.Patience = settings.HalfLife, settings.Patience; !proto.Equal(settings, again) { // Formatting fills in the defaults.
-			t.Errorf("%v is shown as %v", settings, again)
+		if reparsed.HalfLife, reparsed.Patience = settings.HalfLife, settings.Patience; !proto.Equal(settings, reparsed) { // Formatting fills in the defaults.
+			t.Errorf("%v is shown as %v", settings, reparsed)
 		}
 	})
 }
@@ -110,15 +110,15 @@ func (q fakeQueue) ShowShares(context.Context, *weirv1.ShowSharesRequest, ...grp
 }
 
 func TestDoctorWarnsUntilCrossTeamPreemptionIsSet(t *testing.T) {
-	for file, warns := range map[string]bool{"{}": true, "cross_team_preemption: open": false, "cross_team_preemption: restricted": false} {
+	for file, wantWarning := range map[string]bool{"{}": true, "cross_team_preemption: open": false, "cross_team_preemption: restricted": false} {
 		settings, err := parseQueueSettings("queue.yaml", []byte(file))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if warning := PreemptionWarning(t.Context(), fakeQueue{settings: settings}); (warning != "") != warns {
+		if warning := PreemptionWarning(t.Context(), fakeQueue{settings: settings}); (warning != "") != wantWarning {
 			t.Errorf("%s: warning %q", file, warning)
 		}
-		if printed := formatQueueSettings(settings); strings.Contains(printed, "cross_team") == warns || !warns && !strings.Contains(printed, file) {
+		if printed := formatQueueSettings(settings); strings.Contains(printed, "cross_team") == wantWarning || !wantWarning && !strings.Contains(printed, file) {
 			t.Errorf("%s is printed as %s", file, printed)
 		}
 	}

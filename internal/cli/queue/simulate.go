@@ -36,13 +36,13 @@ const (
 
 // simulation holds the arguments and flags of 'weir queue simulate'.
 type simulation struct {
-	source          string
-	settings, nodes []string
-	since           cmdline.Lifetime
-	preemptible, by string
-	noLimits        bool
-	costs           trace.Costs
-	format          output.Format
+	source               string
+	settings, nodes      []string
+	since                cmdline.Lifetime
+	preemptible, groupBy string
+	noLimits             bool
+	costs                trace.Costs
+	format               output.Format
 }
 
 func newQueueSimulateCommand() *cobra.Command {
@@ -97,7 +97,7 @@ of time that their jobs spend running rather than waiting.`,
 	cmdline.AliasFlag(flags, "grace-period", "handover")
 	flags.DurationVar(&s.costs.Restart, "restart", 0, "time that a preempted job needs to restart (default 30s, or 1s if TRACE is \"history\")")
 	flags.BoolVar(&s.noLimits, "no-limits", false, "ignore the jobs' time limits")
-	flags.StringVar(&s.by, "by", "", "also show the mean wait time for each `group`: \"team\" or \"user\"")
+	flags.StringVar(&s.groupBy, "by", "", "also show the mean wait time for each `group`: \"team\" or \"user\"")
 	output.AddFlag(cmd, &s.format)
 	return cmd
 }
@@ -126,8 +126,8 @@ func (s *simulation) check() (preemptible float64, err error) {
 	switch {
 	case err != nil || !(preemptible >= 0 && preemptible <= 1):
 		return 0, exitcode.Usagef("--preemptible=%s: invalid fraction; use a value such as 30%% or 0.3", s.preemptible)
-	case s.by != "" && s.by != "team" && s.by != "user" && s.by != "person":
-		return 0, exitcode.Usagef("--by %s: invalid value; use team or user", s.by)
+	case s.groupBy != "" && s.groupBy != "team" && s.groupBy != "user" && s.groupBy != "person":
+		return 0, exitcode.Usagef("--by %s: invalid value; use team or user", s.groupBy)
 	case min(s.costs.Handover, s.costs.Restart) < 0 || max(s.costs.Handover, s.costs.Restart) > 24*time.Hour:
 		return 0, exitcode.Usagef("--grace-period and --restart must be between 0s and 24h")
 	case s.since.IsSet && s.source != historySource:
@@ -183,19 +183,19 @@ func (s *simulation) run(cmd *cobra.Command) error {
 		policy.Settings.CrossTeamPreemption = cmp.Or(policy.Settings.CrossTeamPreemption, current.GetCrossTeamPreemption())
 	}
 	policies = append(policies, custom...)
-	figures, err := replayAll(ctx, t, policies, s.costs, cmd.ErrOrStderr())
+	metrics, err := replayAll(ctx, t, policies, s.costs, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	c := newComparison(s.source, t, policies, figures, s.costs)
-	return s.format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, strings.Replace(s.by, "person", "user", 1)) })
+	c := newComparison(s.source, t, policies, metrics, s.costs)
+	return s.format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, strings.Replace(s.groupBy, "person", "user", 1)) })
 }
 
 // checkTrace rejects a trace without jobs or nodes.
 func (s *simulation) checkTrace(t *trace.Trace, nodes []schedule.Node) error {
 	switch {
 	case len(t.Jobs) == 0 && len(t.Skipped) > 0:
-		return fmt.Errorf("%s: no jobs to replay; skipped: %s", s.source, omissions(t.Skipped))
+		return fmt.Errorf("%s: no jobs to replay; skipped: %s", s.source, describeOmissions(t.Skipped))
 	case len(t.Jobs) == 0 && s.source == historySource:
 		return errors.New("no runs to replay: none that ran tasks finished in this period; increase --since")
 	case len(t.Jobs) == 0:
@@ -298,15 +298,15 @@ func (r cancelableReader) Read(p []byte) (int, error) {
 // a terminal.
 func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, costs trace.Costs, status io.Writer) ([]trace.Metrics, error) {
 	var started atomic.Int64
-	figures, done := make([]trace.Metrics, len(policies)), make(chan error)
+	metrics, done := make([]trace.Metrics, len(policies)), make(chan error)
 	go func() {
 		group, ctx := errgroup.WithContext(ctx)
 		group.SetLimit(runtime.GOMAXPROCS(0))
 		for i, policy := range policies {
 			group.Go(func() error {
-				outcomes, err := policy.Replay(ctx, t, costs, func(more int) { started.Add(int64(more)) })
+				outcomes, err := policy.Replay(ctx, t, costs, func(n int) { started.Add(int64(n)) })
 				if err == nil {
-					figures[i] = trace.Measure(t, outcomes)
+					metrics[i] = trace.Measure(t, outcomes)
 				}
 				return err
 			})
@@ -314,7 +314,7 @@ func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, cos
 		done <- group.Wait()
 	}()
 	if !output.IsTerminal(status) || os.Getenv("TERM") == "dumb" {
-		return figures, <-done
+		return metrics, <-done
 	}
 	ticks := time.Tick(250 * time.Millisecond)
 	for {
@@ -323,7 +323,7 @@ func replayAll(ctx context.Context, t *trace.Trace, policies []trace.Policy, cos
 			fmt.Fprintf(status, "\r\x1b[Kreplaying: %d %%", 100*started.Load()/int64(len(policies)*len(t.Jobs)))
 		case err := <-done:
 			fmt.Fprint(status, "\r\x1b[K")
-			return figures, err
+			return metrics, err
 		}
 	}
 }

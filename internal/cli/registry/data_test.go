@@ -47,7 +47,7 @@ func TestFailedWriteKeepsExistingFile(t *testing.T) {
 	if _, err := run(t, "data", "synth", path, "--records", "0"); err == nil {
 		t.Error("got no error for --records 0")
 	}
-	stopped, cancel := context.WithCancel(t.Context())
+	canceledCtx, cancel := context.WithCancel(t.Context())
 	for name, c := range map[string]struct {
 		ctx   context.Context
 		write func(w io.Writer) error
@@ -56,7 +56,7 @@ func TestFailedWriteKeepsExistingFile(t *testing.T) {
 			_, _ = io.WriteString(w, "half")
 			return errors.New("broken")
 		}},
-		"an interrupt": {stopped, func(w io.Writer) error {
+		"an interrupt": {canceledCtx, func(w io.Writer) error {
 			_, _ = io.WriteString(w, "half")
 			cancel()
 			_, err := io.WriteString(w, "of it")

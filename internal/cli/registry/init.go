@@ -85,16 +85,16 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	p.Read = opts.read
-	absolute, err := filepath.Abs(directory)
+	absDir, err := filepath.Abs(directory)
 	if err != nil {
 		return err
 	}
 	if !bucket.IsURL(data) {
-		if p.Data, err = relativePath(absolute, data); err != nil {
+		if p.Data, err = relativePath(absDir, data); err != nil {
 			return err
 		}
 	}
-	text, err := p.WorkflowFor(proposal.Overrides{Name: proposal.NameOf(filepath.Base(absolute)), Class: opts.class})
+	text, err := p.WorkflowFor(proposal.Overrides{Name: proposal.NameOf(filepath.Base(absDir)), Class: opts.class})
 	if err != nil && opts.class != "" {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}

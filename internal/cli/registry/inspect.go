@@ -46,15 +46,15 @@ the data size. For very large data, use --records to read only the first records
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
-	opts.reading.addFlags(cmd)
+	opts.read.addFlags(cmd)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
 
 type inspectOptions struct {
-	label   string
-	reading readOptions
-	format  output.Format
+	label  string
+	read   readOptions
+	format output.Format
 }
 
 func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
@@ -65,14 +65,14 @@ func (opts *inspectOptions) run(cmd *cobra.Command, args []string) error {
 	if len(args) > 1 { // The shell has expanded a glob.
 		data = source.CommonDirectory(args)
 	}
-	files, profile, err := inspectFiles(cmd.Context(), args, opts.reading, cmd.ErrOrStderr())
+	files, profile, err := inspectFiles(cmd.Context(), args, opts.read, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
 	i := inspection{Files: files, Profile: profile}
 	i.proposal, i.problem = proposal.New(data, profile, opts.label)
 	if i.problem == nil {
-		i.proposal.Read = opts.reading.read
+		i.proposal.Read = opts.read.read
 		i.Split = i.proposal.Settings()
 	} else if opts.label != "" {
 		return exitcode.Wrap(exitcode.Usage, i.problem)
@@ -89,17 +89,17 @@ type readOptions struct {
 	read     dataloader.ReadOptions
 }
 
-func (l *readOptions) addFlags(cmd *cobra.Command) {
-	cmd.Flags().IntVar(&l.records, "records", 0, "read only the first `N` records (default: all)")
-	cmd.Flags().StringSliceVar(&l.header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
-	cmd.Flags().BoolVar(&l.noHeader, "no-header", false, "read CSV files without a header row, and name the columns column1, column2 and so on")
-	cmd.Flags().StringVar(&l.read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
-	cmd.Flags().StringVar(&l.read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
-	cmd.Flags().StringVar(&l.read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
-	cmd.Flags().StringVar(&l.read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
+func (o *readOptions) addFlags(cmd *cobra.Command) {
+	cmd.Flags().IntVar(&o.records, "records", 0, "read only the first `N` records (default: all)")
+	cmd.Flags().StringSliceVar(&o.header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
+	cmd.Flags().BoolVar(&o.noHeader, "no-header", false, "read CSV files without a header row, and name the columns column1, column2 and so on")
+	cmd.Flags().StringVar(&o.read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&o.read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
+	cmd.Flags().StringVar(&o.read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
+	cmd.Flags().StringVar(&o.read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
 	cmd.Flags().Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
 		rows, err := strconv.Atoi(value)
-		l.read.SkipRows = &rows
+		o.read.SkipRows = &rows
 		return err
 	})
 }

@@ -78,7 +78,7 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 	if err != nil {
 		return err
 	}
-	name, wanted, _ := strings.Cut(name, "@")
+	name, selector, _ := strings.Cut(name, "@")
 	var versions []*weirv1.ModelVersion
 	var names []string
 	for _, v := range response.GetVersions() {
@@ -94,12 +94,12 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		return notFoundError("model", name, names)
 	}
 	version := slices.MaxFunc(versions, func(a, b *weirv1.ModelVersion) int { return int(a.GetVersion()) - int(b.GetVersion()) })
-	if wanted != "" {
+	if selector != "" {
 		i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool {
-			return strconv.FormatUint(v.GetVersion(), 10) == wanted || slices.Contains(v.GetAliases(), wanted)
+			return strconv.FormatUint(v.GetVersion(), 10) == selector || slices.Contains(v.GetAliases(), selector)
 		})
 		if i < 0 {
-			return exitcode.Usagef("model %s: version %q not found; list the versions with 'weir model show %s'", name, wanted, name)
+			return exitcode.Usagef("model %s: version %q not found; list the versions with 'weir model show %s'", name, selector, name)
 		}
 		version = versions[i]
 	}
@@ -108,17 +108,17 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		return err
 	}
 	description, describeErr := client.DescribeModel(ctx, &weirv1.DescribeModelRequest{Model: servedAs})
-	described := apijson.Value(version).(map[string]any)
+	fields := apijson.Value(version).(map[string]any)
 	if describeErr != nil {
-		described["signature_error"] = exitcode.FromRPC(describeErr).Error()
+		fields["signature_error"] = exitcode.FromRPC(describeErr).Error()
 	} else {
 		signature := signatureOf(description)
-		described["inputs"], described["outputs"] = signature.Inputs, signature.Outputs
+		fields["inputs"], fields["outputs"] = signature.Inputs, signature.Outputs
 		if signature.Classes != nil {
-			described["classes"] = signature.Classes
+			fields["classes"] = signature.Classes
 		}
 	}
-	l.Value.([]any)[slices.Index(versions, version)] = described
+	l.Value.([]any)[slices.Index(versions, version)] = fields
 	if err := l.Write(out, format); err != nil || format != "text" && format != "" {
 		return err
 	}
@@ -192,8 +192,8 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
-	if more := len(s.Inputs) - maxListed; more > 0 {
-		fmt.Fprintf(w, "… and %d more; -o json lists all of them\n", more)
+	if omitted := len(s.Inputs) - maxListed; omitted > 0 {
+		fmt.Fprintf(w, "… and %d more; -o json lists all of them\n", omitted)
 	}
 	printOutputs(w, s)
 	if d.GetCommand()+d.GetCurl() == "" {
@@ -286,11 +286,11 @@ func printPorts(w io.Writer, s *model.Signature) error {
 	line := func(kind string, ports []model.Port) string {
 		var list []string
 		for _, p := range ports {
-			form := p.Datatype
+			typeText := p.Datatype
 			if len(p.Shape) > 0 {
-				form += strings.ReplaceAll(fmt.Sprint(p.Shape), " ", "×")
+				typeText += strings.ReplaceAll(fmt.Sprint(p.Shape), " ", "×")
 			}
-			list = append(list, fmt.Sprintf("%s %s", output.OneLine(p.Name), form))
+			list = append(list, fmt.Sprintf("%s %s", output.OneLine(p.Name), typeText))
 		}
 		return fmt.Sprintf("%s  %s\n", kind, strings.Join(list, ", "))
 	}

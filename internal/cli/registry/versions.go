@@ -118,13 +118,13 @@ func (k Kind) setAlias(ctx context.Context, cmd *cobra.Command, client weirv1.Co
 	if err != nil {
 		return err
 	}
-	before := "previously unset"
+	previous := "previously unset"
 	if response.GetPrevious() > 0 {
-		before = fmt.Sprintf("previously version %d", response.GetPrevious())
+		previous = fmt.Sprintf("previously version %d", response.GetPrevious())
 	}
-	message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, before)
+	message := fmt.Sprintf("%s@%s now points to version %d (%s)", args[0], args[1], request.Version, previous)
 	if request.Version == 0 {
-		message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], before)
+		message = fmt.Sprintf("removed the alias %s@%s (%s)", args[0], args[1], previous)
 	}
 	if _, err := fmt.Fprintln(cmd.OutOrStdout(), message); err != nil || k.Name != Models.Name || request.Version == 0 {
 		return err
@@ -196,15 +196,15 @@ func formatSources(lineage *weirv1.Lineage) string {
 
 // formatUses lists the runs that use a version, newest first.
 func formatUses(lineage *weirv1.Lineage) string {
-	const shown = 5
+	const maxShown = 5
 	var runs []string
 	numbers := lineage.GetUsedBy()
-	for i := len(numbers) - 1; i >= 0 && len(runs) < shown; i-- {
+	for i := len(numbers) - 1; i >= 0 && len(runs) < maxShown; i-- {
 		runs = append(runs, strconv.FormatUint(numbers[i], 10))
 	}
 	text := strings.Join(runs, ", ")
-	if more := lineage.GetUses() - uint64(len(runs)); more > 0 && text != "" {
-		text += fmt.Sprintf(" and %d more", more)
+	if omitted := lineage.GetUses() - uint64(len(runs)); omitted > 0 && text != "" {
+		text += fmt.Sprintf(" and %d more", omitted)
 	}
 	return output.OrDash(text)
 }
@@ -280,12 +280,12 @@ func findDuplicateVersion(ctx context.Context, control weirv1.ControlClient, add
 	return duplicate, err
 }
 
-// versionsCommand returns the ls command for datasets or workflows. empty is printed if there are none.
-func (k Kind) versionsCommand(empty string) *cobra.Command {
+// versionsCommand returns the ls command for datasets or workflows. emptyMessage is printed if there are none.
+func (k Kind) versionsCommand(emptyMessage string) *cobra.Command {
 	cmd := cmdline.NewList("ls [NAME]", "List "+k.Noun+" versions and the runs that use them", cobra.MaximumNArgs(1),
 		func(ctx context.Context, control weirv1.ControlClient, args []string) (output.List, error) {
 			response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: k.Name, Name: cmdline.OptionalArg(args)})
-			l := output.List{Value: output.Messages(response.GetVersions()), EmptyMessage: empty, Header: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, DefaultColumns: 5}
+			l := output.List{Value: output.Messages(response.GetVersions()), EmptyMessage: emptyMessage, Header: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, DefaultColumns: 5}
 			for _, v := range response.GetVersions() {
 				l.Rows = append(l.Rows, []string{
 					fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), output.Join(v.GetAliases()), humanize.Bytes(v.GetBytes()),

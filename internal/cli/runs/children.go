@@ -32,8 +32,8 @@ func describeChildren(children *weirv1.Children) string {
 	if failed > 0 {
 		text += fmt.Sprintf(", %d failed", failed)
 	}
-	if early := workflow.EndedEarly(children); early > 0 {
-		text += fmt.Sprintf(", %d stopped early", early)
+	if numStoppedEarly := workflow.EndedEarly(children); numStoppedEarly > 0 {
+		text += fmt.Sprintf(", %d stopped early", numStoppedEarly)
 	}
 	if best := workflow.BestChild(children); best >= 0 {
 		child := children.GetList()[best]

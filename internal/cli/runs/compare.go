@@ -177,8 +177,8 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	if err := output.Table(w, rows); err != nil {
 		return err
 	}
-	if left := len(order) - bestRuns; left > 0 {
-		fmt.Fprintf(w, "… and %d %s; use -o json to see all\n", left, rest)
+	if omitted := len(order) - bestRuns; omitted > 0 {
+		fmt.Fprintf(w, "… and %d %s; use -o json to see all\n", omitted, rest)
 	}
 	return nil
 }

@@ -53,8 +53,8 @@ func printLogged(w io.Writer, run *weirv1.Run, files []*weirv1.LoggedFile, total
 		rows = append(rows, []string{"  " + output.OneLine(f.GetPath()), humanize.Bytes(f.GetBytes())})
 	}
 	_ = output.Table(w, rows)
-	if more := int(total) - len(rows); more > 0 {
-		fmt.Fprintf(w, "  and %d more\n", more)
+	if omitted := int(total) - len(rows); omitted > 0 {
+		fmt.Fprintf(w, "  and %d more\n", omitted)
 	}
 }
 
@@ -188,7 +188,7 @@ func printSlices(w io.Writer, step *weirv1.Step) {
 // PrintExplanation prints the outcome of a finished run. For a failure, it adds the root cause, the relevant log lines
 // and suggested next steps.
 func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
-	explained, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
+	explanation, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
 	switch status.Code(err) {
 	case codes.Unimplemented, codes.PermissionDenied: // from coordinators of an earlier release
 		if run.GetFailure() != nil {
@@ -202,24 +202,24 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	if run.GetEndedAt() == nil {
 		return nil // The step lines already show the status.
 	}
-	fmt.Fprintf(w, "\n%s\n", explained.GetSentence())
-	if explained.GetCause() == nil {
+	fmt.Fprintf(w, "\n%s\n", explanation.GetSentence())
+	if explanation.GetCause() == nil {
 		return nil
 	}
-	fmt.Fprintln(w, "  "+describeCause(explained.GetCause()))
-	if lines := explained.GetCause().GetLines(); len(lines) > 0 {
+	fmt.Fprintln(w, "  "+describeCause(explanation.GetCause()))
+	if lines := explanation.GetCause().GetLines(); len(lines) > 0 {
 		fmt.Fprintln(w)
 		for i, line := range lines {
 			mark := " "
-			if int32(i) == explained.GetCause().GetGuilty() {
+			if int32(i) == explanation.GetCause().GetGuilty() {
 				mark = ">"
 			}
 			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), line.GetText())
 		}
 	}
 	fmt.Fprintln(w, "\nnext steps")
-	rows := make([][]string, 0, len(explained.GetAdvice()))
-	for _, advice := range explained.GetAdvice() {
+	rows := make([][]string, 0, len(explanation.GetAdvice()))
+	for _, advice := range explanation.GetAdvice() {
 		rows = append(rows, []string{"  " + advice.GetCommand(), advice.GetText()})
 	}
 	return output.Table(w, rows)

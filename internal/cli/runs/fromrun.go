@@ -107,14 +107,14 @@ permission to submit to that team.
 }
 
 func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	before, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: cmdline.RunOrLast(args)})
+	original, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: cmdline.RunOrLast(args)})
 	if err != nil {
 		return err
 	}
-	if ctx, err = withTeamOfRun(ctx, cmd, client, before.GetRun().GetId()); err != nil {
+	if ctx, err = withTeamOfRun(ctx, cmd, client, original.GetRun().GetId()); err != nil {
 		return err
 	}
-	response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), Like: before.GetRun().GetId(), Anew: true})
+	response, err := client.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), Like: original.GetRun().GetId(), Anew: true})
 	if err != nil {
 		return err
 	}
@@ -122,22 +122,22 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 	if err := printSubmitted(out, response.GetRun(), true); err != nil {
 		return err
 	}
-	after, err := watchRun(ctx, cmd, client, response.GetRun().GetId())
+	reproduced, err := watchRun(ctx, cmd, client, response.GetRun().GetId())
 	if err != nil {
 		return err
 	}
-	if after.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
-		return runExit(after)
+	if reproduced.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		return runExit(reproduced)
 	}
-	return compareResults(out, before.GetRun(), after)
+	return compareResults(out, original.GetRun(), reproduced)
 }
 
 // compareResults prints the outputs of two runs of one workflow side by side, and returns an error if any differ.
-func compareResults(w io.Writer, before, after *weirv1.Run) error {
-	rows := [][]string{{"", fmt.Sprintf("RUN %d", before.GetNumber()), fmt.Sprintf("RUN %d", after.GetNumber()), ""}}
+func compareResults(w io.Writer, original, reproduced *weirv1.Run) error {
+	rows := [][]string{{"", fmt.Sprintf("RUN %d", original.GetNumber()), fmt.Sprintf("RUN %d", reproduced.GetNumber()), ""}}
 	differences := 0
-	for _, step := range after.GetSteps() {
-		first := comparableOutputs(runview.Step(before, step.GetName()))
+	for _, step := range reproduced.GetSteps() {
+		first := comparableOutputs(runview.Step(original, step.GetName()))
 		second := comparableOutputs(step)
 		for _, name := range slices.Sorted(maps.Keys(second)) {
 			if step.GetReusedFrom() != "" || first[name] == "" {

@@ -30,9 +30,9 @@ func TestDerivedRunStaysInItsTeam(t *testing.T) {
 	}
 	admin := &weirv1.GetCallerResponse{Everywhere: weirv1.Right_RIGHT_ADMIN}
 	for _, c := range []struct {
-		caller   *weirv1.GetCallerResponse
-		selected string
-		switches bool
+		caller     *weirv1.GetCallerResponse
+		selected   string
+		wantSwitch bool
 	}{
 		{admin, "", true},
 		{admin, "default", false},
@@ -42,7 +42,7 @@ func TestDerivedRunStaysInItsTeam(t *testing.T) {
 		root := new(cobra.Command)
 		root.PersistentFlags().String("team", c.selected, "")
 		ctx, err := withTeamOfRun(t.Context(), root, speechRun{caller: c.caller}, "1")
-		if switched := ctx != t.Context(); err != nil || switched != c.switches {
+		if switched := ctx != t.Context(); err != nil || switched != c.wantSwitch {
 			t.Errorf("%v with --team %q: switched to the run's team: %v, %v", c.caller, c.selected, switched, err)
 		}
 	}

@@ -104,8 +104,8 @@ func (opts *listOptions) run(cmd *cobra.Command, args []string) error {
 		if err := listRuns(list, fields, time.Now()).Write(cmd.OutOrStdout(), opts.format); err != nil {
 			return err
 		}
-		if more := int(list.total) - len(list.runs); more > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "… and %d more; use --limit 0 to list all, or add a filter (see --help)\n", more)
+		if omitted := int(list.total) - len(list.runs); omitted > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "… and %d more; use --limit 0 to list all, or add a filter (see --help)\n", omitted)
 		}
 		if list.hint != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "note: "+list.hint)

@@ -120,11 +120,11 @@ func searchLog(ctx context.Context, client weirv1.ControlClient, selection *weir
 		return err
 	}
 	printNumbered(w, response.GetLines())
-	more := ""
+	suffix := ""
 	if shown := len(response.GetLines()); uint64(shown) < response.GetTotal() {
-		more = fmt.Sprintf("; showing the first %d", shown)
+		suffix = fmt.Sprintf("; showing the first %d", shown)
 	}
-	return output.Printf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, more)
+	return output.Printf(w, "%s matching %q%s\n", humanize.Amount(int(response.GetTotal()), "line"), text, suffix)
 }
 
 // explainEmptyLog prints why a run or step has no logs.

@@ -17,8 +17,8 @@ type oneRun struct {
 	run *weirv1.Run
 }
 
-func (c oneRun) GetRun(context.Context, *weirv1.GetRunRequest, ...grpc.CallOption) (*weirv1.GetRunResponse, error) {
-	return &weirv1.GetRunResponse{Run: c.run}, nil
+func (r oneRun) GetRun(context.Context, *weirv1.GetRunRequest, ...grpc.CallOption) (*weirv1.GetRunResponse, error) {
+	return &weirv1.GetRunResponse{Run: r.run}, nil
 }
 
 func TestExplainEmptyLog(t *testing.T) {

@@ -198,13 +198,13 @@ func (opts *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.P
 	}
 	fmt.Fprintf(out, "%s, through step %d\n", step, all[len(all)-1].GetStep())
 	rows := [][]string{{"METRIC", "FIRST", "LAST", "MIN", "MAX", ""}}
-	longest := len(slices.MaxFunc(names, func(a, b string) int { return len(a) - len(b) }))
+	nameWidth := len(slices.MaxFunc(names, func(a, b string) int { return len(a) - len(b) }))
 	for _, name := range names {
 		steps, values := curve(all, name)
 		low, high := steps[slices.Index(values, slices.Min(values))], steps[slices.Index(values, slices.Max(values))]
 		rows = append(rows, []string{
 			name, humanize.ThreeDigits(values[0]), humanize.ThreeDigits(values[len(values)-1]), fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Min(values)), low),
-			fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Max(values)), high), sparkline(values, max(width-longest-50, 10)),
+			fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Max(values)), high), sparkline(values, max(width-nameWidth-50, 10)),
 		})
 	}
 	return output.Table(out, rows)
@@ -263,13 +263,13 @@ func formatTimestamp(t *timestamppb.Timestamp) string {
 }
 
 // downsample reduces values to the means of the given number of equal buckets. Shorter slices are returned unchanged.
-func downsample(values []float64, parts int) []float64 {
-	if len(values) <= parts {
+func downsample(values []float64, numBuckets int) []float64 {
+	if len(values) <= numBuckets {
 		return values
 	}
-	means := make([]float64, parts)
+	means := make([]float64, numBuckets)
 	for i := range means {
-		part := values[len(values)*i/parts : len(values)*(i+1)/parts]
+		part := values[len(values)*i/numBuckets : len(values)*(i+1)/numBuckets]
 		for _, value := range part {
 			means[i] += value / float64(len(part))
 		}

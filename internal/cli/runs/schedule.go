@@ -120,21 +120,21 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 func missingTriggerSources(ctx context.Context, client weirv1.ControlClient, starts []*weirv1.Start) (notes []string, err error) {
 	for _, start := range starts {
 		for _, source := range []struct {
-			of   registry.Kind
+			kind registry.Kind
 			text string
 		}{{registry.Datasets, start.GetData()}, {registry.Models, start.GetModel()}} {
 			if source.text == "" {
 				continue
 			}
 			base, alias, _ := strings.Cut(source.text, "@")
-			numbers, aliases, err := source.of.Versions(ctx, client, base)
+			numbers, aliases, err := source.kind.Versions(ctx, client, base)
 			switch {
 			case err != nil:
 				return notes, err
 			case len(numbers) == 0:
-				notes = append(notes, fmt.Sprintf("%s %s does not exist yet (see 'weir %s ls')", source.of.Noun, base, source.of.Name))
+				notes = append(notes, fmt.Sprintf("%s %s does not exist yet (see 'weir %s ls')", source.kind.Noun, base, source.kind.Name))
 			case alias != "" && alias != workflow.Latest && aliases[alias] == 0:
-				notes = append(notes, fmt.Sprintf("%s %s has no alias %s yet", source.of.Noun, base, alias))
+				notes = append(notes, fmt.Sprintf("%s %s has no alias %s yet", source.kind.Noun, base, alias))
 			}
 		}
 		if start.GetRun() != "" {

@@ -91,15 +91,15 @@ func printGoodput(w io.Writer, run *weirv1.Run) {
 	}
 }
 
-// Elapsed returns the time from begin to end. It returns 0 if begin is nil, and measures up to now if end is nil.
-func Elapsed(begin, end *timestamppb.Timestamp, now time.Time) time.Duration {
-	if begin == nil {
+// Elapsed returns the time from start to end. It returns 0 if start is nil, and measures up to now if end is nil.
+func Elapsed(start, end *timestamppb.Timestamp, now time.Time) time.Duration {
+	if start == nil {
 		return 0
 	}
 	if end != nil {
 		now = end.AsTime()
 	}
-	return now.Sub(begin.AsTime())
+	return now.Sub(start.AsTime())
 }
 
 // printProvenance prints a run's origin and the inputs that determine its result.
@@ -133,12 +133,12 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 	for _, step := range run.GetSteps() {
 		if a := step.GetAssignment(); len(a.GetWorkers()) > 0 {
 			copies := ""
-			fewest := int(a.GetCopiesWanted())
+			minCopies := int(a.GetCopiesWanted())
 			for _, c := range a.GetCopies() {
-				fewest = min(fewest, len(c.GetListed()))
+				minCopies = min(minCopies, len(c.GetListed()))
 			}
-			if fewest > 1 {
-				copies = fmt.Sprintf(" with %d copies of each", fewest)
+			if minCopies > 1 {
+				copies = fmt.Sprintf(" with %d copies of each", minCopies)
 			}
 			fence := ""
 			if verbose {

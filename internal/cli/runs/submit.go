@@ -98,7 +98,7 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
 	flags.StringVar(&opts.note, "note", "", "free-text note for the run")
 	flags.StringVar(&opts.priority, "priority", "", "queue priority: low, normal or high (default: the workflow's priority)")
-	flags.BoolVar(&opts.fresh, "fresh", false, "bypass the step cache and run every step")
+	flags.BoolVar(&opts.noCache, "fresh", false, "bypass the step cache and run every step")
 	flags.StringVar(&opts.fromRun, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
 	cmdline.AliasFlag(flags, "from-run", "like")
 	flags.BoolVar(&opts.dryRun, "dry-run", false, "print the steps with all their settings, without starting a run")
@@ -107,12 +107,12 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 }
 
 type submitOptions struct {
-	priority             string
-	parameters, faults   []string
-	tags, settings       []string
-	note, fromRun        string
-	watch, dryRun, fresh bool
-	format               output.Format
+	priority               string
+	parameters, faults     []string
+	tags, settings         []string
+	note, fromRun          string
+	watch, dryRun, noCache bool
+	format                 output.Format
 }
 
 func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
@@ -149,7 +149,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	if request.Tags, err = parseTags(opts.tags); err != nil {
 		return err
 	}
-	request.Note, request.Fresh = opts.note, opts.fresh || request.Fresh
+	request.Note, request.Fresh = opts.note, opts.noCache || request.Fresh
 	if opts.priority != "" {
 		if request.Priority, err = workflow.ParsePriority(opts.priority); err != nil {
 			return exitcode.Usagef("--priority: %v", err)
@@ -256,8 +256,8 @@ func parseSettings(values []string) (map[string]string, error) {
 func parseFault(text string) (*weirv1.Fault, error) {
 	formatErr := exitcode.Usagef("--fault %s: invalid format; use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
 	target, version, ok := strings.Cut(text, "@")
-	point, atPoint, named := strings.Cut(version, ":")
-	if named {
+	point, atPoint, hasPoint := strings.Cut(version, ":")
+	if hasPoint {
 		version = atPoint
 	} else {
 		point = ""
@@ -276,11 +276,11 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	if err != nil {
 		return nil, formatErr
 	}
-	at, err := strconv.ParseUint(version, 10, 64)
-	if err != nil || at == 0 {
+	trainingStep, err := strconv.ParseUint(version, 10, 64)
+	if err != nil || trainingStep == 0 {
 		return nil, formatErr
 	}
-	if found, known := fault.Find(fault.Point(point)); named && (!known || !found.HasRole(fault.Role(parts[1]))) {
+	if found, known := fault.Find(fault.Point(point)); hasPoint && (!known || !found.HasRole(fault.Role(parts[1]))) {
 		var names []string
 		for _, p := range fault.AllPoints() {
 			if p.HasRole(fault.Role(parts[1])) {
@@ -293,5 +293,5 @@ func parseFault(text string) (*weirv1.Fault, error) {
 		}
 		return nil, exitcode.Usagef("--fault %s: role %s has no injection point %q%s", text, parts[1], point, hint)
 	}
-	return &weirv1.Fault{Step: step, Role: role, Index: uint32(index), Version: at, Point: point}, nil
+	return &weirv1.Fault{Step: step, Role: role, Index: uint32(index), Version: trainingStep, Point: point}, nil
 }

@@ -192,8 +192,8 @@ func drawRun(run *weirv1.Run, reports []*weirv1.Progress, m meters, width int, n
 		if leak := explain.Leak(run, step); leak != "" {
 			lines = append(lines, progress.Wrap(indent+"! ", leak, width)...)
 		}
-		repeats := func(n progress.Notice) bool { return n.Text == step.GetReason() }
-		if reason := reasonOf(step); reason != "" && !slices.ContainsFunc(notices[step.GetName()], repeats) {
+		repeatsReason := func(n progress.Notice) bool { return n.Text == step.GetReason() }
+		if reason := reasonOf(step); reason != "" && !slices.ContainsFunc(notices[step.GetName()], repeatsReason) {
 			lines = append(lines, progress.Wrap(indent, reason, width)...)
 		}
 	}

@@ -42,11 +42,11 @@ type eventWatcher struct {
 
 // waitReason tracks a step's current wait reason and when it was last printed.
 type waitReason struct {
-	text      string
-	since     time.Time
-	printed   string
-	printedAt time.Time
-	event     string // the step's last event, which may already state the reason
+	text        string
+	since       time.Time
+	lastPrinted string
+	printedAt   time.Time
+	event       string // the step's last event, which may already state the reason
 }
 
 // throttleCheckpoint reports whether event is a checkpoint that should be skipped because another was printed recently.
@@ -125,10 +125,10 @@ func (w *eventWatcher) explain(step, reason string, now time.Time, delay time.Du
 		s.since = now
 	}
 	s.text = reason
-	if now.Sub(s.since) < delay || reason == s.printed || s.printed != "" && now.Sub(s.printedAt) < reasonRepeatInterval {
+	if now.Sub(s.since) < delay || reason == s.lastPrinted || s.lastPrinted != "" && now.Sub(s.printedAt) < reasonRepeatInterval {
 		return
 	}
-	s.printed, s.printedAt = reason, now
+	s.lastPrinted, s.printedAt = reason, now
 	if step != "" {
 		reason = "waiting: " + reason
 	}
@@ -163,7 +163,7 @@ func newProgressWatcher(out io.Writer) *progressWatcher {
 type milestone struct {
 	// key identifies the milestone across updates of the run.
 	key        string
-	at         time.Time
+	time       time.Time
 	step, text string
 }
 
@@ -173,7 +173,7 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 	for _, m := range milestones(run, now) {
 		if !w.printed[m.key] {
 			w.printed[m.key] = true
-			w.waits.print(m.at, m.step, m.text)
+			w.waits.print(m.time, m.step, m.text)
 			w.waits.waitReason(m.step).event = m.text
 		}
 	}
@@ -209,8 +209,8 @@ func milestones(run *weirv1.Run, now time.Time) []milestone {
 			return
 		}
 		m := milestone{fmt.Sprint(kind, step, at.AsTime().UnixNano()), at.AsTime(), step, text}
-		if submitted := run.GetSubmittedAt().AsTime(); m.at.Before(submitted) { // A reused step keeps its original times.
-			m.at = submitted
+		if submittedAt := run.GetSubmittedAt().AsTime(); m.time.Before(submittedAt) { // A reused step keeps its original times.
+			m.time = submittedAt
 		}
 		list = append(list, m)
 	}
@@ -232,7 +232,7 @@ func milestones(run *weirv1.Run, now time.Time) []milestone {
 		outcome += " after " + output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now))
 	}
 	add("end ", run.GetEndedAt(), "", outcome)
-	slices.SortStableFunc(list, func(a, b milestone) int { return a.at.Compare(b.at) })
+	slices.SortStableFunc(list, func(a, b milestone) int { return a.time.Compare(b.time) })
 	return list
 }
 

@@ -62,9 +62,9 @@ func TestWatcherThrottlesCheckpoints(t *testing.T) {
 	if got := strings.Count(out.String(), "checkpoint"); got != 2 {
 		t.Errorf("%d lines about the checkpoints of ten seconds, want 2", got)
 	}
-	damaged := proto.CloneOf(run.Events[99])
-	damaged.Index, damaged.Version, damaged.Message = 101, 99, "version 100 is damaged"
-	run.Events = append(run.Events, damaged)
+	corrupt := proto.CloneOf(run.Events[99])
+	corrupt.Index, corrupt.Version, corrupt.Message = 101, 99, "version 100 is damaged"
+	run.Events = append(run.Events, corrupt)
 	lines.Show(run, nil, "")
 	if !strings.Contains(out.String(), "damaged") {
 		t.Error("the damaged checkpoint was not printed")
@@ -73,14 +73,14 @@ func TestWatcherThrottlesCheckpoints(t *testing.T) {
 
 // faultyRun returns a run whose training job lost a server a second after it started.
 func faultyRun(start time.Time) *weirv1.Run {
-	lost := timestamppb.New(start.Add(time.Second))
+	lostAt := timestamppb.New(start.Add(time.Second))
 	return &weirv1.Run{
 		Workflow: "digits", Number: 1, State: weirv1.RunState_RUN_STATE_RUNNING, StartedAt: timestamppb.New(start),
 		Steps: []*weirv1.Step{{Name: "train", Operator: "train", State: weirv1.StepState_STEP_STATE_RUNNING, StartedAt: timestamppb.New(start)}},
 		Events: []*weirv1.Event{
 			{Index: 1, Time: timestamppb.New(start), Step: "train", Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Message: "routine"},
-			{Index: 2, Time: lost, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Message: "ps 0 was killed"},
-			{Index: 2, Time: lost, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Version: 50},
+			{Index: 2, Time: lostAt, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Message: "ps 0 was killed"},
+			{Index: 2, Time: lostAt, Step: "train", Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Version: 50},
 		},
 	}
 }

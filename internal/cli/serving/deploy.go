@@ -185,7 +185,7 @@ func deploymentSpecs(args []string, file string, settings map[string]any) ([]str
 			return nil, exitcode.Usagef("%s: entry %d is not a deployment; expected a model version such as digits@3, or a mapping such as {model: digits@3, replicas: 2}", file, i+1)
 		}
 		for name, value := range settings {
-			if _, given := spec[name]; !given {
+			if _, isSet := spec[name]; !isSet {
 				spec[name] = value
 			}
 		}
@@ -291,7 +291,7 @@ const (
 // to load it.
 func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change uint64) error {
 	lastReport := time.Now()
-	var loaded time.Time // when the wait for the gateways began
+	var loadedAt time.Time // when the wait for the gateways began
 	for {
 		polledAt := time.Now()
 		loading, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Change: change, What: "deploying", Limit: 1})
@@ -299,14 +299,14 @@ func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change u
 			return err
 		}
 		if loading.GetTotal() == 0 { // All are loaded. The call has already waited a few seconds for the gateways.
-			if loaded.IsZero() {
-				loaded = polledAt
+			if loadedAt.IsZero() {
+				loadedAt = polledAt
 			}
 			lagging := loading.GetLaggingGateways()
 			if len(lagging) == 0 {
 				break
 			}
-			if time.Since(loaded)+time.Since(polledAt) > gatewayTimeout {
+			if time.Since(loadedAt)+time.Since(polledAt) > gatewayTimeout {
 				fmt.Fprintln(os.Stderr, laggingWarning(lagging))
 				break
 			}

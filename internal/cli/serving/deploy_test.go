@@ -170,13 +170,13 @@ WHEN       VERSION  EVENT   BY
 // slowGateway is a coordinator with one gateway that confirms a change at a given time.
 type slowGateway struct {
 	weirv1.ControlClient
-	confirms time.Time
+	confirmAt time.Time
 }
 
-func (c slowGateway) ListDeployments(_ context.Context, r *weirv1.ListDeploymentsRequest, _ ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
+func (g slowGateway) ListDeployments(_ context.Context, r *weirv1.ListDeploymentsRequest, _ ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
 	response := new(weirv1.ListDeploymentsResponse)
 	if r.GetWhat() == "deploying" {
-		if time.Sleep(min(3*time.Second, time.Until(c.confirms))); time.Now().Before(c.confirms) {
+		if time.Sleep(min(3*time.Second, time.Until(g.confirmAt))); time.Now().Before(g.confirmAt) {
 			response.LaggingGateways = []string{"n2"}
 		}
 	}
@@ -187,7 +187,7 @@ func TestWaitForGatewaysIsBounded(t *testing.T) {
 	for delay, minWait := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, time.Hour: 9 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			err := awaitDeployments(t.Context(), slowGateway{confirms: start.Add(delay)}, 1)
+			err := awaitDeployments(t.Context(), slowGateway{confirmAt: start.Add(delay)}, 1)
 			if elapsed := time.Since(start); err != nil || elapsed < minWait || elapsed > min(delay, gatewayTimeout) {
 				t.Errorf("a gateway that needs %v: returned after %v, %v", delay, elapsed, err)
 			}

@@ -129,13 +129,13 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	}
 	rows := [][]string{{"VERSION", "TRAFFIC", "REQUESTS/S", "FAILED", "REFUSED", "P50", "P99", "REJECTED (4XX)"}}
 	for _, v := range status.GetVersions() {
-		traffic := percent(v.GetShare())
+		traffic := formatPercent(v.GetShare())
 		if v.GetShadow() {
 			traffic = "shadow " + traffic
 		}
 		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), traffic, "-", "-", "-", "-", "-", "-"}
 		if v.GetRequests() > 0 {
-			row = append(row[:2], humanize.ThreeDigits(v.GetRequestsPerSecond()), percent(v.GetFailed()), percent(v.GetRefused()), milliseconds(v.GetMedianSeconds()), milliseconds(v.GetP99Seconds()), percent(v.GetRejected()))
+			row = append(row[:2], humanize.ThreeDigits(v.GetRequestsPerSecond()), formatPercent(v.GetFailed()), formatPercent(v.GetRefused()), formatMilliseconds(v.GetMedianSeconds()), formatMilliseconds(v.GetP99Seconds()), formatPercent(v.GetRejected()))
 		}
 		rows = append(rows, row)
 	}
@@ -157,7 +157,7 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	fmt.Fprintf(w, "\nreplicas  %s\n", describeReplicas(d))
 	printProcesses(w, d)
 	if share := d.GetSettings().GetLog(); share > 0 {
-		fmt.Fprintf(w, "log       %s of requests\n", percent(share))
+		fmt.Fprintf(w, "log       %s of requests\n", formatPercent(share))
 	}
 	if alias := d.GetSettings().GetFollow(); alias != "" {
 		fmt.Fprintf(w, "follows   %s@%s (redeployed whenever the alias moves)\n", d.GetModel(), alias)
@@ -201,9 +201,9 @@ func printProcesses(w io.Writer, d *weirv1.Deployment) {
 	}
 }
 
-func percent(share float64) string { return humanize.ThreeDigits(share*100) + " %" }
+func formatPercent(share float64) string { return humanize.ThreeDigits(share*100) + " %" }
 
-func milliseconds(seconds float64) string { return humanize.ThreeDigits(seconds*1000) + " ms" }
+func formatMilliseconds(seconds float64) string { return humanize.ThreeDigits(seconds*1000) + " ms" }
 
 func newDeploymentChangeCommand(use, short, long string, action weirv1.DeploymentAction) *cobra.Command {
 	opts := deploymentChangeOptions{action: action}
@@ -242,16 +242,16 @@ func (opts *deploymentChangeOptions) run(cmd *cobra.Command, args []string) erro
 // fractionFlag is a flag that accepts 0.1 or 10%. The range of a plain number is validated by its consumer.
 type fractionFlag float64
 
-func (s *fractionFlag) String() string { return strconv.FormatFloat(float64(*s), 'g', -1, 64) }
+func (f *fractionFlag) String() string { return strconv.FormatFloat(float64(*f), 'g', -1, 64) }
 
-func (s *fractionFlag) Type() string { return "share" }
+func (f *fractionFlag) Type() string { return "share" }
 
-func (s *fractionFlag) Set(text string) error {
+func (f *fractionFlag) Set(text string) error {
 	x, err := strconv.ParseFloat(text, 64)
 	if err != nil {
 		x, err = parseFraction(text)
 	}
-	*s = fractionFlag(x)
+	*f = fractionFlag(x)
 	return err
 }
 

@@ -41,17 +41,17 @@ func newHTTPClient(ctx context.Context, authRequired bool) *httpClient {
 	return c
 }
 
-// do sends a request and returns the response's status code and body. If header is positive, it is the length of the
-// JSON that precedes the binary tensor data in body.
-func (c *httpClient) do(ctx context.Context, timeout time.Duration, method, url string, body []byte, header int) (code int, content []byte, err error) {
+// do sends a request and returns the response's status code and body. If headerLength is positive, it is the length of
+// the JSON that precedes the binary tensor data in body.
+func (c *httpClient) do(ctx context.Context, timeout time.Duration, method, url string, body []byte, headerLength int) (code int, content []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, err
 	}
-	if header > 0 {
-		request.Header.Set("Inference-Header-Content-Length", strconv.Itoa(header))
+	if headerLength > 0 {
+		request.Header.Set("Inference-Header-Content-Length", strconv.Itoa(headerLength))
 	}
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)
@@ -68,8 +68,8 @@ func (c *httpClient) do(ctx context.Context, timeout time.Duration, method, url 
 // endpoints lists the addresses that may serve a deployment. Any of them may be down, because the coordinators take a
 // few seconds to detect a failure.
 type endpoints struct {
-	// ready lists the gateways and the ready replicas; others lists the replicas that are running but not ready.
-	ready, others []string
+	// ready lists the gateways and the ready replicas; notReady lists the replicas that are running but not ready.
+	ready, notReady []string
 	// authRequired is set if remote endpoints accept only TLS requests with a token.
 	authRequired bool
 }
@@ -100,7 +100,7 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 		case i < len(d.GetReadyVersions()) && d.GetReadyVersions()[i] != 0:
 			found.ready = append(found.ready, task.GetAddress())
 		case task.GetState() == weirv1.TaskState_TASK_STATE_RUNNING:
-			found.others = append(found.others, task.GetAddress())
+			found.notReady = append(found.notReady, task.GetAddress())
 		}
 	}
 	return found, nil
@@ -153,7 +153,7 @@ func (c *httpClient) hedgedGet(ctx context.Context, addresses []string, path str
 	hedgeTimer := time.NewTicker(hedgeDelay)
 	defer hedgeTimer.Stop()
 	err = errors.New("no replicas")
-	for next, waiting := 0, 0; next < len(addresses) || waiting > 0; {
+	for next, inFlight := 0, 0; next < len(addresses) || inFlight > 0; {
 		if next < len(addresses) {
 			go func(address string) {
 				code, content, err := c.do(ctx, metadataTimeout, http.MethodGet, "http://"+address+path, nil, 0)
@@ -166,7 +166,7 @@ func (c *httpClient) hedgedGet(ctx context.Context, addresses []string, path str
 				}
 				replies <- reply{address, content, err}
 			}(addresses[next])
-			next, waiting = next+1, waiting+1
+			next, inFlight = next+1, inFlight+1
 			hedgeTimer.Reset(hedgeDelay)
 		}
 		for advance := false; !advance; {
@@ -175,7 +175,7 @@ func (c *httpClient) hedgedGet(ctx context.Context, addresses []string, path str
 				if r.err == nil {
 					return r.address, r.content, nil
 				}
-				err, waiting, advance = r.err, waiting-1, true
+				err, inFlight, advance = r.err, inFlight-1, true
 			case <-hedgeTimer.C:
 				advance = next < len(addresses)
 			}

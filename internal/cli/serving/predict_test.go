@@ -60,12 +60,12 @@ func newAdder(t *testing.T) *predictor {
 		fmt.Fprintf(w, `{"model_name": "adder", "model_version": "1", "outputs": [{"name": "prediction", "data": [%s]}]}`, strings.Join(sums, ","))
 	}))
 	t.Cleanup(server.Close)
-	q := &predictor{http: new(httpClient), url: server.URL, deployment: "adder", classes: 1}
+	p := &predictor{http: new(httpClient), url: server.URL, deployment: "adder", classes: 1}
 	if err := json.Unmarshal([]byte(`[{"name": "features", "datatype": "FP32", "shape": [-1, 2], "parameters": {"columns": ["a", "b"], "missing_values": ["NA"]}},
-		{"name": "c", "datatype": "BYTES", "shape": [-1]}]`), &q.inputs); err != nil {
+		{"name": "c", "datatype": "BYTES", "shape": [-1]}]`), &p.inputs); err != nil {
 		t.Fatal(err)
 	}
-	return q
+	return p
 }
 
 // predictFile runs predictAll on a file with the given content, and returns the output lines and the error.
@@ -76,8 +76,8 @@ func predictFile(t *testing.T, name, content string) ([]string, error) {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	q := recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
-	err := q.predictAll(t.Context(), newAdder(t), &predictionWriter{out: &out})
+	source := recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
+	err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: &out})
 	return strings.Split(strings.TrimSpace(out.String()), "\n"), err
 }
 

@@ -261,23 +261,23 @@ type unseenCategories struct {
 }
 
 // add merges the summary of a batch of records into the running average. total includes the batch.
-func (s *unseenCategories) add(more unseenCategories, records, total int) {
-	s.UnknownShare += (more.UnknownShare - s.UnknownShare) * float64(records) / float64(total)
-	if more.UnknownCategories == "" || more.UnknownCategories == s.UnknownCategories {
+func (c *unseenCategories) add(other unseenCategories, records, total int) {
+	c.UnknownShare += (other.UnknownShare - c.UnknownShare) * float64(records) / float64(total)
+	if other.UnknownCategories == "" || other.UnknownCategories == c.UnknownCategories {
 		return
 	}
-	names := strings.Split(more.UnknownCategories, ", ")
-	if s.UnknownCategories != "" {
-		names = append(names, strings.Split(s.UnknownCategories, ", ")...)
+	names := strings.Split(other.UnknownCategories, ", ")
+	if c.UnknownCategories != "" {
+		names = append(names, strings.Split(c.UnknownCategories, ", ")...)
 	}
 	slices.Sort(names)
-	s.UnknownCategories = strings.Join(slices.Compact(names), ", ")
+	c.UnknownCategories = strings.Join(slices.Compact(names), ", ")
 }
 
 // print writes a warning if there were unseen values.
-func (s *unseenCategories) print(w io.Writer) error {
-	if s.UnknownCategories == "" {
+func (c *unseenCategories) print(w io.Writer) error {
+	if c.UnknownCategories == "" {
 		return nil
 	}
-	return output.Printf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n", 100*s.UnknownShare, s.UnknownCategories)
+	return output.Printf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n", 100*c.UnknownShare, c.UnknownCategories)
 }

@@ -82,7 +82,7 @@ func (p *predictor) connect(ctx context.Context) error {
 			p.http = newHTTPClient(ctx, found.authRequired)
 		}
 		p.wasReady = p.wasReady || len(found.ready) > 0
-		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.others), sample.ModelPath(p.deployment))
+		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.notReady), sample.ModelPath(p.deployment))
 		if err == nil {
 			p.url = "http://" + address + sample.ModelPath(p.deployment)
 			return p.parseMetadata(content)
@@ -161,7 +161,7 @@ func (p *predictor) isFull(b *batch) bool {
 func (b *batch) add(fields []string) (field int, err error) {
 	next := 0
 	for i := range b.inputs {
-		input, before := &b.inputs[i], len(b.data[i])
+		input, oldLen := &b.inputs[i], len(b.data[i])
 		for _, text := range fields[next : next+input.width()] {
 			if !input.isNumeric() {
 				b.data[i] = append(binary.LittleEndian.AppendUint32(b.data[i], uint32(len(text))), text...)
@@ -177,7 +177,7 @@ func (b *batch) add(fields []string) (field int, err error) {
 			b.data[i] = binary.LittleEndian.AppendUint32(b.data[i], math.Float32bits(value))
 			next++
 		}
-		b.bytes += len(b.data[i]) - before
+		b.bytes += len(b.data[i]) - oldLen
 	}
 	b.records++
 	return 0, nil

@@ -45,18 +45,18 @@ type command struct {
 	name string
 	// usage follows the name in the help, such as "[OPTIONS] SCRIPT [ARGS]".
 	usage string
-	// short is the summary in 'weir --help', and about is the description in the command's own help.
-	short, about string
+	// short is the summary in 'weir --help', and description is the text of the command's own help.
+	short, description string
 	// examples are command lines for the help.
 	examples []string
 	// options excludes --help, --usage and --version, which all commands have.
 	options slurm.Options
-	// launches is set for commands that start a program. Option parsing stops at the program's name, and an option
+	// startsProgram is set for commands that start a program. Option parsing stops at the program's name, and an option
 	// error exits with 255.
-	launches bool
+	startsProgram bool
 	// run executes the command. Each line of its error is printed as "name: error: …", and the exit code is 1, except
 	// for errors from exitcode.Silent.
-	run func(ctx context.Context, call *invocation) error
+	run func(ctx context.Context, inv *invocation) error
 }
 
 // invocation is a parsed command line with its I/O streams. Settings from environment variables precede the others.
@@ -68,21 +68,21 @@ type invocation struct {
 }
 
 // notef prints a message to stderr, prefixed with the command's name.
-func (c *invocation) notef(format string, args ...any) {
-	fmt.Fprintf(c.stderr, "%s: %s\n", c.name, fmt.Sprintf(format, args...))
+func (inv *invocation) notef(format string, args ...any) {
+	fmt.Fprintf(inv.stderr, "%s: %s\n", inv.name, fmt.Sprintf(format, args...))
 }
 
 // errorf prints an error without stopping the command.
-func (c *invocation) errorf(format string, args ...any) {
+func (inv *invocation) errorf(format string, args ...any) {
 	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
-		c.notef("error: %s", line)
+		inv.notef("error: %s", line)
 	}
 }
 
 // failf prints a message without the command's name, as Slurm does for some errors, and returns an error with exit code
 // 1.
-func (c *invocation) failf(format string, args ...any) error {
-	fmt.Fprintf(c.stderr, format+"\n", args...)
+func (inv *invocation) failf(format string, args ...any) error {
+	fmt.Fprintf(inv.stderr, format+"\n", args...)
 	return exitcode.Silent(exitcode.Failed)
 }
 
@@ -108,51 +108,51 @@ func Execute(ctx context.Context, args []string) (found bool, err error) {
 // findCommand returns the command whose name is the last element of path.
 func findCommand(path string) (command, bool) {
 	commands := commands()
-	at := slices.IndexFunc(commands, func(c command) bool { return c.name == filepath.Base(path) })
-	if at < 0 {
+	index := slices.IndexFunc(commands, func(c command) bool { return c.name == filepath.Base(path) })
+	if index < 0 {
 		return command{}, false
 	}
-	return commands[at], true
+	return commands[index], true
 }
 
 // execute runs the command with the process's standard streams and prints any error. The returned error carries only
 // the exit code.
 func (c command) execute(ctx context.Context, words []string) error {
-	call := &invocation{name: c.name, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
-	err := c.dispatch(control.WithTeam(control.WithFullValues(ctx), os.Getenv("WEIR_TEAM")), call, words)
+	inv := &invocation{name: c.name, stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr}
+	err := c.dispatch(control.WithTeam(control.WithFullValues(ctx), os.Getenv("WEIR_TEAM")), inv, words)
 	var exit exitcode.Error
 	var optionErr slurm.OptionError
 	switch {
 	case err == nil || errors.As(err, &exit) && exit.Err == nil:
 		return err
 	case errors.As(err, &optionErr):
-		call.notef("%v\nTry \"%s --help\" for more information", err, c.name)
-		if c.launches {
+		inv.notef("%v\nTry \"%s --help\" for more information", err, c.name)
+		if c.startsProgram {
 			return exitcode.Silent(255)
 		}
 	default:
-		call.errorf("%v", err)
+		inv.errorf("%v", err)
 	}
 	return exitcode.Silent(exitcode.Failed)
 }
 
-func (c command) dispatch(ctx context.Context, call *invocation, words []string) (err error) {
+func (c command) dispatch(ctx context.Context, inv *invocation, words []string) (err error) {
 	options := c.allOptions()
 	parse := options.Parse
-	if c.launches {
+	if c.startsProgram {
 		parse = options.ParseLeading
 	}
-	if call.Line, err = parse(words); err != nil {
+	if inv.Line, err = parse(words); err != nil {
 		return err
 	}
 	switch {
-	case call.Has("help") || call.Has("usage"):
-		_, err = fmt.Fprintf(call.stdout, "Usage: %s %s\n\n%s", c.name, c.usage, c.help())
-	case call.Has("version"): // Tools parse the version number to detect supported features.
-		_, err = fmt.Fprintf(call.stdout, "slurm %s\n", slurm.Release)
+	case inv.Has("help") || inv.Has("usage"):
+		_, err = fmt.Fprintf(inv.stdout, "Usage: %s %s\n\n%s", c.name, c.usage, c.help())
+	case inv.Has("version"): // Tools parse the version number to detect supported features.
+		_, err = fmt.Fprintf(inv.stdout, "slurm %s\n", slurm.Release)
 	default:
-		call.Settings = append(options.FromEnvironment(os.LookupEnv), call.Settings...)
-		err = c.run(ctx, call)
+		inv.Settings = append(options.FromEnvironment(os.LookupEnv), inv.Settings...)
+		err = c.run(ctx, inv)
 	}
 	return err
 }
@@ -169,7 +169,7 @@ func (c command) allOptions() slurm.Options {
 }
 
 func (c command) help() string {
-	return strings.TrimSpace(c.short+".\n\n"+c.about) + "\n\nExamples:\n  " + strings.Join(c.examples, "\n  ") +
+	return strings.TrimSpace(c.short+".\n\n"+c.description) + "\n\nExamples:\n  " + strings.Join(c.examples, "\n  ") +
 		"\n\nOptions:\n" + c.allOptions().Help()
 }
 

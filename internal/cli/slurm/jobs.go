@@ -57,32 +57,32 @@ func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Co
 
 // readRequest builds a job request from the script's directives, the environment and the command line, in increasing
 // order of precedence. It prints the resulting notes unless --quiet is set.
-func readRequest(call *invocation, options slurm.Options, script []slurm.Setting, notes ...string) (*batch.Request, error) {
-	variables := len(options.FromEnvironment(os.LookupEnv))
-	request, err := batch.Read(time.Now(), script, call.Settings[:variables], call.Settings[variables:])
+func readRequest(inv *invocation, options slurm.Options, script []slurm.Setting, notes ...string) (*batch.Request, error) {
+	numFromEnv := len(options.FromEnvironment(os.LookupEnv))
+	request, err := batch.Read(time.Now(), script, inv.Settings[:numFromEnv], inv.Settings[numFromEnv:])
 	if err != nil {
-		return nil, reportOptionError(call, err)
+		return nil, reportOptionError(inv, err)
 	}
 	if request.Has("quiet") {
 		return request, nil
 	}
 	for _, note := range append(notes, request.Notes...) {
-		call.notef("%s", note)
+		inv.notef("%s", note)
 	}
 	return request, nil
 }
 
 // reportOptionError prints an invalid option value as Slurm does, and returns an error with its exit code. Other errors
 // are returned unchanged.
-func reportOptionError(call *invocation, err error) error {
+func reportOptionError(inv *invocation, err error) error {
 	var optionErr batch.UsageError
 	switch {
 	case !errors.As(err, &optionErr):
 		return err
 	case optionErr.Fatal:
-		call.notef("fatal: %s", optionErr.Text)
+		inv.notef("fatal: %s", optionErr.Text)
 	default:
-		call.errorf("%s", optionErr.Text)
+		inv.errorf("%s", optionErr.Text)
 	}
 	return exitcode.Silent(optionErr.Code)
 }
@@ -109,7 +109,7 @@ func currentUmask() uint32 {
 }
 
 // submitJob submits a job request. failure is Slurm's prefix for the last line of a submission error.
-func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClient, request *batch.Request, variables batch.Environment, failure string) (*weirv1.Job, error) {
+func submitJob(ctx context.Context, inv *invocation, client weirv1.ControlClient, request *batch.Request, variables batch.Environment, failure string) (*weirv1.Job, error) {
 	response, err := client.SubmitJob(ctx, &weirv1.SubmitJobRequest{
 		RequestId: cmdline.NewRequestID(), Spec: request.Spec, Terms: request.Terms, Array: request.Value("array"), Priority: request.Priority,
 		Environment: variables.Bytes(), TestOnly: request.Has("test-only"),
@@ -120,11 +120,11 @@ func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClien
 	job := response.GetJob()
 	if !request.Has("quiet") {
 		for _, warning := range response.GetWarnings() {
-			call.notef("%s", warning)
+			inv.notef("%s", warning)
 		}
 	}
 	if request.Has("verbose") {
-		call.notef("job %d gets %s, %s, %s and %s, in team %s with %s priority", job.Id, humanize.Amount(int(job.NodeCount), "node"),
+		inv.notef("job %d gets %s, %s, %s and %s, in team %s with %s priority", job.Id, humanize.Amount(int(job.NodeCount), "node"),
 			humanize.Amount(int(job.Cpus), "CPU"), humanize.Amount(int(job.Gpus), "GPU"), slurm.FormatSize(job.MemoryBytes), job.Team, job.Priority)
 	}
 	if !request.Has("test-only") {
@@ -134,7 +134,7 @@ func submitJob(ctx context.Context, call *invocation, client weirv1.ControlClien
 	if job.ExpectedAt != nil {
 		start = job.ExpectedAt.AsTime().Local()
 	}
-	call.notef("Job %d to start at %s using %d processors on nodes %s in partition %s", job.Id, slurm.FormatTime(start), job.Cpus,
+	inv.notef("Job %d to start at %s using %d processors on nodes %s in partition %s", job.Id, slurm.FormatTime(start), job.Cpus,
 		cmp.Or(slurm.CompressHosts(job.Nodes), "(busy)"), cmp.Or(job.Spec.GetPartition(), slurm.DefaultPartition))
 	return nil, exitcode.Silent(0)
 }

@@ -18,14 +18,14 @@ import (
 func squeueCommand() command {
 	return command{
 		name: "squeue", usage: "[OPTIONS]", short: "List pending and running jobs", options: format.QueueOptions,
-		examples: []string{"weir squeue --me", "weir squeue --start"},
-		about:    "Workflow runs are listed as jobs too; the job ID is the run number.\n'weir queue why ID' explains in detail why a job is pending.",
-		run: func(ctx context.Context, call *invocation) error {
-			queue, err := format.NewQueue(call.Line)
+		examples:    []string{"weir squeue --me", "weir squeue --start"},
+		description: "Workflow runs are listed as jobs too; the job ID is the run number.\n'weir queue why ID' explains in detail why a job is pending.",
+		run: func(ctx context.Context, inv *invocation) error {
+			queue, err := format.NewQueue(inv.Line)
 			if err != nil {
 				return err
 			}
-			err = call.print(ctx, queue.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+			err = inv.print(ctx, queue.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
 				jobs, err := listJobs(ctx, client, queue.Request(view))
 				if err != nil {
 					return "", err
@@ -33,7 +33,7 @@ func squeueCommand() command {
 				return queue.Print(jobs, view)
 			})
 			if errors.Is(err, format.ErrUnknownJob) {
-				return call.failf("%v", err)
+				return inv.failf("%v", err)
 			}
 			return err
 		},
@@ -43,14 +43,14 @@ func squeueCommand() command {
 func sinfoCommand() command {
 	return command{
 		name: "sinfo", usage: "[OPTIONS]", short: "List partitions and nodes", options: format.InfoOptions,
-		examples: []string{"weir sinfo", "weir sinfo -N -l"},
-		about:    "The partition \"all\" contains every node. To add a node to another partition, run\n'weir node label NODE partition=NAME'.",
-		run: func(ctx context.Context, call *invocation) error {
-			info, err := format.NewInfo(call.Line)
+		examples:    []string{"weir sinfo", "weir sinfo -N -l"},
+		description: "The partition \"all\" contains every node. To add a node to another partition, run\n'weir node label NODE partition=NAME'.",
+		run: func(ctx context.Context, inv *invocation) error {
+			info, err := format.NewInfo(inv.Line)
 			if err != nil {
 				return err
 			}
-			return call.print(ctx, info.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+			return inv.print(ctx, info.Warnings(), func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
 				response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
 				if err != nil {
 					return "", err
@@ -64,21 +64,21 @@ func sinfoCommand() command {
 func sacctCommand() command {
 	return command{
 		name: "sacct", usage: "[OPTIONS]", short: "Show accounting data for current and finished jobs and their steps", options: format.AccountingOptions,
-		examples: []string{"weir sacct -S now-2days", "weir sacct -j 17 --format JobID,State,Elapsed,MaxRSS"},
-		about:    "A TIME is 2026-01-31, 2026-01-31T14:30, 14:30, today or now-2days.",
-		run: func(ctx context.Context, call *invocation) error {
-			if call.Has("helpformat") {
-				_, err := io.WriteString(call.stdout, format.AccountingFields())
+		examples:    []string{"weir sacct -S now-2days", "weir sacct -j 17 --format JobID,State,Elapsed,MaxRSS"},
+		description: "A TIME is 2026-01-31, 2026-01-31T14:30, 14:30, today or now-2days.",
+		run: func(ctx context.Context, inv *invocation) error {
+			if inv.Has("helpformat") {
+				_, err := io.WriteString(inv.stdout, format.AccountingFields())
 				return err
 			}
-			accounting, err := format.NewAccounting(call.Line, os.Getenv("SACCT_FORMAT"), time.Now())
+			accounting, err := format.NewAccounting(inv.Line, os.Getenv("SACCT_FORMAT"), time.Now())
 			if err != nil {
 				return err
 			}
 			for _, warning := range accounting.Warnings() {
-				call.notef("%s", warning)
+				inv.notef("%s", warning)
 			}
-			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+			return inv.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
 				jobs, err := listJobs(ctx, client, accounting.Request(view))
 				if err != nil {
 					return "", err
@@ -93,14 +93,14 @@ func sacctmgrCommand() command {
 	return command{
 		name: "sacctmgr", usage: "[OPTIONS] show user|assoc|account [format=FIELDS]", options: format.AssociationOptions,
 		examples: []string{"weir sacctmgr show user"},
-		short:    "List the accounts that you can submit jobs to", about: "Accounts are Weir teams; manage them with 'weir team'.",
-		run: func(ctx context.Context, call *invocation) error {
-			return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+		short:    "List the accounts that you can submit jobs to", description: "Accounts are Weir teams; manage them with 'weir team'.",
+		run: func(ctx context.Context, inv *invocation) error {
+			return inv.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
 				teams, err := submittableTeams(ctx, client)
 				if err != nil {
 					return "", err
 				}
-				return format.Associations(call.Line, teams, view)
+				return format.Associations(inv.Line, teams, view)
 			})
 		},
 	}
@@ -128,13 +128,13 @@ func submittableTeams(ctx context.Context, client weirv1.ControlClient) ([]strin
 }
 
 // print connects to the cluster and prints the result of render: once, or repeatedly with --iterate.
-func (c *invocation) print(ctx context.Context, warnings []string, render func(context.Context, weirv1.ControlClient, format.View) (string, error)) error {
-	seconds, err := strconv.ParseUint(c.Value("iterate"), 10, 31)
-	if c.Has("iterate") && (err != nil || seconds == 0) {
-		return fmt.Errorf("--iterate=%s: must be a positive number of seconds", c.Value("iterate"))
+func (inv *invocation) print(ctx context.Context, warnings []string, render func(context.Context, weirv1.ControlClient, format.View) (string, error)) error {
+	seconds, err := strconv.ParseUint(inv.Value("iterate"), 10, 31)
+	if inv.Has("iterate") && (err != nil || seconds == 0) {
+		return fmt.Errorf("--iterate=%s: must be a positive number of seconds", inv.Value("iterate"))
 	}
 	for _, warning := range warnings {
-		c.errorf("%s", warning)
+		inv.errorf("%s", warning)
 	}
 	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		view, err := newView(ctx, client)
@@ -143,14 +143,14 @@ func (c *invocation) print(ctx context.Context, warnings []string, render func(c
 			if printed, err = render(ctx, client, view); err != nil {
 				break
 			}
-			if _, err = io.WriteString(c.stdout, printed); err != nil || seconds == 0 {
+			if _, err = io.WriteString(inv.stdout, printed); err != nil || seconds == 0 {
 				break
 			}
 			select {
 			case <-ctx.Done():
 				return nil
 			case view.Now = <-time.After(time.Duration(seconds) * time.Second):
-				_, err = fmt.Fprintln(c.stdout)
+				_, err = fmt.Fprintln(inv.stdout)
 			}
 		}
 		return err

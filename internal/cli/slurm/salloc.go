@@ -32,23 +32,23 @@ func sallocCommand() command {
 	return command{
 		name: "salloc", usage: "[OPTIONS] [COMMAND [ARGS]]", short: "Allocate nodes for an interactive shell or a command",
 		examples: []string{"weir salloc --nodes 2 --time 30"},
-		about: `Wait for an allocation, then run COMMAND, or your shell, on this machine. Each srun inside it
+		description: `Wait for an allocation, then run COMMAND, or your shell, on this machine. Each srun inside it
 starts tasks on the allocated nodes. The allocation is released when the command exits.`,
-		options: batch.SallocOptions, launches: true, run: salloc,
+		options: batch.SallocOptions, startsProgram: true, run: salloc,
 	}
 }
 
-func salloc(ctx context.Context, call *invocation) error {
-	request, err := readRequest(call, batch.SallocOptions, nil)
+func salloc(ctx context.Context, inv *invocation) error {
+	request, err := readRequest(inv, batch.SallocOptions, nil)
 	if err != nil {
 		return err
 	}
-	command := call.Args
+	command := inv.Args
 	if len(command) == 0 {
 		command = []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh")}
 	}
 	request.Spec.Name = cmp.Or(request.Spec.Name, "interactive")
-	ticket, err := allocate(ctx, call, request, "Job submit/allocate failed")
+	ticket, err := allocate(ctx, inv, request, "Job submit/allocate failed")
 	if err != nil {
 		return err
 	}
@@ -58,9 +58,9 @@ func salloc(ctx context.Context, call *invocation) error {
 	if err != nil {
 		return abandon(ctx, ticket.Job, err)
 	}
-	notef := noteFunc(call, request)
+	notef := noteFunc(inv, request)
 	notef("Granted job allocation %d", ticket.Job)
-	code, err := runInAllocation(call, command, request.Spec.Directory, ticket, allocation)
+	code, err := runInAllocation(inv, command, request.Spec.Directory, ticket, allocation)
 	if !wait.IsClosed(allocation.Ended) {
 		notef("Relinquishing job allocation %d", ticket.Job)
 		allocation.Release(int32(code), 0)
@@ -68,17 +68,17 @@ func salloc(ctx context.Context, call *invocation) error {
 	return cmp.Or(err, exitcode.Silent(code))
 }
 
-// noteFunc returns call.notef, or a function that does nothing if --quiet is set.
-func noteFunc(call *invocation, request *batch.Request) func(format string, args ...any) {
+// noteFunc returns inv.notef, or a function that does nothing if --quiet is set.
+func noteFunc(inv *invocation, request *batch.Request) func(format string, args ...any) {
 	if request.Has("quiet") {
 		return func(string, ...any) {}
 	}
-	return call.notef
+	return inv.notef
 }
 
 // runInAllocation runs salloc's command and returns its exit code. As in Slurm, the command keeps running if the
 // allocation is revoked.
-func runInAllocation(call *invocation, words []string, dir string, ticket launch.Ticket, allocation *launch.Allocation) (code int, err error) {
+func runInAllocation(inv *invocation, words []string, dir string, ticket launch.Ticket, allocation *launch.Allocation) (code int, err error) {
 	tempDir, err := os.MkdirTemp("", "weir-salloc-")
 	if err != nil {
 		return exitcode.Failed, err
@@ -97,7 +97,7 @@ func runInAllocation(call *invocation, words []string, dir string, ticket launch
 		return exitcode.Failed, err
 	}
 	command := exec.Command(words[0], words[1:]...)
-	command.Dir, command.Env, command.Stdin, command.Stdout, command.Stderr = dir, variables.List(), call.stdin, call.stdout, call.stderr
+	command.Dir, command.Env, command.Stdin, command.Stdout, command.Stderr = dir, variables.List(), inv.stdin, inv.stdout, inv.stderr
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGHUP, syscall.SIGTERM)
 	defer signal.Stop(signals)
@@ -117,9 +117,9 @@ func runInAllocation(call *invocation, words []string, dir string, ticket launch
 			}
 		case <-revoked:
 			if revoked = nil; allocation.Ending == weirv1.JobState_JOB_STATE_TIMEOUT {
-				call.notef("Job %d has exceeded its time limit and its allocation has been revoked.", ticket.Job)
+				inv.notef("Job %d has exceeded its time limit and its allocation has been revoked.", ticket.Job)
 			} else {
-				call.notef("Job allocation %d has been revoked.", ticket.Job)
+				inv.notef("Job allocation %d has been revoked.", ticket.Job)
 			}
 		case <-exited:
 			if status := command.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
@@ -135,26 +135,26 @@ const queuedAfter = 500 * time.Millisecond
 
 // allocate submits an interactive job for srun or salloc, and blocks until it has nodes. If it stops waiting, it
 // cancels the job.
-func allocate(ctx context.Context, call *invocation, request *batch.Request, failure string) (ticket launch.Ticket, err error) {
-	request.Spec.Kind, request.Spec.Command = weirv1.JobKind_JOB_KIND_INTERACTIVE, toValidUTF8(call.Args[:min(len(call.Args), 1)])
+func allocate(ctx context.Context, inv *invocation, request *batch.Request, failure string) (ticket launch.Ticket, err error) {
+	request.Spec.Kind, request.Spec.Command = weirv1.JobKind_JOB_KIND_INTERACTIVE, toValidUTF8(inv.Args[:min(len(inv.Args), 1)])
 	if err := setSubmitContext(request.Spec); err != nil {
 		return ticket, err
 	}
 	timeoutSeconds, err := strconv.ParseUint(cmp.Or(request.Value("immediate"), "1"), 10, 31)
 	if err != nil {
-		return ticket, reportOptionError(call, batch.UsageError{Text: "Invalid --immediate specification", Code: 255})
+		return ticket, reportOptionError(inv, batch.UsageError{Text: "Invalid --immediate specification", Code: 255})
 	}
-	notef := noteFunc(call, request)
+	notef := noteFunc(inv, request)
 	err = withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
-		job, err := submitJob(context.WithoutCancel(ctx), call, client, request, nil, failure)
+		job, err := submitJob(context.WithoutCancel(ctx), inv, client, request, nil, failure)
 		if err != nil {
 			return err
 		}
 		var notified sync.WaitGroup
 		notified.Add(1)
-		queued := time.AfterFunc(queuedAfter, func() {
+		queuedTimer := time.AfterFunc(queuedAfter, func() {
 			defer notified.Done()
-			if call.name == "salloc" {
+			if inv.name == "salloc" {
 				notef("Pending job allocation %d", job.Id)
 			}
 			notef("job %d queued and waiting for resources", job.Id)
@@ -166,7 +166,7 @@ func allocate(ctx context.Context, call *invocation, request *batch.Request, fai
 			defer cancel()
 		}
 		last, err := watchJob(waitCtx, client, job.Id, func(r *weirv1.WatchJobResponse) bool { return r.Address != "" })
-		waited := !queued.Stop()
+		waited := !queuedTimer.Stop()
 		if waited {
 			notified.Wait()
 		}
@@ -175,7 +175,7 @@ func allocate(ctx context.Context, call *invocation, request *batch.Request, fai
 			notef("job %d has been allocated resources", job.Id)
 		case ticket.Address != "":
 		case ctx.Err() != nil || err == nil && last.GetJob().GetOutcome() == weirv1.JobState_JOB_STATE_CANCELLED:
-			call.notef("Job allocation %d has been revoked", job.Id)
+			inv.notef("Job allocation %d has been revoked", job.Id)
 			return abandon(ctx, job.Id, exitcode.Silent(exitcode.Failed))
 		case waitCtx.Err() != nil:
 			return abandon(ctx, job.Id, fmt.Errorf("%s: Requested nodes are busy", failure))

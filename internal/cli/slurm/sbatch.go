@@ -30,31 +30,31 @@ func sbatchCommand() command {
 	return command{
 		name: "sbatch", usage: "[OPTIONS] [SCRIPT [ARGS] | WORKFLOW [NAME=VALUE]...]", short: "Submit a batch script or a workflow",
 		examples: []string{"weir sbatch --gpus 2 --time 4:00:00 train.sh", "weir sbatch --array 0-9 sweep.sh", "weir sbatch workflow.yaml epochs=3"},
-		about: `Options are read from the script's #SBATCH lines, then from SBATCH_* variables, then from the
+		description: `Options are read from the script's #SBATCH lines, then from SBATCH_* variables, then from the
 command line; later values override earlier ones. Without SCRIPT, the script is read from
 standard input. Each job is also a run, so 'weir run logs ID' shows its output.
 
 A file that ends in .yaml is submitted as a workflow, and NAME=VALUE sets one of its inputs.`,
-		options: batch.SbatchOptions, launches: true, run: sbatch,
+		options: batch.SbatchOptions, startsProgram: true, run: sbatch,
 	}
 }
 
-func sbatch(ctx context.Context, call *invocation) error {
-	script, name, err := readScript(call)
+func sbatch(ctx context.Context, inv *invocation) error {
+	script, name, err := readScript(inv)
 	if err != nil {
 		return err
 	}
 	if extension := filepath.Ext(name); (extension == ".yaml" || extension == ".yml") && !bytes.HasPrefix(script, []byte("#!")) {
-		return sbatchWorkflow(ctx, call)
+		return sbatchWorkflow(ctx, inv)
 	}
 	if err := batch.CheckScript(script); err != nil {
 		return err
 	}
 	directives, notes, err := batch.Directives(script)
 	if err != nil {
-		return reportOptionError(call, err)
+		return reportOptionError(inv, err)
 	}
-	request, err := readRequest(call, batch.SbatchOptions, directives, notes...)
+	request, err := readRequest(inv, batch.SbatchOptions, directives, notes...)
 	if err != nil {
 		return err
 	}
@@ -63,45 +63,45 @@ func sbatch(ctx context.Context, call *invocation) error {
 		return err
 	}
 	spec.Kind, spec.Script, spec.Name = weirv1.JobKind_JOB_KIND_BATCH, script, cmp.Or(spec.Name, name)
-	if spec.Command = slices.Clone(call.Args); len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
+	if spec.Command = slices.Clone(inv.Args); len(spec.Command) > 0 && !filepath.IsAbs(spec.Command[0]) {
 		spec.Command[0] = filepath.Join(spec.SubmitDirectory, spec.Command[0])
 	}
 	variables := batch.ParseEnvironment(os.Environ()).Portable().Export(spec.Export)
 	return withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, client weirv1.ControlClient) error {
-		job, err := submitJob(ctx, call, client, request, variables, sbatchFailure)
+		job, err := submitJob(ctx, inv, client, request, variables, sbatchFailure)
 		if err != nil {
 			return err
 		}
-		return announceJob(ctx, call, client, request, job.Id)
+		return announceJob(ctx, inv, client, request, job.Id)
 	})
 }
 
 // readScript returns the batch script and the job's default name.
-func readScript(call *invocation) (script []byte, name string, err error) {
-	from, name := call.stdin, "sbatch"
+func readScript(inv *invocation) (script []byte, name string, err error) {
+	from, name := inv.stdin, "sbatch"
 	switch {
-	case call.Has("wrap") && len(call.Args) > 0:
+	case inv.Has("wrap") && len(inv.Args) > 0:
 		return nil, "", errors.New("Script arguments not permitted with --wrap option")
-	case call.Has("wrap"):
-		return batch.Wrap(call.Value("wrap")), "wrap", nil
-	case len(call.Args) > 0 && call.Args[0] != "-":
-		file, err := os.Open(call.Args[0])
+	case inv.Has("wrap"):
+		return batch.Wrap(inv.Value("wrap")), "wrap", nil
+	case len(inv.Args) > 0 && inv.Args[0] != "-":
+		file, err := os.Open(inv.Args[0])
 		if err != nil {
-			return nil, "", fmt.Errorf("Unable to open file %s", call.Args[0])
+			return nil, "", fmt.Errorf("Unable to open file %s", inv.Args[0])
 		}
 		defer file.Close() // read-only
-		from, name = file, strings.ToValidUTF8(filepath.Base(call.Args[0]), "?")
+		from, name = file, strings.ToValidUTF8(filepath.Base(inv.Args[0]), "?")
 	}
 	script, err = io.ReadAll(io.LimitReader(from, batch.MaxScriptBytes+1))
 	return script, name, err
 }
 
 // announceJob prints the ID of a new job. With --wait, it then waits for the job and returns its exit code.
-func announceJob(ctx context.Context, call *invocation, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
+func announceJob(ctx context.Context, inv *invocation, client weirv1.ControlClient, request *batch.Request, id uint64) (err error) {
 	if request.Has("parsable") {
-		_, err = fmt.Fprintln(call.stdout, id)
+		_, err = fmt.Fprintln(inv.stdout, id)
 	} else if !request.Has("quiet") {
-		_, err = fmt.Fprintln(call.stdout, "Submitted batch job", id)
+		_, err = fmt.Fprintln(inv.stdout, "Submitted batch job", id)
 	}
 	if err != nil || !request.Has("wait") {
 		return err
@@ -113,7 +113,7 @@ func announceJob(ctx context.Context, call *invocation, client weirv1.ControlCli
 		return err
 	}
 	if note := last.GetJob().GetNote(); note != "" && !request.Has("quiet") {
-		call.notef("%s", note)
+		inv.notef("%s", note)
 	}
 	return exitcode.Silent(int(batch.ExitCode(last.GetJob())))
 }
@@ -127,22 +127,22 @@ var workflowOptions = []string{
 }
 
 // sbatchWorkflow submits a workflow as 'weir submit' does, with a job's dependencies, hold and start time.
-func sbatchWorkflow(ctx context.Context, call *invocation) error {
+func sbatchWorkflow(ctx context.Context, inv *invocation) error {
 	var notes []string
-	for i, setting := range call.Settings {
+	for i, setting := range inv.Settings {
 		if slices.Contains(workflowOptions, setting.Name) || strings.HasPrefix(setting.Name, "mail-") {
 			continue
 		}
 		if i >= len(batch.SbatchOptions.FromEnvironment(os.LookupEnv)) {
-			return fmt.Errorf("--%s applies only to scripts; set it for each step in %s", setting.Name, call.Args[0])
+			return fmt.Errorf("--%s applies only to scripts; set it for each step in %s", setting.Name, inv.Args[0])
 		}
 		notes = append(notes, fmt.Sprintf("the environment variable for --%s is ignored for a workflow", setting.Name))
 	}
-	request, err := readRequest(call, batch.SbatchOptions, nil, notes...)
+	request, err := readRequest(inv, batch.SbatchOptions, nil, notes...)
 	if err != nil {
 		return err
 	}
-	submission, err := client.Prepare(ctx, call.Args[0], call.Args[1:])
+	submission, err := client.Prepare(ctx, inv.Args[0], inv.Args[1:])
 	if err != nil {
 		return errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "-p "), " -p ", " ")) // sbatch takes inputs without the -p of 'weir submit'.
 	}
@@ -153,8 +153,8 @@ func sbatchWorkflow(ctx context.Context, call *invocation) error {
 			return fmt.Errorf("%w\n%s: %s", err, sbatchFailure, batch.BadQOS)
 		}
 	}
-	if cmdline.PrintWarnings(call.stderr, submission); request.Has("test-only") {
-		call.notef("%s is valid", call.Args[0])
+	if cmdline.PrintWarnings(inv.stderr, submission); request.Has("test-only") {
+		inv.notef("%s is valid", inv.Args[0])
 		return nil
 	}
 	return withCluster(control.WithTeam(ctx, request.Value("account")), func(ctx context.Context, cluster weirv1.ControlClient) error {
@@ -166,8 +166,8 @@ func sbatchWorkflow(ctx context.Context, call *invocation) error {
 			return failedSubmission(err, request, sbatchFailure)
 		}
 		for _, warning := range response.GetWarnings() {
-			call.notef("%s", warning)
+			inv.notef("%s", warning)
 		}
-		return announceJob(ctx, call, cluster, request, response.GetRun().GetNumber())
+		return announceJob(ctx, inv, cluster, request, response.GetRun().GetNumber())
 	})
 }

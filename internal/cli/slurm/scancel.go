@@ -21,8 +21,8 @@ import (
 func scancelCommand() command {
 	return command{
 		name: "scancel", usage: "[OPTIONS] [ID...]", short: "Cancel jobs, or send them a signal", run: scancel,
-		examples: []string{"weir scancel 17", "weir scancel --me --state PENDING"},
-		about:    "An ID identifies a job or job array (17), array tasks (17_3, 17_[1-4]) or a job step (17.0).\nA job must match all options that are given.",
+		examples:    []string{"weir scancel 17", "weir scancel --me --state PENDING"},
+		description: "An ID identifies a job or job array (17), array tasks (17_3, 17_[1-4]) or a job step (17.0).\nA job must match all options that are given.",
 		options: slurm.Options{
 			{Long: "account", Short: 'A', Value: "TEAM", Variable: "SCANCEL_ACCOUNT", Help: "only jobs of this team"},
 			{Long: "me", Help: "only your own jobs"},
@@ -47,22 +47,22 @@ func scancelCommand() command {
 	}
 }
 
-func scancel(ctx context.Context, call *invocation) error {
-	filter, err := format.NewFilter(call.Line)
+func scancel(ctx context.Context, inv *invocation) error {
+	filter, err := format.NewFilter(inv.Line)
 	if err != nil {
 		return err
 	}
-	if filter.States, err = format.ParseStates(call.List("state")); err != nil {
-		return call.failf("Invalid job state specified: %s\nValid job states are PENDING, RUNNING, and SUSPENDED", call.Value("state"))
+	if filter.States, err = format.ParseStates(inv.List("state")); err != nil {
+		return inv.failf("Invalid job state specified: %s\nValid job states are PENDING, RUNNING, and SUSPENDED", inv.Value("state"))
 	}
 	signal := "SIGKILL"
-	if call.Has("signal") {
-		if signal, err = slurm.ParseSignal(call.Value("signal")); err != nil {
-			return call.failf("Unknown job signal: %s", call.Value("signal"))
+	if inv.Has("signal") {
+		if signal, err = slurm.ParseSignal(inv.Value("signal")); err != nil {
+			return inv.failf("Unknown job signal: %s", inv.Value("signal"))
 		}
 	}
-	search := filter.IsRestrictive() || call.Has("interactive")
-	if filter.IDs, err = slurm.ParseJobIDs(strings.Join(call.Args, " ")); err != nil {
+	needsSearch := filter.IsRestrictive() || inv.Has("interactive")
+	if filter.IDs, err = slurm.ParseJobIDs(strings.Join(inv.Args, " ")); err != nil {
 		return err
 	}
 	if !filter.IsRestrictive() {
@@ -70,17 +70,17 @@ func scancel(ctx context.Context, call *invocation) error {
 	}
 	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		ids := filter.IDs
-		if search {
-			if ids, err = findToCancel(ctx, client, call, filter); err != nil {
+		if needsSearch {
+			if ids, err = findToCancel(ctx, client, inv, filter); err != nil {
 				return err
 			}
 		}
-		return signalJobs(ctx, client, call, ids, signal)
+		return signalJobs(ctx, client, inv, ids, signal)
 	})
 }
 
 // findToCancel returns the active jobs that match the filter. With --interactive, it asks the user to confirm each.
-func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invocation, filter format.Filter) (ids []slurm.JobID, err error) {
+func findToCancel(ctx context.Context, client weirv1.ControlClient, inv *invocation, filter format.Filter) (ids []slurm.JobID, err error) {
 	view, err := newView(ctx, client)
 	if err != nil {
 		return nil, err
@@ -89,10 +89,10 @@ func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invoca
 	if err != nil {
 		return nil, err
 	}
-	input := bufio.NewScanner(call.stdin)
+	input := bufio.NewScanner(inv.stdin)
 	for _, match := range filter.Targets(jobs, view) {
-		if call.Has("interactive") {
-			fmt.Fprintf(call.stdout, "Cancel job_id=%s name=%s partition=%s [y/n]? ", match.ID, match.Name, match.Partition)
+		if inv.Has("interactive") {
+			fmt.Fprintf(inv.stdout, "Cancel job_id=%s name=%s partition=%s [y/n]? ", match.ID, match.Name, match.Partition)
 			if !input.Scan() || !strings.HasPrefix(strings.ToLower(input.Text()), "y") {
 				continue
 			}
@@ -103,28 +103,28 @@ func findToCancel(ctx context.Context, client weirv1.ControlClient, call *invoca
 }
 
 // signalJobs signals or cancels jobs, with one change for all whole jobs and one for each named job step.
-func signalJobs(ctx context.Context, client weirv1.ControlClient, call *invocation, ids []slurm.JobID, signal string) (failure error) {
+func signalJobs(ctx context.Context, client weirv1.ControlClient, inv *invocation, ids []slurm.JobID, signal string) (failure error) {
 	var steps []string
 	for _, id := range ids {
-		if steps = append(steps, id.Step); call.Has("verbose") && signal == "SIGKILL" {
-			call.notef("Terminating job %s", id)
-		} else if call.Has("verbose") {
-			call.notef("Signal %d to job %s", slurm.SignalNumber(signal), id)
+		if steps = append(steps, id.Step); inv.Has("verbose") && signal == "SIGKILL" {
+			inv.notef("Terminating job %s", id)
+		} else if inv.Has("verbose") {
+			inv.notef("Signal %d to job %s", slurm.SignalNumber(signal), id)
 		}
 	}
 	for _, step := range slices.Compact(slices.Sorted(slices.Values(steps))) {
-		change := signalChange(call, step, signal)
+		change := signalChange(inv, step, signal)
 		refusals, err := changeJobs(ctx, client, slices.DeleteFunc(slices.Clone(ids), func(id slurm.JobID) bool { return id.Step != step }), change)
 		if err != nil {
 			return err
 		}
 		for _, refusal := range refusals {
-			gone := refusal.GetCause() == weirv1.JobRefusal_CAUSE_UNKNOWN_JOB || refusal.GetCause() == weirv1.JobRefusal_CAUSE_ENDED
-			harmless := gone && (change.GetVerb() == weirv1.JobChange_VERB_CANCEL || call.Has("quiet"))
-			if !harmless || call.Has("verbose") {
-				call.errorf("Kill job error on job id %s: %s", refusedID(refusal), refusal.GetMessage())
+			unknownOrEnded := refusal.GetCause() == weirv1.JobRefusal_CAUSE_UNKNOWN_JOB || refusal.GetCause() == weirv1.JobRefusal_CAUSE_ENDED
+			ignorable := unknownOrEnded && (change.GetVerb() == weirv1.JobChange_VERB_CANCEL || inv.Has("quiet"))
+			if !ignorable || inv.Has("verbose") {
+				inv.errorf("Kill job error on job id %s: %s", refusedID(refusal), refusal.GetMessage())
 			}
-			if !harmless {
+			if !ignorable {
 				failure = exitcode.Silent(exitcode.Failed)
 			}
 		}
@@ -134,19 +134,19 @@ func signalJobs(ctx context.Context, client weirv1.ControlClient, call *invocati
 
 // signalChange returns the change that delivers a signal. SIGKILL cancels the job, unless it targets a single srun
 // step. An explicit --signal=KILL also ends the grace period of a job that is already canceled.
-func signalChange(call *invocation, step, name string) *weirv1.JobChange {
+func signalChange(inv *invocation, step, name string) *weirv1.JobChange {
 	signal := &weirv1.JobSignal{Name: name}
 	switch number, err := strconv.ParseUint(step, 10, 32); {
 	case err == nil:
 		signal.Step = proto.Uint32(uint32(number))
-	case name == "SIGKILL" && call.Has("signal"):
+	case name == "SIGKILL" && inv.Has("signal"):
 		signal.Target = weirv1.JobSignal_TARGET_ALL
 		return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL, Signal: signal}
 	case name == "SIGKILL":
 		return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}
-	case call.Has("full"):
+	case inv.Has("full"):
 		signal.Target = weirv1.JobSignal_TARGET_ALL
-	case call.Has("batch") || step == "batch":
+	case inv.Has("batch") || step == "batch":
 		signal.Target = weirv1.JobSignal_TARGET_BATCH
 	}
 	return &weirv1.JobChange{Verb: weirv1.JobChange_VERB_SIGNAL, Signal: signal}

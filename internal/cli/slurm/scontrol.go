@@ -27,7 +27,7 @@ func scontrolCommand() command {
 	return command{
 		name: "scontrol", usage: "[OPTIONS] COMMAND", short: "Show or modify jobs and nodes", run: scontrol,
 		examples: []string{"weir scontrol show job 17", "weir scontrol update JobId=17 TimeLimit=2:00:00"},
-		about: `Commands:
+		description: `Commands:
   show job|step|node|partition [NAME]   show details (default: all of that kind)
   show hostnames [HOSTS]                expand a host list (default: this job's nodes)
   show hostlist|hostlistsorted NAMES    compress host names into a host list
@@ -61,63 +61,63 @@ var jobVerbs = map[string]weirv1.JobChange_Verb{
 	"suspend": weirv1.JobChange_VERB_SUSPEND, "resume": weirv1.JobChange_VERB_RESUME,
 }
 
-func scontrol(ctx context.Context, call *invocation) error {
-	if err := format.CheckClusters(call.Line); err != nil {
+func scontrol(ctx context.Context, inv *invocation) error {
+	if err := format.CheckClusters(inv.Line); err != nil {
 		return err
 	}
-	if len(call.Args) == 0 {
+	if len(inv.Args) == 0 {
 		return errors.New("interactive mode is not supported; pass a command, as in 'scontrol show job 17'")
 	}
-	command := slurm.Keyword(call.Args[0], "show", "update", "hold", "uhold", "release", "requeue", "requeuehold", "resume", "suspend", "write", "ping", "version")
-	words := call.Args[1:]
+	command := slurm.Keyword(inv.Args[0], "show", "update", "hold", "uhold", "release", "requeue", "requeuehold", "resume", "suspend", "write", "ping", "version")
+	words := inv.Args[1:]
 	switch {
 	case command == "":
-		return call.failf("invalid keyword: %s\n'scontrol --help' lists the supported commands", call.Args[0])
+		return inv.failf("invalid keyword: %s\n'scontrol --help' lists the supported commands", inv.Args[0])
 	case command == "version":
-		return output.Println(call.stdout, "slurm", slurm.Release)
+		return output.Println(inv.stdout, "slurm", slurm.Release)
 	case command == "ping":
-		return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, _ format.View) (string, error) {
+		return inv.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, _ format.View) (string, error) {
 			cluster, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
 			return format.Ping(cluster), err
 		})
 	case len(words) == 0:
-		return call.failf("too few arguments for keyword:%s", command)
+		return inv.failf("too few arguments for keyword:%s", command)
 	case command == "show":
-		return scontrolShow(ctx, call, words)
+		return scontrolShow(ctx, inv, words)
 	case command == "update":
-		return scontrolUpdate(ctx, call, words)
+		return scontrolUpdate(ctx, inv, words)
 	case command == "write":
-		return writeBatchScript(ctx, call, words)
+		return writeBatchScript(ctx, inv, words)
 	}
 	if _, inJob := currentTicket(); inJob && strings.HasPrefix(command, "requeue") {
 		// A job that requeues itself can receive the resulting SIGTERM before the response. SIGKILL still follows.
 		signal.Ignore(syscall.SIGTERM)
 	}
-	return scontrolChange(ctx, call, strings.Join(words, ","), &weirv1.JobChange{Verb: jobVerbs[command]})
+	return scontrolChange(ctx, inv, strings.Join(words, ","), &weirv1.JobChange{Verb: jobVerbs[command]})
 }
 
-func scontrolShow(ctx context.Context, call *invocation, words []string) error {
+func scontrolShow(ctx context.Context, inv *invocation, words []string) error {
 	word, name, _ := strings.Cut(words[0], "=")
 	name = cmp.Or(name, strings.Join(words[1:], ","))
 	entity := slurm.Keyword(word, "jobs", "jobid", "steps", "nodes", "nodename", "partitions", "partitionname", "hostnames", "hostlist",
 		"hostlistsorted", "configuration", "reservations")
 	switch entity {
 	case "":
-		return call.failf("invalid entity:%s for keyword:show \n'scontrol --help' lists the supported entities", word)
+		return inv.failf("invalid entity:%s for keyword:show \n'scontrol --help' lists the supported entities", word)
 	case "hostnames", "hostlist", "hostlistsorted":
-		return showHosts(call, entity, name)
+		return showHosts(inv, entity, name)
 	}
-	return call.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
-		show := format.Show{View: view, OneLine: call.Has("oneliner")}
+	return inv.print(ctx, nil, func(ctx context.Context, client weirv1.ControlClient, view format.View) (string, error) {
+		show := format.Show{View: view, OneLine: inv.Has("oneliner")}
 		switch entity {
 		case "jobs", "jobid":
-			return showJobs(ctx, client, call, show, name, false)
+			return showJobs(ctx, client, inv, show, name, false)
 		case "steps":
-			return showJobs(ctx, client, call, show, name, true)
+			return showJobs(ctx, client, inv, show, name, true)
 		case "nodes", "nodename":
-			return showNodes(ctx, client, call, show.Nodes, "Node", name)
+			return showNodes(ctx, client, inv, show.Nodes, "Node", name)
 		case "partitions", "partitionname":
-			return showNodes(ctx, client, call, show.Partitions, "Partition", name)
+			return showNodes(ctx, client, inv, show.Partitions, "Partition", name)
 		case "reservations":
 			return format.NoReservations, nil
 		}
@@ -127,7 +127,7 @@ func scontrolShow(ctx context.Context, call *invocation, words []string) error {
 }
 
 // showHosts expands or compresses a host list. It needs no cluster.
-func showHosts(call *invocation, entity, list string) error {
+func showHosts(inv *invocation, entity, list string) error {
 	if entity == "hostnames" {
 		list = cmp.Or(list, os.Getenv("SLURM_JOB_NODELIST"), os.Getenv("SLURM_NODELIST"))
 	} else if strings.HasPrefix(list, "/") {
@@ -147,13 +147,13 @@ func showHosts(call *invocation, entity, list string) error {
 	if entity != "hostnames" {
 		hosts = []string{slurm.CompressHosts(hosts)}
 	}
-	return output.Println(call.stdout, strings.Join(hosts, "\n"))
+	return output.Println(inv.stdout, strings.Join(hosts, "\n"))
 }
 
-func showJobs(ctx context.Context, client weirv1.ControlClient, call *invocation, show format.Show, list string, steps bool) (string, error) {
+func showJobs(ctx context.Context, client weirv1.ControlClient, inv *invocation, show format.Show, list string, steps bool) (string, error) {
 	ids, err := slurm.ParseJobIDs(list)
 	if err != nil {
-		return "", call.failf("scontrol_print_job error: Invalid job id specified")
+		return "", inv.failf("scontrol_print_job error: Invalid job id specified")
 	}
 	filter := format.Filter{IDs: ids}
 	request := filter.Request(show.View)
@@ -162,17 +162,17 @@ func showJobs(ctx context.Context, client weirv1.ControlClient, call *invocation
 	if err != nil {
 		return "", err
 	}
-	printed, none := show.Jobs(jobs, filter), "No jobs in the system\n"
+	printed, emptyMessage := show.Jobs(jobs, filter), "No jobs in the system\n"
 	if steps {
-		printed, none = show.Steps(jobs, filter), "No job steps in the system\n"
+		printed, emptyMessage = show.Steps(jobs, filter), "No job steps in the system\n"
 	}
 	if printed == "" && len(ids) > 0 {
-		return "", call.failf("%v", format.ErrUnknownJob)
+		return "", inv.failf("%v", format.ErrUnknownJob)
 	}
-	return cmp.Or(printed, none), nil
+	return cmp.Or(printed, emptyMessage), nil
 }
 
-func showNodes(ctx context.Context, client weirv1.ControlClient, call *invocation, show func([]*weirv1.Node, []string) (string, []string), kind, list string) (string, error) {
+func showNodes(ctx context.Context, client weirv1.ControlClient, inv *invocation, show func([]*weirv1.Node, []string) (string, []string), kind, list string) (string, error) {
 	names, err := slurm.ExpandHosts(list)
 	if err != nil {
 		return "", err
@@ -183,22 +183,22 @@ func showNodes(ctx context.Context, client weirv1.ControlClient, call *invocatio
 	}
 	printed, missing := show(response.GetNodes(), names)
 	if len(missing) > 0 { // Slurm prints this error to stdout.
-		fmt.Fprintf(call.stdout, "%s%s %s not found\n", printed, kind, missing[0])
+		fmt.Fprintf(inv.stdout, "%s%s %s not found\n", printed, kind, missing[0])
 		return "", exitcode.Silent(exitcode.Failed)
 	}
 	return printed, nil
 }
 
 // scontrolChange applies a change to a list of job IDs, or to the user's jobs with a name if list is Name=NAME.
-func scontrolChange(ctx context.Context, call *invocation, list string, change *weirv1.JobChange) error {
-	key, name, keyed := strings.Cut(list, "=")
-	byName := keyed && slurm.Keyword(key, "jobid", "name", "jobname") != "jobid"
-	if keyed && !byName {
+func scontrolChange(ctx context.Context, inv *invocation, list string, change *weirv1.JobChange) error {
+	key, name, hasKey := strings.Cut(list, "=")
+	byName := hasKey && slurm.Keyword(key, "jobid", "name", "jobname") != "jobid"
+	if hasKey && !byName {
 		list = name
 	}
 	ids, err := slurm.ParseJobIDs(list)
 	if !byName && (err != nil || len(ids) == 0) {
-		return call.failf("Invalid job id specified for job %s", list)
+		return inv.failf("Invalid job id specified for job %s", list)
 	}
 	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error {
 		if byName {
@@ -208,7 +208,7 @@ func scontrolChange(ctx context.Context, call *invocation, list string, change *
 		}
 		refusals, err := changeJobs(ctx, client, ids, change)
 		for _, refusal := range refusals {
-			err = call.failf("%s for job %s", refusal.GetMessage(), refusedID(refusal))
+			err = inv.failf("%s for job %s", refusal.GetMessage(), refusedID(refusal))
 		}
 		return err
 	})
@@ -230,13 +230,13 @@ func jobsNamed(ctx context.Context, client weirv1.ControlClient, name string) (i
 	return ids, err
 }
 
-func scontrolUpdate(ctx context.Context, call *invocation, words []string) error {
+func scontrolUpdate(ctx context.Context, inv *invocation, words []string) error {
 	update, err := slurm.ParseUpdate(words, time.Now())
 	if err != nil {
-		return call.failf("%v", err)
+		return inv.failf("%v", err)
 	}
 	if update.Job != nil {
-		return scontrolChange(ctx, call, update.Jobs, update.Job)
+		return scontrolChange(ctx, inv, update.Jobs, update.Job)
 	}
 	return withCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) (err error) {
 		for _, node := range update.Nodes {
@@ -247,7 +247,7 @@ func scontrolUpdate(ctx context.Context, call *invocation, words []string) error
 				_, err = client.DrainNode(ctx, update.Drain)
 			}
 			if status.Code(err) == codes.NotFound {
-				return call.failf("slurm_update error: Invalid node name specified")
+				return inv.failf("slurm_update error: Invalid node name specified")
 			} else if err != nil {
 				return err
 			}
@@ -257,7 +257,7 @@ func scontrolUpdate(ctx context.Context, call *invocation, words []string) error
 }
 
 // writeBatchScript writes the script of a job to a file, or to stdout for "-".
-func writeBatchScript(ctx context.Context, call *invocation, words []string) error {
+func writeBatchScript(ctx context.Context, inv *invocation, words []string) error {
 	if slurm.Keyword(words[0], "batch_script") == "" || len(words) < 2 || len(words) > 3 {
 		return errors.New("usage: scontrol write batch_script ID [FILE|-]")
 	}
@@ -272,13 +272,13 @@ func writeBatchScript(ctx context.Context, call *invocation, words []string) err
 			return err
 		}
 		if len(response.GetJobs()) == 0 || len(response.GetJobs()[0].GetSpec().GetScript()) == 0 {
-			return call.failf("job script retrieval failed: Invalid job id specified")
+			return inv.failf("job script retrieval failed: Invalid job id specified")
 		}
 		script := response.GetJobs()[0].GetSpec().GetScript()
 		if path == "-" {
-			_, err = call.stdout.Write(script)
+			_, err = inv.stdout.Write(script)
 		} else if err = os.WriteFile(path, script, 0o666); err == nil {
-			_, err = fmt.Fprintf(call.stdout, "batch script for job %s written to %s\n", id, path)
+			_, err = fmt.Fprintf(inv.stdout, "batch script for job %s written to %s\n", id, path)
 		}
 		return err
 	})

@@ -34,46 +34,46 @@ func srunCommand() command {
 	return command{
 		name: "srun", usage: "[OPTIONS] COMMAND [ARGS]", short: "Run parallel tasks on nodes and stream their output",
 		examples: []string{"weir srun --nodes 2 --label hostname", "weir srun --gpus 1 --pty bash"},
-		about: `Inside a job or salloc, srun starts a job step on the allocated nodes. Otherwise it waits for
+		description: `Inside a job or salloc, srun starts a job step on the allocated nodes. Otherwise it waits for
 a new allocation. It exits with the highest exit code of its tasks. Press Ctrl-C twice within
 a second to stop them.
 
 srun connects to the nodes directly, so this machine must be able to reach their task ports.`,
-		options: batch.SrunOptions, launches: true, run: srun,
+		options: batch.SrunOptions, startsProgram: true, run: srun,
 	}
 }
 
-func srun(ctx context.Context, call *invocation) error {
-	request, err := readRequest(call, batch.SrunOptions, nil)
+func srun(ctx context.Context, inv *invocation) error {
+	request, err := readRequest(inv, batch.SrunOptions, nil)
 	if err != nil {
 		return err
 	}
-	if len(call.Args) == 0 {
-		return reportOptionError(call, batch.UsageError{Text: "No command given to execute.", Code: exitcode.Failed, Fatal: true})
+	if len(inv.Args) == 0 {
+		return reportOptionError(inv, batch.UsageError{Text: "No command given to execute.", Code: exitcode.Failed, Fatal: true})
 	}
-	step, closeFiles, err := stepOf(call, request)
+	step, closeFiles, err := stepOf(inv, request)
 	defer closeFiles()
 	if err != nil {
-		return reportOptionError(call, err)
+		return reportOptionError(inv, err)
 	}
 	var ticket launch.Ticket
 	if request.Has("jobid") {
-		ticket, err = joinJob(ctx, call, request, &step)
+		ticket, err = joinJob(ctx, inv, request, &step)
 	} else {
 		request.Spec.Name = step.Request.Name
-		ticket, err = allocate(ctx, call, request, "Unable to allocate resources")
+		ticket, err = allocate(ctx, inv, request, "Unable to allocate resources")
 	}
 	if err != nil {
 		return err
 	}
 	job := launch.Open(ticket)
 	defer job.Close()
-	detached := context.WithoutCancel(ctx) // From here on, signals are forwarded to the tasks instead.
+	detachedCtx := context.WithoutCancel(ctx) // From here on, signals are forwarded to the tasks instead.
 	if request.Has("jobid") {
-		end, err := runStep(detached, call, request, job, step)
+		end, err := runStep(detachedCtx, inv, request, job, step)
 		return cmp.Or(err, exitcode.Silent(launch.ExitCode(end)))
 	}
-	allocation, err := job.Hold(detached)
+	allocation, err := job.Hold(detachedCtx)
 	if err != nil {
 		return abandon(ctx, ticket.Job, err)
 	}
@@ -81,16 +81,16 @@ func srun(ctx context.Context, call *invocation) error {
 	// GPUs.
 	tasks, _ := strconv.ParseUint(batch.ParseEnvironment(allocation.Environment)["SLURM_NTASKS"], 10, 32) // 0 means one task per node.
 	step.Request.Tasks, step.Request.RequiredNodes = uint32(tasks), nil
-	end, err := runStep(detached, call, request, job, step)
+	end, err := runStep(detachedCtx, inv, request, job, step)
 	if err != nil {
 		allocation.Release(exitcode.Failed, 0)
 		return err
 	}
 	switch allocation.Release(int32(launch.ExitCode(end)), end.Signal); allocation.Ending {
 	case weirv1.JobState_JOB_STATE_TIMEOUT:
-		call.errorf("*** JOB %d CANCELLED DUE TO TIME LIMIT ***", ticket.Job)
+		inv.errorf("*** JOB %d CANCELLED DUE TO TIME LIMIT ***", ticket.Job)
 	case weirv1.JobState_JOB_STATE_CANCELLED:
-		call.notef("Force Terminated job %d", ticket.Job)
+		inv.notef("Force Terminated job %d", ticket.Job)
 	}
 	return exitcode.Silent(launch.ExitCode(end))
 }
@@ -99,19 +99,19 @@ func srun(ctx context.Context, call *invocation) error {
 var newJobOptions = []string{"dependency", "begin", "hold", "signal", "test-only"}
 
 // joinJob returns the ticket of the existing job in which a step will run, and adapts the step to that job.
-func joinJob(ctx context.Context, call *invocation, request *batch.Request, step *launch.Step) (launch.Ticket, error) {
+func joinJob(ctx context.Context, inv *invocation, request *batch.Request, step *launch.Step) (launch.Ticket, error) {
 	id, err := strconv.ParseUint(request.Value("jobid"), 10, 64)
 	if err != nil {
-		return launch.Ticket{}, reportOptionError(call, batch.UsageError{Text: "Invalid --jobid specification", Code: 255})
+		return launch.Ticket{}, reportOptionError(inv, batch.UsageError{Text: "Invalid --jobid specification", Code: 255})
 	}
-	if at := slices.IndexFunc(newJobOptions, request.Has); at >= 0 {
-		return launch.Ticket{}, fmt.Errorf("--%s applies only to a new job, not to a step of job %d", newJobOptions[at], id)
+	if index := slices.IndexFunc(newJobOptions, request.Has); index >= 0 {
+		return launch.Ticket{}, fmt.Errorf("--%s applies only to a new job, not to a step of job %d", newJobOptions[index], id)
 	}
-	typed := slurm.Line{Settings: call.Settings[len(batch.SrunOptions.FromEnvironment(os.LookupEnv)):]}
-	if typed.Has("ntasks-per-node") && !typed.Has("ntasks") { // It overrides the task count inherited from the job.
+	commandLine := slurm.Line{Settings: inv.Settings[len(batch.SrunOptions.FromEnvironment(os.LookupEnv)):]}
+	if commandLine.Has("ntasks-per-node") && !commandLine.Has("ntasks") { // It overrides the task count inherited from the job.
 		step.Request.Tasks = 0
 	}
-	if jobMemory, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !typed.Has("jobid") && request.Spec.MemoryPerNode > jobMemory {
+	if jobMemory, err := slurm.ParseSize(os.Getenv("SLURM_MEM_PER_NODE")); err == nil && !commandLine.Has("jobid") && request.Spec.MemoryPerNode > jobMemory {
 		return launch.Ticket{}, fmt.Errorf("Unable to create step for job %d: Memory specification can not be satisfied", id)
 	}
 	step.Limit = time.Duration(request.Spec.TimeLimitMs) * time.Millisecond
@@ -141,7 +141,7 @@ func joinJob(ctx context.Context, call *invocation, request *batch.Request, step
 
 // stepOf returns the job step that the options describe. The caller must call closeFiles after the step ends, even on
 // error.
-func stepOf(call *invocation, request *batch.Request) (step launch.Step, closeFiles func(), err error) {
+func stepOf(inv *invocation, request *batch.Request) (step launch.Step, closeFiles func(), err error) {
 	spec := request.Spec
 	var files []*os.File
 	closeFiles = func() {
@@ -168,19 +168,19 @@ func stepOf(call *invocation, request *batch.Request) (step launch.Step, closeFi
 	maps.DeleteFunc(exported, func(name, _ string) bool { return strings.HasPrefix(name, "WEIR_") })
 	step = launch.Step{
 		Request: &weirv1.StepRequest{
-			Name: cmp.Or(spec.Name, filepath.Base(toValidUTF8(call.Args)[0])), Nodes: spec.Nodes, Tasks: spec.Tasks,
+			Name: cmp.Or(spec.Name, filepath.Base(toValidUTF8(inv.Args)[0])), Nodes: spec.Nodes, Tasks: spec.Tasks,
 			TasksPerNode: spec.TasksPerNode, CpusPerTask: spec.CpusPerTask, RequiredNodes: spec.RequiredNodes, ExcludedNodes: spec.ExcludedNodes,
 			Overlap: request.Has("overlap"), Overcommit: spec.Overcommit, Cyclic: strings.HasPrefix(request.Value("distribution"), "cyclic"), Relative: uint32(numbers["relative"]),
 		},
 		Start: &weirv1.TasksStart{
 			Environment: exported.Bytes(), Directory: spec.Directory, CpusPerTask: spec.CpusPerTask, Append: spec.Append, Label: request.Has("label"), Umask: spec.Umask,
 		},
-		Stdin: call.stdin, Stdout: call.stdout, Stderr: call.stderr, Unbuffered: request.Has("unbuffered"), Notef: call.notef,
+		Stdin: inv.stdin, Stdout: inv.stdout, Stderr: inv.stderr, Unbuffered: request.Has("unbuffered"), Notef: inv.notef,
 		KillOnBadExit: request.Has("kill-on-bad-exit") && request.Value("kill-on-bad-exit") != "0", Wait: time.Duration(numbers["wait"]) * time.Second,
 	}
 	step.Request.GpusPerNode, step.Request.GpusPerTask = batch.StepGPUs(spec)
 	step.Start.GpusPerTask = step.Request.GpusPerTask
-	for _, word := range call.Args {
+	for _, word := range inv.Args {
 		step.Start.Command = append(step.Start.Command, []byte(word))
 	}
 	files, err = redirect(&step, spec)
@@ -239,11 +239,11 @@ func toValidUTF8(words []string) (valid []string) {
 }
 
 // runStep runs a job step, forwarding this process's signals and, with --pty, its terminal.
-func runStep(ctx context.Context, call *invocation, request *batch.Request, job *launch.Job, step launch.Step) (*weirv1.JobStep, error) {
+func runStep(ctx context.Context, inv *invocation, request *batch.Request, job *launch.Job, step launch.Step) (*weirv1.JobStep, error) {
 	if request.Has("pty") {
 		restore, err := attachTerminal(&step)
 		if err != nil {
-			call.errorf("ignoring --pty: %v", err)
+			inv.errorf("ignoring --pty: %v", err)
 		} else {
 			defer restore()
 		}
@@ -283,12 +283,12 @@ func forwardSignals(ctx context.Context, signals <-chan os.Signal, controls chan
 				continue
 			}
 		case syscall.SIGINT:
-			again := time.Since(lastInterrupt) < time.Second
+			repeated := time.Since(lastInterrupt) < time.Second
 			switch lastInterrupt = time.Now(); {
 			case forwarded:
 				step.Notef("forcing job termination")
 				control.Signal = "SIGKILL"
-			case again || quitOnInterrupt:
+			case repeated || quitOnInterrupt:
 				step.Notef("sending Ctrl-C to the tasks")
 				forwarded = true
 			default:
@@ -309,21 +309,21 @@ func attachTerminal(step *launch.Step) (restore func(), err error) {
 	if !term.IsTerminal(unix.Stdin) || step.Start.Input != "" || step.Start.Output != "" {
 		return nil, errors.New("standard input is not a terminal")
 	}
-	before, err := term.MakeRaw(unix.Stdin)
+	oldState, err := term.MakeRaw(unix.Stdin)
 	if err != nil {
 		return nil, err
 	}
 	step.Start.Terminal, step.Start.InputRank, step.Start.Label = terminalSize(), proto.Uint32(0), false
 	notes := &invocation{name: "srun", stderr: crlfWriter{os.Stderr}}
 	step.Notef = notes.notef
-	return func() { _ = term.Restore(unix.Stdin, before) }, nil // A closed terminal needs no restoring.
+	return func() { _ = term.Restore(unix.Stdin, oldState) }, nil // A closed terminal needs no restoring.
 }
 
 // crlfWriter translates LF to CRLF for a terminal in raw mode.
 type crlfWriter struct{ io.Writer }
 
-func (r crlfWriter) Write(p []byte) (int, error) {
-	_, err := r.Writer.Write(bytes.ReplaceAll(p, []byte("\n"), []byte("\r\n")))
+func (w crlfWriter) Write(p []byte) (int, error) {
+	_, err := w.Writer.Write(bytes.ReplaceAll(p, []byte("\n"), []byte("\r\n")))
 	return len(p), err
 }
 

@@ -167,10 +167,10 @@ func (p *ReadProgress) Open(ctx context.Context, path string) (dataloader.Input,
 	return &countingInput{Input: in, progress: p}, nil
 }
 
-func (p *ReadProgress) show(share float64) {
+func (p *ReadProgress) show(fraction float64) {
 	if now := time.Now(); now.Sub(p.lastShown) > 200*time.Millisecond {
 		p.lastShown = now
-		fmt.Fprintf(p.Out, "\r\x1b[Kreading file %d of %d: %.0f%%", p.file, p.Files, 100*min(share, 1))
+		fmt.Fprintf(p.Out, "\r\x1b[Kreading file %d of %d: %.0f%%", p.file, p.Files, 100*min(fraction, 1))
 	}
 }
 
@@ -188,21 +188,21 @@ type countingInput struct {
 	read     int64
 }
 
-func (s *countingInput) count(n int) {
-	s.read += int64(n)
-	s.progress.show(float64(s.read) / float64(max(s.Size(), 1)))
+func (i *countingInput) count(n int) {
+	i.read += int64(n)
+	i.progress.show(float64(i.read) / float64(max(i.Size(), 1)))
 }
 
 // Read implements io.Reader.
-func (s *countingInput) Read(p []byte) (int, error) {
-	n, err := s.Input.Read(p)
-	s.count(n)
+func (i *countingInput) Read(p []byte) (int, error) {
+	n, err := i.Input.Read(p)
+	i.count(n)
 	return n, err
 }
 
 // ReadAt implements io.ReaderAt.
-func (s *countingInput) ReadAt(p []byte, offset int64) (int, error) {
-	n, err := s.Input.ReadAt(p, offset)
-	s.count(n)
+func (i *countingInput) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := i.Input.ReadAt(p, offset)
+	i.count(n)
 	return n, err
 }

@@ -30,8 +30,8 @@ func TestSaveIsAtomic(t *testing.T) {
 	if err := Save(file, strings.NewReader(content[:5]), "half.csv"); err == nil {
 		t.Error("got no error for a truncated download")
 	}
-	if left, err := filepath.Glob("half*"); err != nil || len(left) > 0 {
-		t.Errorf("left over: %q, %v", left, err)
+	if leftover, err := filepath.Glob("half*"); err != nil || len(leftover) > 0 {
+		t.Errorf("left over: %q, %v", leftover, err)
 	}
 
 	var archive bytes.Buffer

@@ -19,19 +19,19 @@ func TestAdmit(t *testing.T) {
 		{Id: "b", Hash: hash("bert"), Everywhere: true},
 		{Id: "c", Hash: hash("late"), Everywhere: true, ExpiresAt: timestamppb.New(now.Add(-time.Second))},
 	}}
-	several := &weirv1.Doors{Closed: true}
+	multiTeam := &weirv1.Doors{Closed: true}
 	for _, test := range []struct {
-		name   string
-		policy *weirv1.Doors
-		caller auth.Caller
-		sees   []string
-		denied bool
+		name         string
+		policy       *weirv1.Doors
+		caller       auth.Caller
+		visibleTeams []string
+		denied       bool
 	}{
 		{"a cluster of an earlier release admits all clients", nil, auth.Caller{}, []string{"vision", "speech"}, false},
 		{"from another machine without TLS", policy, auth.Caller{Token: "x.b.bert"}, nil, true},
 		{"without a token", policy, auth.Caller{Encrypted: true}, nil, true},
 		{"on the machine, with one team", policy, auth.Caller{Local: true}, []string{"vision", "speech"}, false},
-		{"on the machine, with several teams", several, auth.Caller{Local: true}, nil, true},
+		{"on the machine, with several teams", multiTeam, auth.Caller{Local: true}, nil, true},
 		{"a team member", policy, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
 		{"one token's secret with another's id", policy, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
 		{"an admin", policy, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
@@ -45,7 +45,7 @@ func TestAdmit(t *testing.T) {
 		}
 		for _, team := range []string{"vision", "speech"} {
 			want := false
-			for _, seen := range test.sees {
+			for _, seen := range test.visibleTeams {
 				want = want || seen == team
 			}
 			if denial == nil && visitor.Sees(team) != want {
@@ -53,7 +53,7 @@ func TestAdmit(t *testing.T) {
 			}
 		}
 	}
-	if auth.New(several).IsClusterSecret("") || !auth.New(policy).IsClusterSecret("gate") || !auth.New(nil).IsClusterSecret("") {
+	if auth.New(multiTeam).IsClusterSecret("") || !auth.New(policy).IsClusterSecret("gate") || !auth.New(nil).IsClusterSecret("") {
 		t.Error("IsClusterSecret must accept only the secret in a closed cluster, and anything in an open one")
 	}
 }

@@ -101,16 +101,16 @@ func (c *Client) getConn(ctx context.Context) (*clientConn, error) {
 		c.mu.Unlock()
 		return nil, fmt.Errorf("%w: the client is closed", ErrBroken)
 	}
-	o := c.dialing
-	if o == nil {
-		o = &pendingDial{done: make(chan struct{})}
-		c.dialing = o
-		c.wg.Go(func() { c.open(o) })
+	pending := c.dialing
+	if pending == nil {
+		pending = &pendingDial{done: make(chan struct{})}
+		c.dialing = pending
+		c.wg.Go(func() { c.open(pending) })
 	}
 	c.mu.Unlock()
 	select {
-	case <-o.done:
-		return o.conn, o.err
+	case <-pending.done:
+		return pending.conn, pending.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -129,7 +129,7 @@ func (c *Client) open(o *pendingDial) {
 	if err != nil {
 		o.err = fmt.Errorf("%w: %w", ErrBroken, err)
 	} else {
-		o.conn = &clientConn{out: newFrameWriter(conn, requestForm.encode), calls: make(map[uint32]*call)}
+		o.conn = &clientConn{out: newFrameWriter(conn, requestTemplate.encode), calls: make(map[uint32]*call)}
 		c.conn = o.conn
 	}
 	c.mu.Unlock()
@@ -145,7 +145,7 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, local := conn.(*net.UnixConn); !local && len(c.cfg.Certificate) > 0 {
+	if _, isLocal := conn.(*net.UnixConn); !isLocal && len(c.cfg.Certificate) > 0 {
 		conn = tls.Client(conn, pki.PinnedClient(c.cfg.Certificate))
 	}
 	stopTimeout := context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -173,7 +173,7 @@ func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 
 // clientConn is one connection to the process.
 type clientConn struct {
-	out *frameWriter[requestForm]
+	out *frameWriter[requestTemplate]
 	// closing is set when the process accepts no new requests or the connection has failed.
 	closing    atomic.Bool
 	framesRead atomic.Uint64 // number of frames received
@@ -207,7 +207,7 @@ func (c *clientConn) roundTrip(ctx context.Context, r *Request) (*Answer, error)
 	c.calls[h.request] = call
 	c.mu.Unlock()
 	// If the connection is already closed, run fails the call.
-	c.out.sendMessage(formOfRequest(r), h, r.Prediction, r.Body)
+	c.out.sendMessage(templateOfRequest(r), h, r.Prediction, r.Body)
 	select {
 	case a := <-call.response:
 		callPool.Put(call)
@@ -242,20 +242,20 @@ func (c *clientConn) removeCall(request uint32) *call {
 
 // run delivers responses until the connection closes, and then fails the pending calls.
 func (c *clientConn) run(r *bufio.Reader) {
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { c.out.run(ended) })
-	wg.Go(func() { c.keepalive(ended) })
+	wg.Go(func() { c.out.run(done) })
+	wg.Go(func() { c.keepalive(done) })
 	// The cause is irrelevant, because callers retry on another process.
 	_ = c.read(r)
 	c.closing.Store(true)
-	close(ended)
+	close(done)
 	wg.Wait()
 	c.mu.Lock()
-	broken := c.calls
+	pending := c.calls
 	c.calls = nil
 	c.mu.Unlock()
-	for _, call := range broken {
+	for _, call := range pending {
 		call.response <- nil
 	}
 }
@@ -263,32 +263,32 @@ func (c *clientConn) run(r *bufio.Reader) {
 func (c *clientConn) read(r *bufio.Reader) error {
 	in := &frameReader{r: r, partial: make(map[uint32]*partialMessage), framesRead: &c.framesRead}
 	in.admit = func(h *header) bool { return h.total <= maxResponseBytes }
-	var forms []*Answer
+	var templates []*Answer
 	for {
 		h, content, rejected, err := in.next()
 		if err != nil {
 			return err
 		}
 		switch h.kind {
-		case frameForm:
-			form := new(weirv1.AnswerForm)
-			if err := proto.Unmarshal(content, form); err != nil {
+		case frameTemplate:
+			template := new(weirv1.AnswerForm)
+			if err := proto.Unmarshal(content, template); err != nil {
 				return fmt.Errorf("%w: %w", errCorrupt, err)
 			}
-			n := int(h.form)
-			if n > len(forms) || n >= maxForms {
-				return fmt.Errorf("%w: response header index %d is out of range (%d headers)", errCorrupt, n, len(forms))
+			n := int(h.template)
+			if n > len(templates) || n >= maxTemplates {
+				return fmt.Errorf("%w: response header index %d is out of range (%d headers)", errCorrupt, n, len(templates))
 			}
-			if n == len(forms) {
-				forms = append(forms, nil)
+			if n == len(templates) {
+				templates = append(templates, nil)
 			}
-			forms[n] = decodeResponse(form)
+			templates[n] = decodeResponse(template)
 		case frameMessage:
-			if rejected || int(h.form) >= len(forms) {
-				return fmt.Errorf("%w: unexpected response (header index %d, %d bytes)", errCorrupt, h.form, h.total)
+			if rejected || int(h.template) >= len(templates) {
+				return fmt.Errorf("%w: unexpected response (header index %d, %d bytes)", errCorrupt, h.template, h.total)
 			}
 			if call := c.removeCall(h.request); call != nil {
-				a := *forms[h.form]
+				a := *templates[h.template]
 				a.Header.JSONBytes, a.Body, a.Working, a.Waiting = int(h.jsonBytes), content, h.a, h.b
 				a.Took = time.Duration(h.time) * time.Microsecond
 				call.response <- &a
@@ -302,28 +302,28 @@ func (c *clientConn) read(r *bufio.Reader) error {
 
 // keepalive pings a silent process, and closes the connection if it hangs. It counts ticks rather than elapsed time,
 // because the gateway itself may have been paused.
-func (c *clientConn) keepalive(ended <-chan struct{}) {
+func (c *clientConn) keepalive(done <-chan struct{}) {
 	ticks := time.Tick(keepaliveInterval)
 	var framesRead uint64
-	silent := 0
+	silentTicks := 0
 	for {
 		select {
-		case <-ended:
+		case <-done:
 			return
 		case <-ticks:
 		}
 		c.mu.Lock()
-		waiting := len(c.calls) > 0
+		hasCalls := len(c.calls) > 0
 		c.mu.Unlock()
 		now := c.framesRead.Load()
-		if !waiting || now != framesRead {
-			framesRead, silent = now, 0
+		if !hasCalls || now != framesRead {
+			framesRead, silentTicks = now, 0
 			continue
 		}
-		if silent++; silent == 1 {
+		if silentTicks++; silentTicks == 1 {
 			c.out.sendControl(framePing, 0)
 		}
-		if silent > maxSilentTicks {
+		if silentTicks > maxSilentTicks {
 			c.out.close()
 			return
 		}

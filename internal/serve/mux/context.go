@@ -13,67 +13,67 @@ type RequestContext struct {
 	deadline time.Time
 	done     chan struct{}
 
-	mu    sync.Mutex // guards the fields below
-	err   error
-	after []*func()
+	mu         sync.Mutex // guards the fields below
+	err        error
+	afterFuncs []*func()
 }
 
 // NewRequestContext returns a context that is active until Cancel is called.
 func NewRequestContext() *RequestContext { return &RequestContext{done: make(chan struct{})} }
 
 // SetDeadline sets the deadline. It must be called before the context is shared.
-func (p *RequestContext) SetDeadline(deadline time.Time) { p.deadline = deadline }
+func (c *RequestContext) SetDeadline(deadline time.Time) { c.deadline = deadline }
 
 // Deadline implements context.Context.
-func (p *RequestContext) Deadline() (time.Time, bool) { return p.deadline, !p.deadline.IsZero() }
+func (c *RequestContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
 // Done returns a channel that Cancel closes.
-func (p *RequestContext) Done() <-chan struct{} { return p.done }
+func (c *RequestContext) Done() <-chan struct{} { return c.done }
 
 // Value always returns nil.
 func (*RequestContext) Value(any) any { return nil }
 
 // Err returns the error that was passed to Cancel, or nil before then.
-func (p *RequestContext) Err() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.err
+func (c *RequestContext) Err() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.err
 }
 
 // Cancel cancels the context with err. Later calls have no effect.
-func (p *RequestContext) Cancel(err error) {
-	p.mu.Lock()
-	if p.err != nil {
-		p.mu.Unlock()
+func (c *RequestContext) Cancel(err error) {
+	c.mu.Lock()
+	if c.err != nil {
+		c.mu.Unlock()
 		return
 	}
-	p.err = err
-	after := p.after
-	p.after = nil
-	p.mu.Unlock()
-	close(p.done)
-	for _, f := range after {
+	c.err = err
+	callbacks := c.afterFuncs
+	c.afterFuncs = nil
+	c.mu.Unlock()
+	close(c.done)
+	for _, f := range callbacks {
 		go (*f)() // as context.AfterFunc does
 	}
 }
 
 // AfterFunc is used by package context to propagate cancellation to derived contexts without starting a goroutine for
 // each.
-func (p *RequestContext) AfterFunc(f func()) (stop func() bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.err != nil {
+func (c *RequestContext) AfterFunc(f func()) (stop func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil {
 		go f() // as context.AfterFunc does
 		return func() bool { return false }
 	}
 	callback := &f
-	p.after = append(p.after, callback)
+	c.afterFuncs = append(c.afterFuncs, callback)
 	return func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		i := slices.Index(p.after, callback)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		i := slices.Index(c.afterFuncs, callback)
 		if i >= 0 {
-			p.after = slices.Delete(p.after, i, i+1)
+			c.afterFuncs = slices.Delete(c.afterFuncs, i, i+1)
 		}
 		return i >= 0
 	}

@@ -23,7 +23,7 @@ const (
 //
 //	offset size type    field
 //	     0    1 uint8   kind
-//	     2    2 uint16  index of the message's form, see requestForm
+//	     2    2 uint16  index of the message's template, see requestTemplate
 //	     4    4 uint32  request id, unique per connection and repeated in the response
 //	     8    4 uint32  payload length of this frame, at most maxChunkBytes
 //	    12    4 uint32  content length of the whole message
@@ -36,25 +36,25 @@ const headerBytes = 32
 const (
 	// maxChunkBytes is the maximum payload of a frame.
 	maxChunkBytes = 64 << 10
-	// maxForms is the size of a connection's form table. When it is full, a new form replaces the oldest.
-	maxForms = 1024
+	// maxTemplates is the size of a connection's template table. When it is full, a new template replaces the oldest.
+	maxTemplates = 1024
 )
 
 type kind uint8
 
 const (
-	frameForm    kind = iota + 1 // assigns an index to a form
-	frameMessage                 // first frame of a request or response
-	frameMore                    // continuation of a message
-	frameCancel                  // the client has abandoned the request
-	framePing                    // liveness probe
-	framePong                    // reply to a ping
-	frameGoodbye                 // the process is draining: it completes pending requests, and the client must send no more
+	frameTemplate kind = iota + 1 // assigns an index to a template
+	frameMessage                  // first frame of a request or response
+	frameMore                     // continuation of a message
+	frameCancel                   // the client has abandoned the request
+	framePing                     // liveness probe
+	framePong                     // reply to a ping
+	frameGoodbye                  // the process is draining: it completes pending requests, and the client must send no more
 )
 
 type header struct {
 	kind      kind
-	form      uint16
+	template  uint16
 	request   uint32
 	size      uint32
 	total     uint32
@@ -68,7 +68,7 @@ var errCorrupt = errors.New("mux: corrupt frame")
 func (h *header) append(b []byte) []byte {
 	le := binary.LittleEndian
 	b = append(b, byte(h.kind), 0)
-	b = le.AppendUint16(b, h.form)
+	b = le.AppendUint16(b, h.template)
 	b = le.AppendUint32(b, h.request)
 	b = le.AppendUint32(b, h.size)
 	b = le.AppendUint32(b, h.total)
@@ -86,11 +86,11 @@ func (h *header) decode(b []byte) error {
 	_ = b[headerBytes-1]
 	le := binary.LittleEndian
 	*h = header{
-		kind: kind(b[0]), form: le.Uint16(b[2:]), request: le.Uint32(b[4:]), size: le.Uint32(b[8:]), total: le.Uint32(b[12:]),
+		kind: kind(b[0]), template: le.Uint16(b[2:]), request: le.Uint32(b[4:]), size: le.Uint32(b[8:]), total: le.Uint32(b[12:]),
 		jsonBytes: int32(le.Uint32(b[16:])), time: le.Uint32(b[20:]), a: le.Uint32(b[24:]), b: le.Uint32(b[28:]),
 	}
 	switch {
-	case h.kind < frameForm || h.kind > frameGoodbye:
+	case h.kind < frameTemplate || h.kind > frameGoodbye:
 		return fmt.Errorf("%w: unknown frame type %d", errCorrupt, h.kind)
 	case h.size > maxChunkBytes:
 		return fmt.Errorf("%w: the frame is too large: got %d bytes, the limit is %d", errCorrupt, h.size, maxChunkBytes)

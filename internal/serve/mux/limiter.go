@@ -15,18 +15,18 @@ type MemoryLimiter struct {
 // NewMemoryLimiter returns a limiter with the given capacity.
 func NewMemoryLimiter(bytes int64) *MemoryLimiter { return &MemoryLimiter{max: bytes} }
 
-// TryAcquire reserves more bytes for a request whose total size is then size, and reports whether it succeeded.
-func (r *MemoryLimiter) TryAcquire(more, size int) bool {
-	most := r.max
+// TryAcquire reserves n more bytes for a request whose total size is then size, and reports whether it succeeded.
+func (l *MemoryLimiter) TryAcquire(n, size int) bool {
+	limit := l.max
 	if size > SmallBytes {
-		most -= most / 8
+		limit -= limit / 8
 	}
-	if r.used.Add(int64(more)) <= most {
+	if l.used.Add(int64(n)) <= limit {
 		return true
 	}
-	r.used.Add(-int64(more))
+	l.used.Add(-int64(n))
 	return false
 }
 
 // Release returns bytes reserved by TryAcquire.
-func (r *MemoryLimiter) Release(bytes int) { r.used.Add(-int64(bytes)) }
+func (l *MemoryLimiter) Release(bytes int) { l.used.Add(-int64(bytes)) }

@@ -29,7 +29,7 @@ type handler func(ctx context.Context, r *mux.Request) *mux.Answer
 
 func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
 
-func tcp(ctx context.Context, address string) (net.Conn, error) {
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
@@ -44,7 +44,7 @@ func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
 	routes := http.NewServeMux()
 	routes.Handle(mux.Pattern, server)
 	httpServer := httptest.NewServer(routes)
-	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: tcp})
+	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: dialTCP})
 	t.Cleanup(func() {
 		client.Close()
 		if err := server.Shutdown(context.Background()); err != nil {
@@ -78,7 +78,7 @@ func TestAllFieldsRoundTrip(t *testing.T) {
 		Header: mux.Header{ContentType: "x/y", ContentEncoding: "deflate", AcceptEncoding: "gzip", JSONBytes: -1},
 		Body:   []byte("question"), Prediction: "token", Keep: true, Shadow: true,
 	}
-	for range 2 { // The second request reuses the first one's form.
+	for range 2 { // The second request reuses the first one's template.
 		a, err := client.Answer(t.Context(), &want)
 		if err != nil {
 			t.Fatal(err)
@@ -90,17 +90,17 @@ func TestAllFieldsRoundTrip(t *testing.T) {
 		if fmt.Sprint(*got) != fmt.Sprint(want) {
 			t.Errorf("got  %+v\nwant %+v", *got, want)
 		}
-		wanted := mux.Answer{
+		want := mux.Answer{
 			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
 			Untouched: true, RetryAfter: 2, Working: 5, Waiting: 7, Allow: "GET", Took: 8 * time.Millisecond,
 		}
-		if fmt.Sprint(*a) != fmt.Sprint(wanted) {
-			t.Errorf("got  %+v\nwant %+v", *a, wanted)
+		if fmt.Sprint(*a) != fmt.Sprint(want) {
+			t.Errorf("got  %+v\nwant %+v", *a, want)
 		}
 	}
 }
 
-// Each response must match its request, with bodies of many sizes and more forms than the table holds.
+// Each response must match its request, with bodies of many sizes and more templates than the table holds.
 func TestResponsesMatchConcurrentRequests(t *testing.T) {
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo)})
 	var all sync.WaitGroup
@@ -124,17 +124,17 @@ func TestResponsesMatchConcurrentRequests(t *testing.T) {
 func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(echo), MaxBodyBytes: 64 << 20})
 	large := make([]byte, 64<<20)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		_, err := client.Answer(t.Context(), &mux.Request{Body: large})
-		ended <- err
+		done <- err
 	}()
 	for n := 0; ; n++ {
 		if _, err := client.Answer(t.Context(), &mux.Request{Body: []byte("small")}); err != nil {
 			t.Fatal(err)
 		}
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if err != nil || n < 3 {
 				t.Errorf("%d small requests completed during a large one: %v", n, err)
 			}
@@ -145,15 +145,15 @@ func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 }
 
 func TestDeadlinesAndCancellationPropagate(t *testing.T) {
-	ended := make(chan error, 1)
-	begun := make(chan struct{}, 1)
+	done := make(chan error, 1)
+	started := make(chan struct{}, 1)
 	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
-		begun <- struct{}{}
+		started <- struct{}{}
 		if _, ok := ctx.Deadline(); ok != (r.Path == "deadline") {
 			t.Errorf("%s: has a deadline: %v", r.Path, ok)
 		}
 		<-ctx.Done()
-		ended <- ctx.Err()
+		done <- ctx.Err()
 		return protocol.Errorf(504, "too late").Response()
 	})})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -162,31 +162,31 @@ func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 		t.Error(err)
 	}
 	select {
-	case <-begun:
-		<-ended
+	case <-started:
+		<-done
 	default: // The request expired before it was handled.
 	}
 	ctx, cancel = context.WithCancel(t.Context())
 	go func() {
-		<-begun
+		<-started
 		cancel()
 	}()
 	if _, err := client.Answer(ctx, &mux.Request{Path: "cancel"}); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	if err := <-ended; !errors.Is(err, context.Canceled) {
+	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 }
 
 func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	open := make(chan struct{})
-	begun := make(chan struct{})
+	started := make(chan struct{})
 	client, _ := connect(t, mux.ServerConfig{
 		Limiter: mux.NewMemoryLimiter(1 << 20), MaxBodyBytes: 2 << 20,
 		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
 			if len(r.Body) > mux.SmallBytes {
-				begun <- struct{}{}
+				started <- struct{}{}
 				<-open
 			}
 			return echo(ctx, r)
@@ -197,7 +197,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 		_, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)})
 		first <- err
 	}()
-	<-begun
+	<-started
 	for size, want := range map[int]int{800 << 10: 429, 3 << 20: 413, 10 << 10: 200} {
 		a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, size)})
 		if err != nil || a.Code != want || a.Untouched != (want == 429) {
@@ -208,7 +208,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	if err := <-first; err != nil {
 		t.Error(err)
 	}
-	go func() { <-begun }()
+	go func() { <-started }()
 	if a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)}); err != nil || a.Code != 200 {
 		t.Errorf("after the memory was released: %v", err)
 	}
@@ -229,7 +229,7 @@ func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 	httpServer := httptest.NewServer(routes)
 	defer httpServer.Close()
 	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := tcp(ctx, address)
+		conn, err := dialTCP(ctx, address)
 		conns = append(conns, conn)
 		return conn, err
 	}})
@@ -244,9 +244,9 @@ func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 
 // Shutdown completes the requests in flight.
 func TestShutdownCompletesInFlightRequests(t *testing.T) {
-	begun, open := make(chan struct{}), make(chan struct{})
+	started, open := make(chan struct{}), make(chan struct{})
 	client, server := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
-		begun <- struct{}{}
+		started <- struct{}{}
 		<-open
 		return echo(ctx, r)
 	})})
@@ -255,7 +255,7 @@ func TestShutdownCompletesInFlightRequests(t *testing.T) {
 		_, err := client.Answer(t.Context(), &mux.Request{})
 		done <- err
 	}()
-	<-begun
+	<-started
 	ended := make(chan error, 1)
 	go func() { ended <- server.Shutdown(t.Context()) }()
 	close(open)
@@ -264,17 +264,17 @@ func TestShutdownCompletesInFlightRequests(t *testing.T) {
 	}
 }
 
-// frozenConn simulates a hung process: once hangs is set, reads block.
+// frozenConn simulates a hung process: once frozen is set, reads block.
 type frozenConn struct {
 	net.Conn
-	hangs  atomic.Bool
+	frozen atomic.Bool
 	closed chan struct{}
 	once   sync.Once
 }
 
 func (f *frozenConn) Read(b []byte) (int, error) {
 	n, err := f.Conn.Read(b)
-	if f.hangs.Load() {
+	if f.frozen.Load() {
 		<-f.closed
 		return 0, net.ErrClosed
 	}
@@ -301,7 +301,7 @@ func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	defer httpServer.Close()
 	var conn *frozenConn
 	client := mux.NewClient(mux.ClientConfig{Address: httpServer.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		c, err := tcp(ctx, address)
+		c, err := dialTCP(ctx, address)
 		conn = &frozenConn{Conn: c, closed: make(chan struct{})}
 		return conn, err
 	}})
@@ -320,7 +320,7 @@ func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatalf("slow request: %v", err)
 	}
-	conn.hangs.Store(true)
+	conn.frozen.Store(true)
 	if _, err := client.Answer(t.Context(), &mux.Request{}); !errors.Is(err, mux.ErrBroken) {
 		t.Errorf("hung process: got %v, want ErrBroken", err)
 	}

@@ -23,55 +23,55 @@ type frameReader struct {
 }
 
 type partialMessage struct {
-	header  header
-	content []byte
-	got     int
+	header   header
+	content  []byte
+	received int
 }
 
-// next returns the next control frame, form or complete message. If admit rejects a message, next immediately returns
-// its header with rejected set.
-func (i *frameReader) next() (h header, content []byte, rejected bool, err error) {
+// next returns the next control frame, template or complete message. If admit rejects a message, next immediately
+// returns its header with rejected set.
+func (fr *frameReader) next() (h header, content []byte, rejected bool, err error) {
 	for {
-		b, err := i.r.Peek(headerBytes)
+		b, err := fr.r.Peek(headerBytes)
 		if err != nil {
 			return h, nil, false, err
 		}
 		if err := h.decode(b); err != nil {
 			return h, nil, false, err
 		}
-		_, _ = i.r.Discard(headerBytes) // cannot fail: the bytes are buffered
-		i.framesRead.Add(1)
+		_, _ = fr.r.Discard(headerBytes) // cannot fail: the bytes are buffered
+		fr.framesRead.Add(1)
 		switch h.kind {
-		case frameForm:
+		case frameTemplate:
 			content = make([]byte, h.size)
-			_, err = io.ReadFull(i.r, content)
+			_, err = io.ReadFull(fr.r, content)
 			return h, content, false, err
 		case frameMessage:
-			if !i.admit(&h) {
-				_, err := i.r.Discard(int(h.size))
+			if !fr.admit(&h) {
+				_, err := fr.r.Discard(int(h.size))
 				return h, nil, true, err
 			}
 			p := partialMessage{header: h, content: GetBuffer(int(h.total))}
-			if err := p.read(i.r, h.size); err != nil {
+			if err := p.read(fr.r, h.size); err != nil {
 				return h, nil, false, err
 			}
-			if p.got == len(p.content) {
+			if p.received == len(p.content) {
 				return h, p.content, false, nil
 			}
-			i.partial[h.request] = &p
+			fr.partial[h.request] = &p
 		case frameMore:
-			p := i.partial[h.request]
+			p := fr.partial[h.request]
 			if p == nil { // The message was rejected or canceled.
-				if _, err := i.r.Discard(int(h.size)); err != nil {
+				if _, err := fr.r.Discard(int(h.size)); err != nil {
 					return h, nil, false, err
 				}
 				continue
 			}
-			if err := p.read(i.r, h.size); err != nil {
+			if err := p.read(fr.r, h.size); err != nil {
 				return h, nil, false, err
 			}
-			if p.got == len(p.content) {
-				delete(i.partial, h.request)
+			if p.received == len(p.content) {
+				delete(fr.partial, h.request)
 				return p.header, p.content, false, nil
 			}
 		default:
@@ -81,19 +81,19 @@ func (i *frameReader) next() (h header, content []byte, rejected bool, err error
 }
 
 func (p *partialMessage) read(r io.Reader, size uint32) error {
-	if int(size) > len(p.content)-p.got {
+	if int(size) > len(p.content)-p.received {
 		return fmt.Errorf("%w: the message is longer than its declared length", errCorrupt)
 	}
-	n, err := io.ReadFull(r, p.content[p.got:][:size])
-	p.got += n
+	n, err := io.ReadFull(r, p.content[p.received:][:size])
+	p.received += n
 	return err
 }
 
 // discard drops an incomplete message and returns its declared size, or 0 if there is none.
-func (i *frameReader) discard(request uint32) (total uint32) {
-	if p := i.partial[request]; p != nil {
+func (fr *frameReader) discard(request uint32) (total uint32) {
+	if p := fr.partial[request]; p != nil {
 		total = p.header.total
-		delete(i.partial, request)
+		delete(fr.partial, request)
 	}
 	return total
 }
@@ -113,8 +113,8 @@ func GetBuffer(size int) []byte {
 	if class > maxSizeClass {
 		return make([]byte, size)
 	}
-	if first, ok := buffers[class-minSizeClass].Get().(*byte); ok {
-		return unsafe.Slice(first, 1<<class)[:size]
+	if ptr, ok := buffers[class-minSizeClass].Get().(*byte); ok {
+		return unsafe.Slice(ptr, 1<<class)[:size]
 	}
 	return make([]byte, size, 1<<class)
 }

@@ -38,7 +38,7 @@ type Server struct {
 	mu       sync.Mutex // guards the fields below
 	conns    map[*serverConn]struct{}
 	draining bool
-	working  sync.WaitGroup // counts connections
+	connWG   sync.WaitGroup // counts connections
 }
 
 // Pattern is the HTTP path at which a Server must be mounted.
@@ -73,9 +73,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serverConn is the connection from one gateway.
 type serverConn struct {
-	server *Server
-	out    *frameWriter[responseForm]
-	forms  []*Request // request templates by form index; immutable
+	server    *Server
+	out       *frameWriter[responseTemplate]
+	templates []*Request // request templates by template index; immutable
 
 	// idle passes a request to a worker goroutine that is waiting for one.
 	idle chan serverCall
@@ -93,10 +93,10 @@ type serverCall struct {
 }
 
 func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
-	c := &serverConn{server: s, out: newFrameWriter(conn, responseForm.encode), idle: make(chan serverCall), calls: make(map[uint32]*RequestContext)}
+	c := &serverConn{server: s, out: newFrameWriter(conn, responseTemplate.encode), idle: make(chan serverCall), calls: make(map[uint32]*RequestContext)}
 	s.mu.Lock()
 	s.conns[c] = struct{}{}
-	s.working.Add(1)
+	s.connWG.Add(1)
 	if s.draining {
 		c.out.sendControl(frameGoodbye, 0)
 	}
@@ -105,8 +105,8 @@ func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.out.run(ctx.Done()) })
 	// Start with the data that net/http has buffered.
-	early, _ := buffered.Peek(buffered.Buffered()) // cannot fail: the bytes are buffered
-	err := c.read(ctx, io.MultiReader(bytes.NewReader(early), conn), &wg)
+	pending, _ := buffered.Peek(buffered.Buffered()) // cannot fail: the bytes are buffered
+	err := c.read(ctx, io.MultiReader(bytes.NewReader(pending), conn), &wg)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 		s.cfg.Logger.Info("gateway connection lost", "gateway", conn.RemoteAddr(), "error", err)
 	}
@@ -120,7 +120,7 @@ func (s *Server) serve(conn net.Conn, buffered *bufio.Reader) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
-	s.working.Done()
+	s.connWG.Done()
 }
 
 // read dispatches incoming frames until the connection closes.
@@ -141,40 +141,40 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 			return err
 		}
 		switch h.kind {
-		case frameForm:
-			form := new(weirv1.RequestForm)
-			if err := proto.Unmarshal(content, form); err != nil {
+		case frameTemplate:
+			template := new(weirv1.RequestForm)
+			if err := proto.Unmarshal(content, template); err != nil {
 				return fmt.Errorf("%w: %w", errCorrupt, err)
 			}
-			n := int(h.form)
-			if n > len(c.forms) || n >= maxForms {
-				return fmt.Errorf("%w: form %d after %d", errCorrupt, n, len(c.forms))
+			n := int(h.template)
+			if n > len(c.templates) || n >= maxTemplates {
+				return fmt.Errorf("%w: form %d after %d", errCorrupt, n, len(c.templates))
 			}
-			if n == len(c.forms) {
-				c.forms = append(c.forms, nil)
+			if n == len(c.templates) {
+				c.templates = append(c.templates, nil)
 			}
-			c.forms[n] = decodeRequest(form)
+			c.templates[n] = decodeRequest(template)
 		case frameMessage:
 			if rejected {
 				c.reject(&h)
 				continue
 			}
-			if int(h.form) >= len(c.forms) || int(h.a) > len(content) {
-				return fmt.Errorf("%w: request of form %d", errCorrupt, h.form)
+			if int(h.template) >= len(c.templates) || int(h.a) > len(content) {
+				return fmt.Errorf("%w: request of form %d", errCorrupt, h.template)
 			}
-			a := serverCall{RequestContext: NewRequestContext(), request: *c.forms[h.form], id: h.request, content: content}
+			call := serverCall{RequestContext: NewRequestContext(), request: *c.templates[h.template], id: h.request, content: content}
 			if h.time > 0 {
-				a.SetDeadline(time.Now().Add(time.Duration(h.time) * time.Microsecond))
+				call.SetDeadline(time.Now().Add(time.Duration(h.time) * time.Microsecond))
 			}
-			a.request.Prediction, a.request.Body = string(content[:h.a]), content[h.a:]
-			a.request.Header.JSONBytes = int(h.jsonBytes)
+			call.request.Prediction, call.request.Body = string(content[:h.a]), content[h.a:]
+			call.request.Header.JSONBytes = int(h.jsonBytes)
 			c.mu.Lock()
-			c.calls[h.request] = a.RequestContext
+			c.calls[h.request] = call.RequestContext
 			c.mu.Unlock()
 			select {
-			case c.idle <- a:
+			case c.idle <- call:
 			default:
-				wg.Go(func() { c.runWorker(ctx, a) })
+				wg.Go(func() { c.runWorker(ctx, call) })
 			}
 		case frameCancel:
 			cfg.Limiter.Release(int(in.discard(h.request)))
@@ -190,33 +190,33 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 }
 
 // runWorker handles a request, and then further ones from c.idle until ctx is done.
-func (c *serverConn) runWorker(ctx context.Context, a serverCall) {
+func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
 	request := new(Request)
 	for {
-		*request = a.request
-		response := c.server.cfg.Handler.Answer(a.RequestContext, request)
-		c.server.cfg.Limiter.Release(len(a.content))
+		*request = sc.request
+		response := c.server.cfg.Handler.Answer(sc.RequestContext, request)
+		c.server.cfg.Limiter.Release(len(sc.content))
 		c.mu.Lock()
-		delete(c.calls, a.id)
+		delete(c.calls, sc.id)
 		c.mu.Unlock()
-		if a.Err() == nil {
-			c.send(a.id, response)
-			PutBuffer(a.content)
+		if sc.Err() == nil {
+			c.send(sc.id, response)
+			PutBuffer(sc.content)
 		} else { // The call was canceled, but the handler may still reference the request.
 			request = new(Request)
 		}
 		select {
-		case a = <-c.idle:
+		case sc = <-c.idle:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (c *serverConn) send(id uint32, a *Answer) {
-	c.out.sendMessage(formOfResponse(a), header{
-		request: id, jsonBytes: int32(a.Header.JSONBytes), a: a.Working, b: a.Waiting, time: micros(a.Took),
-	}, "", a.Body)
+func (c *serverConn) send(id uint32, sc *Answer) {
+	c.out.sendMessage(templateOfResponse(sc), header{
+		request: id, jsonBytes: int32(sc.Header.JSONBytes), a: sc.Working, b: sc.Waiting, time: micros(sc.Took),
+	}, "", sc.Body)
 }
 
 // reject responds to a request that is too large or exceeds the memory limit.
@@ -225,9 +225,9 @@ func (c *serverConn) reject(h *header) {
 		c.send(h.request, protocol.Errorf(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request", c.server.cfg.MaxBodyBytes).Response())
 		return
 	}
-	a := protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or add replicas").Response()
-	a.Untouched, a.RetryAfter = true, 1
-	c.send(h.request, a)
+	sc := protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or add replicas").Response()
+	sc.Untouched, sc.RetryAfter = true, 1
+	c.send(h.request, sc)
 }
 
 // Shutdown sends a goodbye frame to all gateways, including those that connect later. It waits until in-flight
@@ -241,7 +241,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Unlock()
 	done := make(chan struct{})
 	go func() { // Gateways close their connections after the last response.
-		s.working.Wait()
+		s.connWG.Wait()
 		close(done)
 	}()
 	select {

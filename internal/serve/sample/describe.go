@@ -44,8 +44,8 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 			in.Known = schema.Vocabulary[port.Name]
 			in.Known = in.Known[:min(len(in.Known), maxKnown)]
 		}
-		field, has := record[port.Name]
-		if in.Example = exampleOf(port, in, field, has); !has && isFeature {
+		field, ok := record[port.Name]
+		if in.Example = exampleOf(port, in, field, ok); !ok && isFeature {
 			in.Example = threeDigits(in.Mean)
 		}
 		d.Takes = append(d.Takes, in)
@@ -61,14 +61,14 @@ var number = regexp.MustCompile(`^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?
 
 // exampleOf returns an example value as JSON: the sample record's field if there is one, and otherwise a value that
 // suits the input.
-func exampleOf(port model.Port, in *weirv1.ModelInput, field string, has bool) string {
+func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) string {
 	trimmed := strings.TrimSpace(field)
 	switch {
-	case has && trimmed == "":
+	case ok && trimmed == "":
 		return "null"
-	case has && port.Kind == model.KindNumber && number.MatchString(trimmed):
+	case ok && port.Kind == model.KindNumber && number.MatchString(trimmed):
 		return trimmed
-	case has:
+	case ok:
 		return quoteJSON(field)
 	case port.Kind == model.KindNumber:
 		return "10"

@@ -47,9 +47,9 @@ func Request(s *model.Signature, records []string) ([]byte, error) {
 		t := tensor{Name: port.Name, Datatype: port.Datatype, Shape: []int64{int64(len(rows))}}
 		found := false
 		for _, row := range rows {
-			value, has := row[port.Name]
-			found = found || has
-			if !has {
+			value, ok := row[port.Name]
+			found = found || ok
+			if !ok {
 				value = json.RawMessage("null")
 			}
 			if value[0] == '"' {
@@ -104,9 +104,9 @@ type inferResponse struct {
 
 // ErrorMessage extracts the message from an error response.
 func ErrorMessage(body []byte) string {
-	var a inferResponse
-	if json.Unmarshal(body, &a) == nil && a.Error != "" {
-		return a.Error
+	var response inferResponse
+	if json.Unmarshal(body, &response) == nil && response.Error != "" {
+		return response.Error
 	}
 	return fmt.Sprintf("the gateway returned %.200q", body)
 }

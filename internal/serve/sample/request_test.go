@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// flats returns the schema of a binary classifier with a numeric feature and a category.
-func flats() model.Schema {
+// apartmentSchema returns the schema of a binary classifier with a numeric feature and a category.
+func apartmentSchema() model.Schema {
 	return model.Schema{
 		Features:   []model.Feature{{Name: "rooms", Offset: 3, Scale: 0.5}},
 		Categories: []string{"city"}, Vocabulary: map[string][]string{"city": {"rome", "oslo"}},
@@ -28,7 +28,7 @@ func signature(t *testing.T, s model.Schema) *model.Signature {
 }
 
 func TestRequestNamesInputs(t *testing.T) {
-	s := signature(t, flats())
+	s := signature(t, apartmentSchema())
 	for _, test := range []struct{ name, record, want string }{
 		{"numbers and strings", `{"city": "oslo", "rooms": 2, "street": "x"}`, `{"inputs":[{"name":"rooms","datatype":"FP32","shape":[1],"data":[2]},{"name":"city","datatype":"BYTES","shape":[1],"data":["oslo"]}]}`},
 		{"a number as a string", `{"rooms": "2.50"}`, `{"inputs":[{"name":"rooms","datatype":"BYTES","shape":[1],"data":["2.50"]}]}`},
@@ -54,7 +54,7 @@ func TestRequestNamesInputs(t *testing.T) {
 }
 
 func TestParseResponseNamesClasses(t *testing.T) {
-	s := signature(t, flats())
+	s := signature(t, apartmentSchema())
 	response, err := sample.ParseResponse(s, []byte(`{"model_version": "3", "parameters": {"unknown_categories": "city, street"}, "outputs": [
 		{"name": "label", "datatype": "BYTES", "shape": [2], "data": ["yes", "no"]},
 		{"name": "probabilities", "datatype": "FP32", "shape": [2, 2], "data": [0.25, 0.75, 0.9, 0.1]}]}`))
@@ -65,8 +65,8 @@ func TestParseResponseNamesClasses(t *testing.T) {
 	if first.Label != "yes" || first.Probabilities[0].Name != "yes" || first.Probabilities[0].Probability != 0.75 || second.Probabilities[0].Name != "no" || len(response.Unknown) != 2 {
 		t.Errorf("got %v", response)
 	}
-	foreign := &model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP32"}}}
-	response, err = sample.ParseResponse(foreign, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
+	imported := &model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP32"}}}
+	response, err = sample.ParseResponse(imported, []byte(`{"outputs": [{"name": "label", "shape": [1], "data": [7]}, {"name": "scores", "shape": [1, 2], "data": [0.5, 1]}]}`))
 	if err != nil || response.Predictions[0].Outputs["label"] != "7" || response.Predictions[0].Outputs["scores"] != "[0.5,1]" {
 		t.Errorf("imported model: %v (%v)", response, err)
 	}
@@ -78,7 +78,7 @@ func TestParseResponseNamesClasses(t *testing.T) {
 }
 
 func TestExamplesUseRecordOrDefaults(t *testing.T) {
-	schema := flats()
+	schema := apartmentSchema()
 	s := signature(t, schema)
 	examples := func(record map[string]string) string {
 		d := sample.Describe(s, &schema, record)

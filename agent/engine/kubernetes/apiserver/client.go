@@ -43,7 +43,7 @@ type StatusError struct {
 	retryAfter time.Duration // from the Retry-After header, or 0
 }
 
-func (r *StatusError) Error() string { return r.Message }
+func (e *StatusError) Error() string { return e.Message }
 
 // HasStatus reports whether err is an error response with one of the given HTTP status codes.
 func HasStatus(err error, codes ...int) bool {
@@ -59,24 +59,24 @@ const (
 )
 
 // Get reads an object or a list, such as /api/v1/namespaces/default/pods.
-func (c *Client) Get(ctx context.Context, path string, query url.Values, into any) error {
-	return c.do(ctx, http.MethodGet, path, query, "", nil, into)
+func (c *Client) Get(ctx context.Context, path string, query url.Values, dst any) error {
+	return c.do(ctx, http.MethodGet, path, query, "", nil, dst)
 }
 
-// Create creates an object in the collection at path. into may be nil.
-func (c *Client) Create(ctx context.Context, path string, object, into any) error {
-	return c.do(ctx, http.MethodPost, path, url.Values{"fieldValidation": {"Strict"}}, contentJSON, object, into)
+// Create creates an object in the collection at path. dst may be nil.
+func (c *Client) Create(ctx context.Context, path string, object, dst any) error {
+	return c.do(ctx, http.MethodPost, path, url.Values{"fieldValidation": {"Strict"}}, contentJSON, object, dst)
 }
 
 // Merge updates the given fields of an object with a strategic merge patch.
-func (c *Client) Merge(ctx context.Context, path string, fields, into any) error {
-	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, contentMergePatch, fields, into)
+func (c *Client) Merge(ctx context.Context, path string, fields, dst any) error {
+	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, contentMergePatch, fields, dst)
 }
 
 // Apply creates or updates an object with a forced server-side apply. Unknown fields are rejected.
-func (c *Client) Apply(ctx context.Context, path, manager string, object, into any) error {
+func (c *Client) Apply(ctx context.Context, path, manager string, object, dst any) error {
 	query := url.Values{"fieldManager": {manager}, "force": {"true"}, "fieldValidation": {"Strict"}}
-	return c.do(ctx, http.MethodPatch, path, query, contentApplyPatch, object, into)
+	return c.do(ctx, http.MethodPatch, path, query, contentApplyPatch, object, dst)
 }
 
 // Delete deletes an object. options may be nil. A missing object is not an error.
@@ -97,7 +97,7 @@ const (
 	maxResponseBytes                  = 256 << 20
 )
 
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, contentType string, body, into any) error {
+func (c *Client) do(ctx context.Context, method, path string, query url.Values, contentType string, body, dst any) error {
 	var encoded []byte
 	if body != nil {
 		var err error
@@ -106,18 +106,18 @@ func (c *Client) do(ctx context.Context, method, path string, query url.Values, 
 		}
 	}
 	for attempt := 1; ; attempt++ {
-		err := c.doOnce(ctx, method, path, query, contentType, encoded, into)
-		var busy *StatusError
-		if !errors.As(err, &busy) || busy.Code != http.StatusTooManyRequests || attempt == throttledAttempts {
+		err := c.doOnce(ctx, method, path, query, contentType, encoded, dst)
+		var statusErr *StatusError
+		if !errors.As(err, &statusErr) || statusErr.Code != http.StatusTooManyRequests || attempt == throttledAttempts {
 			return err
 		}
-		if !wait.Sleep(ctx, cmp.Or(busy.retryAfter, throttledDelay)) {
+		if !wait.Sleep(ctx, cmp.Or(statusErr.retryAfter, throttledDelay)) {
 			return err
 		}
 	}
 }
 
-func (c *Client) doOnce(ctx context.Context, method, path string, query url.Values, contentType string, body []byte, into any) error {
+func (c *Client) doOnce(ctx context.Context, method, path string, query url.Values, contentType string, body []byte, dst any) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	response, err := c.send(ctx, method, path, query, contentType, body)
@@ -129,10 +129,10 @@ func (c *Client) doOnce(ctx context.Context, method, path string, query url.Valu
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, path, err)
 	}
-	if into == nil {
+	if dst == nil {
 		return nil
 	}
-	if err := json.Unmarshal(content, into); err != nil {
+	if err := json.Unmarshal(content, dst); err != nil {
 		return fmt.Errorf("%s %s: invalid response: %w", method, path, err)
 	}
 	return nil

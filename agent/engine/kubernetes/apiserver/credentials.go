@@ -61,10 +61,10 @@ const rereadAfter = time.Minute
 type credentials struct {
 	settings userSettings
 
-	mu    sync.Mutex // guards the fields below
-	token string
-	pair  *tls.Certificate
-	until time.Time // when the cache expires
+	mu        sync.Mutex // guards the fields below
+	token     string
+	cert      *tls.Certificate
+	expiresAt time.Time // when the cache expires
 }
 
 func (s userSettings) credentials() (*credentials, error) {
@@ -91,29 +91,29 @@ func (c *credentials) authorize(ctx context.Context, request *http.Request) erro
 
 // certificate returns the client certificate for a TLS handshake.
 func (c *credentials) certificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	_, pair, err := c.current(request.Context())
-	return cmp.Or(pair, new(tls.Certificate)), err
+	_, cert, err := c.current(request.Context())
+	return cmp.Or(cert, new(tls.Certificate)), err
 }
 
 // invalidate clears the cache, and reports whether reloading may yield new credentials.
 func (c *credentials) invalidate() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.until = time.Time{}
+	c.expiresAt = time.Time{}
 	return c.settings.Plugin != nil || c.settings.TokenFile != ""
 }
 
 func (c *credentials) current(ctx context.Context) (token string, pair *tls.Certificate, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Now().Before(c.until) {
-		return c.token, c.pair, nil
+	if time.Now().Before(c.expiresAt) {
+		return c.token, c.cert, nil
 	}
 	s := c.settings
 	var certificate, key []byte
-	until := time.Now().Add(rereadAfter)
+	expiresAt := time.Now().Add(rereadAfter)
 	if s.Plugin != nil {
-		token, certificate, key, until, err = s.Plugin.run(ctx)
+		token, certificate, key, expiresAt, err = s.Plugin.run(ctx)
 	} else {
 		token = s.Token
 		if s.TokenFile != "" {
@@ -136,7 +136,7 @@ func (c *credentials) current(ctx context.Context) (token string, pair *tls.Cert
 	if err != nil {
 		return "", nil, fmt.Errorf("read the Kubernetes credentials: %w", err)
 	}
-	c.token, c.pair, c.until = token, pair, until
+	c.token, c.cert, c.expiresAt = token, pair, expiresAt
 	return token, pair, nil
 }
 
@@ -154,14 +154,14 @@ func (p *execPlugin) run(ctx context.Context) (token string, certificate, key []
 	for _, v := range p.Variables {
 		command.Env = append(command.Env, v.Name+"="+v.Value)
 	}
-	var stderr bytes.Buffer
-	command.Stderr = &stderr
+	var warned bytes.Buffer
+	command.Stderr = &warned
 	output, err := command.Output()
 	if errors.Is(err, exec.ErrNotFound) && p.Hint != "" {
 		return fail(fmt.Errorf("%w: %s", err, strings.TrimSpace(p.Hint)))
 	}
 	if err != nil {
-		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.Bytes())))
+		return fail(fmt.Errorf("%w: %s", err, bytes.TrimSpace(warned.Bytes())))
 	}
 	var response struct {
 		Status struct {

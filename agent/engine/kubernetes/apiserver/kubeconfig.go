@@ -23,13 +23,13 @@ const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 // kubeconfig is kubectl's configuration file.
 type kubeconfig struct {
-	Current  string                   `yaml:"current-context"`
-	Contexts []named[contextSettings] `yaml:"contexts"`
-	Clusters []named[clusterSettings] `yaml:"clusters"`
-	Users    []named[userSettings]    `yaml:"users"`
+	Current  string                        `yaml:"current-context"`
+	Contexts []namedEntry[contextSettings] `yaml:"contexts"`
+	Clusters []namedEntry[clusterSettings] `yaml:"clusters"`
+	Users    []namedEntry[userSettings]    `yaml:"users"`
 }
 
-type named[T any] struct {
+type namedEntry[T any] struct {
 	Name    string `yaml:"name"`
 	Context T      `yaml:"context"`
 	Cluster T      `yaml:"cluster"`
@@ -87,25 +87,25 @@ func (k *kubeconfig) add(path string) error {
 	if err != nil {
 		return err
 	}
-	var more kubeconfig
-	if err := yaml.Unmarshal(content, &more); err != nil {
+	var other kubeconfig
+	if err := yaml.Unmarshal(content, &other); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	dir := filepath.Dir(path)
-	for i := range more.Clusters {
-		resolvePaths(dir, &more.Clusters[i].Cluster.Authority)
+	for i := range other.Clusters {
+		resolvePaths(dir, &other.Clusters[i].Cluster.Authority)
 	}
-	for i := range more.Users {
-		user := &more.Users[i].User
+	for i := range other.Users {
+		user := &other.Users[i].User
 		resolvePaths(dir, &user.Certificate, &user.Key, &user.TokenFile)
 		if user.Plugin != nil && strings.Contains(user.Plugin.Command, "/") {
 			resolvePaths(dir, &user.Plugin.Command)
 		}
 	}
-	k.Current = cmp.Or(k.Current, more.Current)
-	k.Contexts = append(k.Contexts, more.Contexts...)
-	k.Clusters = append(k.Clusters, more.Clusters...)
-	k.Users = append(k.Users, more.Users...)
+	k.Current = cmp.Or(k.Current, other.Current)
+	k.Contexts = append(k.Contexts, other.Contexts...)
+	k.Clusters = append(k.Clusters, other.Clusters...)
+	k.Users = append(k.Users, other.Users...)
 	return nil
 }
 
@@ -118,30 +118,30 @@ func resolvePaths(dir string, paths ...*string) {
 	}
 }
 
-func find[T any](list []named[T], name string) (named[T], bool) {
+func find[T any](list []namedEntry[T], name string) (namedEntry[T], bool) {
 	for _, item := range list {
 		if item.Name == name {
 			return item, true
 		}
 	}
-	return named[T]{}, false
+	return namedEntry[T]{}, false
 }
 
 func (k *kubeconfig) open(context string) (*Client, error) {
 	context = cmp.Or(context, k.Current)
-	chosen, ok := find(k.Contexts, context)
+	selected, ok := find(k.Contexts, context)
 	if !ok {
 		return nil, fmt.Errorf("the kubeconfig has no context %q", context)
 	}
-	cluster, ok := find(k.Clusters, chosen.Context.Cluster)
+	cluster, ok := find(k.Clusters, selected.Context.Cluster)
 	if !ok {
-		return nil, fmt.Errorf("the kubeconfig has no cluster %q (referenced by context %q)", chosen.Context.Cluster, context)
+		return nil, fmt.Errorf("the kubeconfig has no cluster %q (referenced by context %q)", selected.Context.Cluster, context)
 	}
-	user, ok := find(k.Users, chosen.Context.User)
-	if !ok && chosen.Context.User != "" {
-		return nil, fmt.Errorf("the kubeconfig has no user %q (referenced by context %q)", chosen.Context.User, context)
+	user, ok := find(k.Users, selected.Context.User)
+	if !ok && selected.Context.User != "" {
+		return nil, fmt.Errorf("the kubeconfig has no user %q (referenced by context %q)", selected.Context.User, context)
 	}
-	return newClient(cluster.Cluster, user.User, cmp.Or(chosen.Context.Namespace, "default"))
+	return newClient(cluster.Cluster, user.User, cmp.Or(selected.Context.Namespace, "default"))
 }
 
 // inPod returns a client that uses the service account of the pod in which this program runs.

@@ -32,9 +32,9 @@ const (
 // the objects by uid, after the first list and after changes. update must not modify the map.
 func ListAndWatch[T any](ctx context.Context, c *Client, path string, query url.Values, logger *slog.Logger, update func(map[string]T)) {
 	w := &watcher[T]{client: c, path: path, query: query, changed: make(chan struct{}, 1)}
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() { w.run(ctx, logger) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { w.run(ctx, logger) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -64,8 +64,8 @@ func (w *watcher[T]) snapshot() map[string]T {
 	return maps.Clone(w.objects)
 }
 
-// change modifies the objects under the lock and signals the change.
-func (w *watcher[T]) change(modify func()) {
+// update modifies the objects under the lock and signals the change.
+func (w *watcher[T]) update(modify func()) {
 	w.mu.Lock()
 	modify()
 	w.mu.Unlock()
@@ -74,7 +74,7 @@ func (w *watcher[T]) change(modify func()) {
 
 // run lists and watches in a loop until ctx is canceled.
 func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
-	backoff, stderr := minBackoff, false
+	backoff, warned := minBackoff, false
 	version := ""
 	for ctx.Err() == nil {
 		var err error
@@ -85,9 +85,9 @@ func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
 			version, err = w.watch(ctx, version)
 		}
 		if err == nil {
-			backoff, stderr = minBackoff, false
-		} else if ctx.Err() == nil && !stderr {
-			stderr = true
+			backoff, warned = minBackoff, false
+		} else if ctx.Err() == nil && !warned {
+			warned = true
 			logger.Warn("cannot list or watch Kubernetes objects", "path", w.path, "error", err)
 		}
 		wait.Sleep(ctx, backoff) // wait after a success too: a starting server may close each watch immediately
@@ -128,7 +128,7 @@ func (w *watcher[T]) list(ctx context.Context) (version string, err error) {
 			objects[meta.Metadata.UID] = object
 		}
 		if page.Metadata.Continue == "" {
-			w.change(func() { w.objects = objects })
+			w.update(func() { w.objects = objects })
 			return page.Metadata.Version, nil
 		}
 		query.Set("continue", page.Metadata.Continue)
@@ -189,9 +189,9 @@ func (w *watcher[T]) watch(ctx context.Context, version string) (next string, er
 		version = meta.Metadata.Version
 		switch event.Type {
 		case "ADDED", "MODIFIED":
-			w.change(func() { w.objects[meta.Metadata.UID] = object })
+			w.update(func() { w.objects[meta.Metadata.UID] = object })
 		case "DELETED":
-			w.change(func() { delete(w.objects, meta.Metadata.UID) })
+			w.update(func() { delete(w.objects, meta.Metadata.UID) })
 		}
 	}
 }

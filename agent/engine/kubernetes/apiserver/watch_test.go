@@ -30,7 +30,7 @@ func newTestClient(t *testing.T, handler http.Handler, user string) *Client {
 	return client
 }
 
-type thing struct {
+type testObject struct {
 	Metadata struct{ Name string }
 }
 
@@ -71,7 +71,7 @@ func TestListAndWatchResumes(t *testing.T) {
 		}
 	}), "{token: secret}")
 	ctx, cancel := context.WithCancel(t.Context())
-	ListAndWatch(ctx, client, "/api/v1/things", nil, slog.New(slog.DiscardHandler), func(things map[string]thing) {
+	ListAndWatch(ctx, client, "/api/v1/things", nil, slog.New(slog.DiscardHandler), func(things map[string]testObject) {
 		if things["4"].Metadata.Name == "n4" && len(things) == 2 {
 			cancel()
 		}
@@ -85,24 +85,24 @@ func TestCredentialsAreReloaded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	valid := "first"
+	validToken := "first"
 	client := newTestClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer "+valid {
+		if r.Header.Get("Authorization") != "Bearer "+validToken {
 			w.WriteHeader(http.StatusUnauthorized)
 			fmt.Fprint(w, `{"kind": "Status", "message": "Unauthorized", "reason": "Unauthorized", "code": 401}`)
 			return
 		}
 		fmt.Fprint(w, `{}`)
 	}), "{tokenFile: "+token+"}")
-	write(valid)
-	for _, valid = range []string{"first", "second"} {
-		write(valid)
+	write(validToken)
+	for _, validToken = range []string{"first", "second"} {
+		write(validToken)
 		if err := client.Get(t.Context(), "/", nil, nil); err != nil {
-			t.Errorf("with the %s token: %v", valid, err)
+			t.Errorf("with the %s token: %v", validToken, err)
 		}
 	}
 	write("stolen")
-	valid = "third"
+	validToken = "third"
 	if err := client.Get(t.Context(), "/", nil, nil); !HasStatus(err, http.StatusUnauthorized) || err.Error() != "Unauthorized" {
 		t.Errorf("Get with a wrong token: got %v, want 401", err)
 	}

@@ -38,13 +38,13 @@ func (t *table) tensors(m *Model, random *rand.Rand, packed bool) []tensor {
 	var all []tensor
 	n := m.signature.Numbers
 	if packed {
-		one := tensor{name: model.FeaturesInput, width: n}
+		features := tensor{name: model.FeaturesInput, width: n}
 		for i := range t.records {
 			for _, p := range m.signature.Inputs[:n] {
-				one.floats = append(one.floats, t.numbers[p.Name][i])
+				features.floats = append(features.floats, t.numbers[p.Name][i])
 			}
 		}
-		all = append(all, one)
+		all = append(all, features)
 	}
 	for i, p := range m.signature.Inputs {
 		switch {
@@ -116,18 +116,18 @@ func marshal(tb testing.TB, value any) []byte {
 }
 
 // write encodes the table as a request in one of the formats listed in forms.
-func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, packed bool) *Request {
+func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, format string, packed bool) *Request {
 	tb.Helper()
 	type object map[string]any
-	r := infer("")
+	r := inferRequest("")
 	all := t.tensors(m, random, packed)
-	switch form {
+	switch format {
 	case "JSON", "JSON, data first", "binary":
 		var inputs []any
 		var binaryData []byte
 		for _, tensor := range all {
 			datatype, raw := tensor.raw()
-			switch form {
+			switch format {
 			case "binary":
 				binaryData = append(binaryData, raw...)
 				inputs = append(inputs, object{"name": tensor.name, "shape": tensor.shape(), "datatype": datatype, "parameters": object{"binary_data_size": len(raw)}})
@@ -143,7 +143,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 			}
 		}
 		r.Body = marshal(tb, object{"inputs": inputs})
-		if form == "binary" {
+		if format == "binary" {
 			r.Header.JSONBytes, r.Body = len(r.Body), append(r.Body, binaryData...)
 		}
 	case "gRPC", "gRPC, raw":
@@ -151,7 +151,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 		for _, tensor := range all {
 			datatype, raw := tensor.raw()
 			input := &inferencev2.ModelInferRequest_InferInputTensor{Name: tensor.name, Shape: tensor.shape(), Datatype: datatype}
-			if form == "gRPC, raw" {
+			if format == "gRPC, raw" {
 				request.RawInputContents = append(request.RawInputContents, raw)
 			} else {
 				input.Datatype, input.Contents = "FP32", &inferencev2.InferTensorContents{Fp32Contents: tensor.floats}
@@ -178,20 +178,20 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, form string, p
 				value := columns[p.Name].([]any)[i]
 				row[p.Name], list = value, append(list, value)
 			}
-			if form == "rows" {
+			if format == "rows" {
 				rows = append(rows, list)
 			} else {
 				rows = append(rows, row)
 			}
 		}
-		if r.Body = marshal(tb, object{"instances": rows}); form == "columns" {
+		if r.Body = marshal(tb, object{"instances": rows}); format == "columns" {
 			r.Body = marshal(tb, object{"inputs": columns})
 		}
 	}
 	return r
 }
 
-var forms = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", "rows", "objects", "columns"}
+var requestFormats = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", "rows", "objects", "columns"}
 
 // randomTable returns records with numbers of all magnitudes, missing values and strings in several scripts.
 func randomTable(m *Model, random *rand.Rand) *table {
@@ -222,20 +222,20 @@ func randomTable(m *Model, random *rand.Rand) *table {
 
 // A request decodes to the same records in every encoding.
 func TestAllEncodingsDecodeIdentically(t *testing.T) {
-	m, q := houses(t, "city", "hour(seen)", "each(tags)"), new(Query)
+	m, q := houseModel(t, "city", "hour(seen)", "each(tags)"), new(Query)
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		table := randomTable(m, random)
 		want := ""
-		for _, form := range forms {
-			r := table.write(t, m, random, form, random.IntN(2) == 0)
+		for _, format := range requestFormats {
+			r := table.write(t, m, random, format, random.IntN(2) == 0)
 			if err := m.Decode(r, 1<<20, q); err != nil {
-				t.Fatalf("seed %d, %s: %v\n%q", seed, form, err, r.Body)
+				t.Fatalf("seed %d, %s: %v\n%q", seed, format, err, r.Body)
 			}
 			if got := fmt.Sprintf("%q", q); want == "" {
 				want = got
 			} else if got != want {
-				t.Fatalf("seed %d, %s:\ngot  %s\nwant %s\n%q", seed, form, got, want, r.Body)
+				t.Fatalf("seed %d, %s:\ngot  %s\nwant %s\n%q", seed, format, got, want, r.Body)
 			}
 		}
 	}
@@ -243,8 +243,8 @@ func TestAllEncodingsDecodeIdentically(t *testing.T) {
 
 // During a rollout, the feedback token is also in the body, for clients that do not expose headers.
 func TestResponseIncludesFeedbackToken(t *testing.T) {
-	m := houses(t)
-	r := infer(`{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75]}]}`)
+	m := houseModel(t)
+	r := inferRequest(`{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP32","data":[3,75]}]}`)
 	r.Prediction = "EXq"
 	if body := string(respond(t, m, r).Body); !strings.Contains(body, `"parameters":{"prediction":"EXq"}`) {
 		t.Error(body)
@@ -261,21 +261,21 @@ func TestResponseIncludesFeedbackToken(t *testing.T) {
 
 // The routing key is the same in every encoding.
 func TestKeysAreTheSameInAllForms(t *testing.T) {
-	m := houses(t, "city", "hour(seen)", "each(tags)")
+	m := houseModel(t, "city", "hour(seen)", "each(tags)")
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		table := randomTable(m, random)
-		for _, form := range forms {
-			if form == "rows" {
+		for _, format := range requestFormats {
+			if format == "rows" {
 				continue // Positional rows have no names.
 			}
-			r := table.write(t, m, random, form, random.IntN(2) == 0)
+			r := table.write(t, m, random, format, random.IntN(2) == 0)
 			want := model.PlainValue(table.strings["city"][0])
 			if got, found := Key(r, "city"); got != want || found != (want != "") {
-				t.Fatalf("seed %d, %s: got key %q, want %q\n%q", seed, form, got, want, r.Body)
+				t.Fatalf("seed %d, %s: got key %q, want %q\n%q", seed, format, got, want, r.Body)
 			}
 			if got, found := Key(r, "user"); found {
-				t.Fatalf("seed %d, %s: got key %q for an absent input", seed, form, got)
+				t.Fatalf("seed %d, %s: got key %q for an absent input", seed, format, got)
 			}
 		}
 	}
@@ -289,20 +289,20 @@ func TestKeysMayBeParametersAndNumbers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, r := range map[string]*Request{
-		"a parameter":                    infer(`{"parameters":{"user":"42"},"inputs":[{"name":"x","shape":[1],"datatype":"FP32","data":[3]}]}`),
+		"a parameter":                    inferRequest(`{"parameters":{"user":"42"},"inputs":[{"name":"x","shape":[1],"datatype":"FP32","data":[3]}]}`),
 		"a parameter of gRPC":            {Protocol: GRPC, Body: message},
-		"a number":                       infer(`{"inputs":[{"name":"x","data":[[3]]},{"name":"user","shape":[2],"datatype":"INT64","data":[42,43]}]}`),
-		"a number with a point":          infer(`{"inputs":[{"name":"user","shape":[2],"datatype":"FP64","data":[42.0,43.0]}]}`),
-		"an input before its parameter":  infer(`{"inputs":[{"name":"user","data":["42"]}],"parameters":{"user":"41"}}`),
-		"an input after its parameter":   infer(`{"parameters":{"user":"41"},"inputs":[{"name":"user","data":["42"]}]}`),
-		"a member of the first instance": infer(`{"instances":[{"x":1,"user":42},{"x":2,"user":43}]}`),
+		"a number":                       inferRequest(`{"inputs":[{"name":"x","data":[[3]]},{"name":"user","shape":[2],"datatype":"INT64","data":[42,43]}]}`),
+		"a number with a point":          inferRequest(`{"inputs":[{"name":"user","shape":[2],"datatype":"FP64","data":[42.0,43.0]}]}`),
+		"an input before its parameter":  inferRequest(`{"inputs":[{"name":"user","data":["42"]}],"parameters":{"user":"41"}}`),
+		"an input after its parameter":   inferRequest(`{"parameters":{"user":"41"},"inputs":[{"name":"user","data":["42"]}]}`),
+		"a member of the first instance": inferRequest(`{"instances":[{"x":1,"user":42},{"x":2,"user":43}]}`),
 	} {
 		if got, found := Key(r, "user"); got != "42" || !found {
 			t.Errorf("%s: got %q", name, got)
 		}
 	}
 	for _, body := range []string{``, `{`, `{"inputs":[{"name":"user"}]}`, `{"inputs":[{"name":"user","data":[null]}]}`, `{"inputs":[{"name":"user","data":[{}]}]}`} {
-		if got, found := Key(infer(body), "user"); found {
+		if got, found := Key(inferRequest(body), "user"); found {
 			t.Errorf("%s: got %q", body, got)
 		}
 	}
@@ -315,7 +315,7 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 		t.Helper()
 		want, err := strconv.ParseFloat(text, 32)
 		r := reader{text: []byte(text)}
-		if got, ok := r.float(); ok && (err != nil || math.Float32bits(got) != math.Float32bits(float32(want)) || r.at != len(text)) {
+		if got, ok := r.float(); ok && (err != nil || math.Float32bits(got) != math.Float32bits(float32(want)) || r.pos != len(text)) {
 			t.Errorf("%s: got %g, want %g, %v", text, got, want, err)
 		}
 	}
@@ -349,7 +349,7 @@ func TestNumbersAreRoundedAsStrconvDoes(t *testing.T) {
 	}
 	for _, text := range []string{"", "-", "01", "1.", ".5", "1e", "1e+", "+1", "0x10"} {
 		r := reader{text: []byte(text)}
-		if _, ok := r.float(); ok && r.at == len(text) {
+		if _, ok := r.float(); ok && r.pos == len(text) {
 			t.Errorf("%q was accepted as a JSON number", text)
 		}
 	}
@@ -411,7 +411,7 @@ func (r *reader) any() (any, error) {
 	case kindDecimal:
 		return json.Number(v.text), err
 	case kindBool:
-		return v.flag, err
+		return v.boolean, err
 	}
 	return nil, err
 }

@@ -8,30 +8,30 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// requestForm holds the fields that many requests share. A form is sent once per connection and then referred to by
-// index, like an entry of an HPACK table. See weirv1.RequestForm.
-type requestForm struct {
-	deployment, named                            string
+// requestTemplate holds the fields that many requests share. A template is sent once per connection and then referred
+// to by index, like an entry of an HPACK table. See weirv1.RequestForm.
+type requestTemplate struct {
+	deployment, requestedVersion                 string
 	version                                      *weirv1.ServedVersion
 	protocol                                     Protocol
 	method, path                                 string
 	contentType, contentEncoding, acceptEncoding string
-	keep, shadow                                 bool
+	logRequest, shadow                           bool
 }
 
-func formOfRequest(r *Request) requestForm {
-	return requestForm{
+func templateOfRequest(r *Request) requestTemplate {
+	return requestTemplate{
 		r.Deployment, r.Named, r.Version, r.Protocol, r.Method, r.Path,
 		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.Keep, r.Shadow,
 	}
 }
 
-func (f requestForm) encode() proto.Message {
+func (t requestTemplate) encode() proto.Message {
 	return &weirv1.RequestForm{
-		Deployment: sanitize(f.deployment), Named: sanitize(f.named), Version: f.version, Protocol: uint32(f.protocol),
-		Method: sanitize(f.method), Path: sanitize(f.path),
-		ContentType: sanitize(f.contentType), ContentEncoding: sanitize(f.contentEncoding), AcceptEncoding: sanitize(f.acceptEncoding),
-		Keep: f.keep, Shadow: f.shadow,
+		Deployment: sanitize(t.deployment), Named: sanitize(t.requestedVersion), Version: t.version, Protocol: uint32(t.protocol),
+		Method: sanitize(t.method), Path: sanitize(t.path),
+		ContentType: sanitize(t.contentType), ContentEncoding: sanitize(t.contentEncoding), AcceptEncoding: sanitize(t.acceptEncoding),
+		Keep: t.logRequest, Shadow: t.shadow,
 	}
 }
 
@@ -44,23 +44,23 @@ func decodeRequest(f *weirv1.RequestForm) *Request {
 	}
 }
 
-// responseForm is like requestForm for responses.
-type responseForm struct {
+// responseTemplate is like requestTemplate for responses.
+type responseTemplate struct {
 	code                         int
 	contentType, contentEncoding string
 	allow                        string
-	untouched                    bool
+	retryable                    bool
 	retryAfter                   int
 }
 
-func formOfResponse(a *Answer) responseForm {
-	return responseForm{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter}
+func templateOfResponse(a *Answer) responseTemplate {
+	return responseTemplate{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter}
 }
 
-func (f responseForm) encode() proto.Message {
+func (t responseTemplate) encode() proto.Message {
 	return &weirv1.AnswerForm{
-		Code: uint32(f.code), ContentType: sanitize(f.contentType), ContentEncoding: sanitize(f.contentEncoding),
-		Allow: sanitize(f.allow), Untouched: f.untouched, RetryAfter: uint32(f.retryAfter),
+		Code: uint32(t.code), ContentType: sanitize(t.contentType), ContentEncoding: sanitize(t.contentEncoding),
+		Allow: sanitize(t.allow), Untouched: t.retryable, RetryAfter: uint32(t.retryAfter),
 	}
 }
 
@@ -71,7 +71,7 @@ func decodeResponse(f *weirv1.AnswerForm) *Answer {
 	}
 }
 
-// maxStringBytes bounds each string of a form. It exceeds the length of any model name.
+// maxStringBytes bounds each string of a template. It exceeds the length of any model name.
 const maxStringBytes = 2 << 10
 
 // sanitize truncates an untrusted string and makes it valid UTF-8, as protobuf requires.
