@@ -20,23 +20,23 @@ type activations struct {
 
 // assignActivations carries the relay over to the next gang. If the relaying servers change, it refuses the waiting
 // requests, because their parts may now be posted elsewhere.
-func (s *host) assignActivations(old, next *gang, woken *wakeList) {
+func (s *host) assignActivations(old, next *gang, wakeups *wakeList) {
 	if old == nil || old.activations == nil || old.GetLineage() != next.GetLineage() {
 		next.activations = &activations{core: server.NewActivations()}
 		return
 	}
 	if next.activations = old.activations; !next.Replicated || !slices.Equal(relayServers(old.Assignment), relayServers(next.Assignment)) {
-		s.refuseActivations(old, next, woken)
+		s.refuseActivations(old, next, wakeups)
 	}
 }
 
-func (s *host) refuseActivations(old, next *gang, woken *wakeList) {
+func (s *host) refuseActivations(old, next *gang, wakeups *wakeList) {
 	out := s.getOut()
 	defer putOut(out)
 	old.activations.mu.Lock()
 	old.activations.core.Assign(next.fence, out)
 	old.activations.mu.Unlock()
-	s.deliver(nil, next, out, woken)
+	s.deliver(nil, next, out, wakeups)
 }
 
 // handleActivation handles FramePost and FrameFetch.
@@ -60,7 +60,7 @@ func (r *reader) handleActivation(g *gang) error {
 	g.activations.mu.Lock()
 	err := g.activations.core.Handle(&r.frame, out)
 	g.activations.mu.Unlock()
-	r.host.deliver(nil, r.host.currentGang(g), out, &r.woken)
+	r.host.deliver(nil, r.host.currentGang(g), out, &r.wakeups)
 	if err != nil {
 		return permanentError{err}
 	}

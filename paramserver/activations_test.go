@@ -47,8 +47,8 @@ const (
 	workerB = "run/train/1/worker/1/1"
 )
 
-// take waits for the two values that a shard posts in a phase.
-func take(seat *paramserver.Seat, shard, phase int) (values []float32, err error) {
+// receivePhase waits for the two values that a shard posts in a phase.
+func receivePhase(seat *paramserver.Seat, shard, phase int) (values []float32, err error) {
 	values = make([]float32, 2)
 	return values, seat.Take(shard, phase, values)
 }
@@ -64,39 +64,39 @@ func TestShardsExchangeActivations(t *testing.T) {
 			values []float32
 			err    error
 		}
-		early := make(chan taken, 1)
+		pending := make(chan taken, 1)
 		go func() {
-			values, err := take(b, 0, 7)
-			early <- taken{values, err}
+			values, err := receivePhase(b, 0, 7)
+			pending <- taken{values, err}
 		}()
 		synctest.Wait()
-		if len(early) > 0 {
+		if len(pending) > 0 {
 			t.Fatal("Take returned before the part was posted")
 		}
 		if err := a.Post(7, []float32{1, 2}); err != nil {
 			t.Fatal(err)
 		}
-		if got := <-early; got.err != nil || !slices.Equal(got.values, []float32{1, 2}) {
+		if got := <-pending; got.err != nil || !slices.Equal(got.values, []float32{1, 2}) {
 			t.Errorf("got %v, %v", got.values, got.err)
 		}
 
 		// A replacement worker finds its predecessor's parts and posts them again.
-		again := s.seat(t, s.assignment, "run/train/1/worker/0/2", 0)
-		again.Begin(5, 0, 0)
-		if err := again.Post(7, []float32{1, 2}); err != nil {
+		replacement := s.seat(t, s.assignment, "run/train/1/worker/0/2", 0)
+		replacement.Begin(5, 0, 0)
+		if err := replacement.Post(7, []float32{1, 2}); err != nil {
 			t.Errorf("duplicate post: %v", err)
 		}
-		if values, err := take(again, 0, 7); err != nil || values[1] != 2 {
+		if values, err := receivePhase(replacement, 0, 7); err != nil || values[1] != 2 {
 			t.Errorf("got %v, %v", values, err)
 		}
 
 		// Proposals may differ. The first one wins for all shards.
 		for _, test := range []struct {
-			seat   *paramserver.Seat
-			wanted bool
-		}{{a, true}, {b, false}, {again, false}} {
+			seat     *paramserver.Seat
+			proposal bool
+		}{{a, true}, {b, false}, {replacement, false}} {
 			test.seat.Begin(5, 0, 1)
-			if settled, err := test.seat.Settle(test.wanted); err != nil || !settled {
+			if settled, err := test.seat.Settle(test.proposal); err != nil || !settled {
 				t.Errorf("settled on %v, %v", settled, err)
 			}
 		}
@@ -107,11 +107,11 @@ func TestShardsExchangeActivations(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.Begin(5, 0, 0)
-		if _, err := take(b, 0, 7); !errors.Is(err, paramserver.ErrGone) {
+		if _, err := receivePhase(b, 0, 7); !errors.Is(err, paramserver.ErrGone) {
 			t.Errorf("a part of the step before: %v, want ErrGone", err)
 		}
 		b.Begin(6, 0, 0)
-		if values, err := take(b, 0, 7); err != nil || values[1] != 4 {
+		if values, err := receivePhase(b, 0, 7); err != nil || values[1] != 4 {
 			t.Errorf("got %v, %v", values, err)
 		}
 	})
@@ -124,7 +124,7 @@ func TestNewAssignmentRefusesWaitingShards(t *testing.T) {
 		seat := s.seat(t, s.assignment, workerA, 0)
 		done := make(chan error, 1)
 		go func() {
-			_, err := take(seat, 1, 0)
+			_, err := receivePhase(seat, 1, 0)
 			done <- err
 		}()
 		synctest.Wait()
@@ -144,18 +144,18 @@ func TestMismatchedActivationsFailJob(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		faulty := paramserver.NewSeat(ctx, paramserver.ClientConfig{TaskID: workerB, Dial: s.dial, Accuse: func(string, string) {}}, s.assignment, 0, 0)
-		var posting sync.WaitGroup
-		posting.Go(func() { _ = faulty.Post(0, []float32{1, 2.0000002}) }) // never gets a response
+		var wg sync.WaitGroup
+		wg.Go(func() { _ = faulty.Post(0, []float32{1, 2.0000002}) }) // never gets a response
 		defer func() {
 			cancel()
-			posting.Wait()
+			wg.Wait()
 			faulty.Close()
 		}()
 		report := <-s.sessions[0].delivered
 		if f := report.GetFailure(); !f.GetPermanent() || !strings.Contains(f.GetMessage(), "two computations of the same gradient differ: task "+workerA) {
 			t.Errorf("delivered %v", report)
 		}
-		if err := <-s.ended[0]; err == nil {
+		if err := <-s.results[0]; err == nil {
 			t.Error("the server did not fail")
 		}
 	})
@@ -169,17 +169,17 @@ func TestReadAnyRange(t *testing.T) {
 		s.assign(s.assignment)
 		client := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
-		whole := make([]float32, numParameters)
-		if _, err := client.Pull(0, whole); err != nil {
+		want := make([]float32, numParameters)
+		if _, err := client.Pull(0, want); err != nil {
 			t.Fatal(err)
 		}
-		for first := range whole {
-			part := make([]float32, (len(whole)-first+1)/2)
-			if err := client.Read(0, part, first); err != nil || !slices.Equal(part, whole[first:first+len(part)]) {
+		for first := range want {
+			part := make([]float32, (len(want)-first+1)/2)
+			if err := client.Read(0, part, first); err != nil || !slices.Equal(part, want[first:first+len(part)]) {
 				t.Fatalf("from %d on: %v, %v", first, part, err)
 			}
 		}
-		if err := client.Read(3, whole, 0); !errors.Is(err, paramserver.ErrGone) {
+		if err := client.Read(3, want, 0); !errors.Is(err, paramserver.ErrGone) {
 			t.Errorf("reading a future version: got %v, want ErrGone", err)
 		}
 	})

@@ -71,7 +71,7 @@ func (p *partition) releaseFrozen(committed uint64) {
 // writePart writes a frozen partition to the blob store and reports it to the coordinators. It retries store errors
 // until ctx is canceled: training can continue without a checkpoint, but cannot finish without one.
 func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
-	began := time.Now()
+	start := time.Now()
 	_, first, _ := shard.Cut(s.spec.Division.Ends(), int(a.GetPartitions()), int(p.index))
 	live := p.live(f.Frozen)
 	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
@@ -84,7 +84,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 	}
 	if err == nil {
 		p.recordSaved(f, live.Tables)
-		s.metrics.checkpointWrite.Observe(time.Since(began).Seconds())
+		s.metrics.checkpointWrite.Observe(time.Since(start).Seconds())
 		s.cfg.Faults.At(fault.PartWritten, f.Version)
 		err = s.reportPart(ctx, a, &part)
 	}

@@ -72,15 +72,15 @@ type ClientConfig struct {
 // server, and stays valid across assignments until a rollback. Package training/worker decides what to send and resend;
 // Client performs the I/O. Only Follow is safe for concurrent use.
 type Client struct {
-	cfg     ClientConfig
-	ctx     context.Context // lifetime of the client; canceling it closes all connections
-	cancel  context.CancelCauseFunc
-	secret  []byte // of the gang
-	running sync.WaitGroup
-	vectors *vectors // nil unless Vectors was called
-	moves   int      // number of times that memory was replaced (W3)
+	cfg       ClientConfig
+	ctx       context.Context // lifetime of the client; canceling it closes all connections
+	cancel    context.CancelCauseFunc
+	secret    []byte // of the gang
+	running   sync.WaitGroup
+	vectors   *vectors // nil unless Vectors was called
+	numRemaps int      // number of times that memory was replaced (W3)
 
-	x             exchange // in progress
+	current       exchange // in progress
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
 
@@ -185,8 +185,8 @@ func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 	}
 	return partitionView{
 		partition: uint32(index), partitions: partitions, first: first, end: end, rows: make([][2]int, len(cfg.Dimensions)),
-		pulledKeys: make([][]uint64, len(cfg.Dimensions)),
-		held:       owner >= cfg.First && owner <= cfg.Last, offset: first - start(cfg.First), shardOffset: first - start(owner),
+		pulledKeys:  make([][]uint64, len(cfg.Dimensions)),
+		pullsValues: owner >= cfg.First && owner <= cfg.Last, offset: first - start(cfg.First), shardOffset: first - start(owner),
 	}
 }
 
@@ -196,7 +196,7 @@ func (c *Client) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		close(p.work)
+		close(p.startRound)
 	}
 	c.running.Wait()
 	for _, p := range c.peers {
@@ -210,7 +210,7 @@ func (c *Client) Close() {
 // with a version, and is nil without tables. lost is the number of this worker's updates that were rolled back; see
 // Marks.
 func (c *Client) Join(parameters []float32, rows func(version uint64) []Rows, lost int) (version uint64, s Summary, err error) {
-	c.x = exchange{parameters: parameters, prepare: rows, lost: uint32(lost)}
+	c.current = exchange{parameters: parameters, prepare: rows, lost: uint32(lost)}
 	if err := c.run(worker.Begin); err != nil {
 		return 0, Summary{}, err
 	}
@@ -324,12 +324,12 @@ func (c *Client) Counts() (map[uint32]uint64, error) {
 func decodeCounts(b []byte, counts map[uint32]uint64) error {
 	next := uint64(0)
 	for ; len(b) >= countBytes; b = b[countBytes:] {
-		worker := binary.LittleEndian.Uint32(b)
-		if uint64(worker) < next {
-			return fmt.Errorf("%w: per-worker counters are not in ascending order at worker %d", wire.ErrCorrupt, worker)
+		workerIndex := binary.LittleEndian.Uint32(b)
+		if uint64(workerIndex) < next {
+			return fmt.Errorf("%w: per-worker counters are not in ascending order at worker %d", wire.ErrCorrupt, workerIndex)
 		}
-		next = uint64(worker) + 1
-		counts[worker] = binary.LittleEndian.Uint64(b[4:])
+		next = uint64(workerIndex) + 1
+		counts[workerIndex] = binary.LittleEndian.Uint64(b[4:])
 	}
 	if len(b) > 0 {
 		return fmt.Errorf("%w: %d trailing bytes after the per-worker counters", wire.ErrCorrupt, len(b))

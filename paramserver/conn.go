@@ -30,7 +30,7 @@ type conn struct {
 	queue  []response
 	closed bool
 
-	writing sync.Mutex // guards the fields below; it is acquired before mu and the partition locks
+	writeMu sync.Mutex // guards the fields below; it is acquired before mu and the partition locks
 	out     *transport.Writer
 	sending []response
 	parts   [][]byte
@@ -43,13 +43,13 @@ type response struct {
 }
 
 // release returns the borrowed memory to the partition. The caller must not hold the partition's lock.
-func (a *response) release() {
-	if a.partition == nil || a.Values == nil && a.Lookup == nil {
+func (r *response) release() {
+	if r.partition == nil || r.Values == nil && r.Lookup == nil {
 		return
 	}
-	a.partition.mu.Lock()
-	defer a.partition.mu.Unlock()
-	a.partition.core.Done(&a.Response)
+	r.partition.mu.Lock()
+	defer r.partition.mu.Unlock()
+	r.partition.core.Done(&r.Response)
 }
 
 // connRegistry maps peer IDs to incoming connections.
@@ -59,33 +59,33 @@ type connRegistry struct {
 	conns map[training.Peer]*conn
 }
 
-func (p *connRegistry) add(c *conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.conns == nil {
-		p.conns = make(map[training.Peer]*conn)
+func (r *connRegistry) add(c *conn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.conns == nil {
+		r.conns = make(map[training.Peer]*conn)
 	}
-	p.last++
-	c.peer = p.last
-	p.conns[c.peer] = c
+	r.last++
+	c.peer = r.last
+	r.conns[c.peer] = c
 }
 
-func (p *connRegistry) remove(c *conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.conns, c.peer)
+func (r *connRegistry) remove(c *conn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.conns, c.peer)
 }
 
-func (p *connRegistry) count() int {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return len(p.conns)
+func (r *connRegistry) count() int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return len(r.conns)
 }
 
-func (p *connRegistry) find(peer training.Peer) *conn {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return p.conns[peer]
+func (r *connRegistry) find(peer training.Peer) *conn {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.conns[peer]
 }
 
 // wakeList collects connections with queued data. They are flushed together when the input runs dry, so the responses
@@ -116,8 +116,8 @@ func (l *wakeList) wake() {
 
 func (c *conn) signal() { wait.Notify(c.wake) }
 
-// send queues a response and adds the connection to woken. It returns false if the connection is closed.
-func (c *conn) send(a response, woken *wakeList) bool {
+// send queues a response and adds the connection to wakeups. It returns false if the connection is closed.
+func (c *conn) send(resp response, wakeups *wakeList) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -129,8 +129,8 @@ func (c *conn) send(a response, woken *wakeList) bool {
 		_ = c.Close()
 		return false
 	}
-	c.queue = append(c.queue, a)
-	woken.add(c)
+	c.queue = append(c.queue, resp)
+	wakeups.add(c)
 	return true
 }
 
@@ -150,14 +150,14 @@ func (c *conn) write(ctx context.Context) {
 
 func (c *conn) flush() error {
 	c.faults.Pass()
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	c.mu.Lock()
 	c.sending, c.queue = c.queue, c.sending[:0]
 	c.mu.Unlock()
 	defer c.release()
 	for i := range c.sending {
-		if err := c.frame(&c.sending[i]); err != nil {
+		if err := c.bufferResponse(&c.sending[i]); err != nil {
 			return err
 		}
 		if c.out.Pending() >= transport.PipelineBytes {
@@ -172,12 +172,12 @@ func (c *conn) flush() error {
 // trySend sends the queue from the calling goroutine if it can do so without blocking, because waking the writer costs
 // more than a small write. It returns false if data remains.
 func (c *conn) trySend() bool {
-	if !c.out.CanTry() || c.faults.Cut() || !c.writing.TryLock() {
+	if !c.out.CanTry() || c.faults.Cut() || !c.writeMu.TryLock() {
 		return false
 	}
-	defer c.writing.Unlock()
+	defer c.writeMu.Unlock()
 	c.mu.Lock()
-	if c.closed || slices.ContainsFunc(c.queue, func(a response) bool { return a.Room == 0 && a.isLarge() }) {
+	if c.closed || slices.ContainsFunc(c.queue, func(resp response) bool { return resp.Room == 0 && resp.isLarge() }) {
 		c.mu.Unlock()
 		return false
 	}
@@ -185,7 +185,7 @@ func (c *conn) trySend() bool {
 	c.mu.Unlock()
 	defer c.release()
 	for i := range c.sending {
-		if c.frame(&c.sending[i]) != nil {
+		if c.bufferResponse(&c.sending[i]) != nil {
 			_ = c.Close() // The worker specified an invalid shared memory location.
 			return true
 		}
@@ -202,40 +202,40 @@ func (c *conn) release() {
 }
 
 // isLarge reports whether part of the payload is too large to buffer, so that writing it may block.
-func (a *response) isLarge() bool {
-	large := len(a.Bytes) > transport.CopyBytes || a.Values != nil && 4*len(a.Values.Data) > transport.CopyBytes
-	for _, rows := range a.Lookup.Sent() {
+func (r *response) isLarge() bool {
+	large := len(r.Bytes) > transport.CopyBytes || r.Values != nil && 4*len(r.Values.Data) > transport.CopyBytes
+	for _, rows := range r.Lookup.Sent() {
 		large = large || 4*len(rows) > transport.CopyBytes
 	}
 	return large
 }
 
 // parts appends the slices of the response's payload to dst.
-func (a *response) parts(dst [][]byte) [][]byte {
-	if a.Values != nil {
-		dst = append(dst, wire.Bytes(a.Values.Data))
+func (r *response) parts(dst [][]byte) [][]byte {
+	if r.Values != nil {
+		dst = append(dst, wire.Bytes(r.Values.Data))
 	}
-	for _, rows := range a.Lookup.Sent() {
+	for _, rows := range r.Lookup.Sent() {
 		dst = append(dst, wire.Bytes(rows))
 	}
-	return append(dst, a.Bytes)
+	return append(dst, r.Bytes)
 }
 
-// frame buffers a response. It fails if the worker specified an invalid shared memory location.
-func (c *conn) frame(a *response) error {
-	c.parts = a.parts(c.parts[:0])
-	if a.Room != 0 {
-		return c.out.Respond(a.Room, &a.Header, c.parts...)
+// bufferResponse buffers a response. It fails if the worker specified an invalid shared memory location.
+func (c *conn) bufferResponse(resp *response) error {
+	c.parts = resp.parts(c.parts[:0])
+	if resp.Room != 0 {
+		return c.out.Respond(resp.Room, &resp.Header, c.parts...)
 	}
-	c.out.Frame(&a.Header, c.parts...)
+	c.out.Frame(&resp.Header, c.parts...)
 	return nil
 }
 
 // shutdown rejects further responses and releases the unsent ones. Waiting pulls may still write rows to the worker's
 // memory until host.dropRequests.
 func (c *conn) shutdown() {
-	c.writing.Lock()
-	defer c.writing.Unlock()
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
 	c.mu.Lock()
 	c.closed = true
 	c.sending, c.queue = c.queue, nil

@@ -21,13 +21,13 @@ import (
 // open dials the server and reads its challenge.
 func (p *peer) open() error {
 	server := transport.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
-	opened, err := server.Open(p.ctx)
+	stream, err := server.Open(p.ctx)
 	if err != nil {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conn, p.r, p.w = opened, opened.Reader, transport.NewWriter(opened)
+	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
 	return nil
 }
 
@@ -131,7 +131,7 @@ func prove(secret, nonce []byte, taskID string) []byte {
 
 // withoutSecret encodes an assignment for a refusal.
 func withoutSecret(a *weirv1.Assignment) ([]byte, error) {
-	public := proto.CloneOf(a)
-	public.Secret = nil
-	return proto.Marshal(public)
+	redacted := proto.CloneOf(a)
+	redacted.Secret = nil
+	return proto.Marshal(redacted)
 }

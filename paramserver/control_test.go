@@ -73,7 +73,7 @@ func testControlsSurviveLostServers(t *testing.T, mode string) {
 		for range 3 {
 			train()
 		}
-		f.lose(lost)
+		f.killServer(lost)
 		f.alive = append(f.alive, training.Server{Task: f.task(lost + 2), Node: fmt.Sprint(lost + 2)})
 		f.arrange()
 		for rounds := 0; rounds < 30 && (f.applyReports(t) > 0 || rounds < 3); rounds++ {

@@ -63,14 +63,14 @@ func (s *host) notifyConnected() { wait.Notify(s.connected) }
 
 // resume retries the orders that wait for the model description.
 func (s *host) resume() error {
-	waiting := s.deferred
-	if waiting == nil {
+	deferred := s.deferred
+	if deferred == nil {
 		return nil
 	}
-	if err := s.setSpec(waiting.spec); err != nil || s.deferred != nil || waiting.assignment == nil {
+	if err := s.setSpec(deferred.spec); err != nil || s.deferred != nil || deferred.assignment == nil {
 		return err
 	}
-	return s.assign(waiting.assignment)
+	return s.assign(deferred.assignment)
 }
 
 // initialModel returns a user program's model at version 0.

@@ -12,12 +12,12 @@ import (
 type encoder struct {
 	codec codec.Codec
 	// key selects the random stream for the current contribution.
-	key    random.Key
-	memory []*codec.Encoded
-	used   int
+	key     random.Key
+	memory  []*codec.Encoded
+	numUsed int
 }
 
-func (e *encoder) reset() { e.used = 0 }
+func (e *encoder) reset() { e.numUsed = 0 }
 
 // append encodes values with c and appends the result to parts. first is the position of the first value in the random
 // stream.
@@ -25,11 +25,11 @@ func (e *encoder) append(parts [][]byte, c codec.Codec, values []float32, first 
 	if c == codec.None {
 		return append(parts, wire.Bytes(values))
 	}
-	if e.used == len(e.memory) {
+	if e.numUsed == len(e.memory) {
 		e.memory = append(e.memory, new(codec.Encoded))
 	}
-	encoded := e.memory[e.used]
-	e.used++
+	encoded := e.memory[e.numUsed]
+	e.numUsed++
 	encoded.Encode(c, values, e.key, uint64(first))
 	return appendParts(parts, encoded)
 }
@@ -48,12 +48,12 @@ type decoder struct {
 
 // view returns the next n values without copying if they are unencoded and in shared memory, and nil otherwise. See
 // transport.Reader.View.
-func (d *decoder) view(r *transport.Reader, c codec.Codec, n int) (values []float32, kept bool) {
+func (d *decoder) view(r *transport.Reader, c codec.Codec, n int) (values []float32, retained bool) {
 	if c != codec.None {
 		return nil, false
 	}
-	view, kept := r.View(4 * n)
-	return wire.Floats(view), kept
+	view, retained := r.View(4 * n)
+	return wire.Floats(view), retained
 }
 
 // read decodes the next values of a payload with c.

@@ -18,7 +18,7 @@ type exchange struct {
 	request       wire.Type
 	version       uint64 // requested version; the contributions belong to the step before
 	parameters    []float32
-	first         int     // offset of parameters in the flat vector, for training.FrameRead
+	offset        int     // offset of parameters in the flat vector, for training.FrameRead
 	part          partKey // activation part to post or fetch
 	digest        uint64  // checksum of a posted part
 	tables        []Rows
@@ -53,7 +53,7 @@ func (x *exchange) isLarge() bool {
 
 // query returns the query for the current exchange, with the range of partitions that it needs.
 func (c *Client) query() worker.Query {
-	x := &c.x
+	x := &c.current
 	q := worker.Query{Type: x.request, Version: x.version, Records: x.lost}
 	switch x.request {
 	case training.FrameCounts, training.FramePoints:
@@ -80,7 +80,7 @@ const fastPathTimeout = 100 * time.Millisecond
 
 // exchange runs x and returns when all partitions have responded.
 func (c *Client) exchange(x exchange) error {
-	c.x = x
+	c.current = x
 	return c.run(worker.Queried)
 }
 
@@ -90,11 +90,11 @@ func (c *Client) run(kind worker.Kind) error {
 		return err
 	}
 	c.contributions = c.contributions[:0]
-	for i := range c.x.contributions {
-		each := &c.x.contributions[i]
-		c.contributions = append(c.contributions, worker.Contribution{Subtree: each.Subtree, Shard: each.Shard, Records: each.Records, Loss: each.Loss})
+	for i := range c.current.contributions {
+		contribution := &c.current.contributions[i]
+		c.contributions = append(c.contributions, worker.Contribution{Subtree: contribution.Subtree, Shard: contribution.Shard, Records: contribution.Records, Loss: contribution.Loss})
 	}
-	err := c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.x.freeze})
+	err := c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.current.freeze})
 	for err == nil && !c.out.Done {
 		if err = c.transfer(); err == nil {
 			err = c.handleResults()
@@ -115,7 +115,7 @@ func (c *Client) dispatch(e *worker.Event) error {
 func (c *Client) applyActions() error {
 	defer func() { c.out.Requests, c.out.Move, c.out.Join = c.out.Requests[:0], false, false }()
 	if c.out.Move {
-		if err := c.move(); err != nil {
+		if err := c.remap(); err != nil {
 			return err
 		}
 	}
@@ -125,10 +125,10 @@ func (c *Client) applyActions() error {
 	if len(c.out.Requests) == 0 {
 		return nil
 	}
-	if q := c.worker.Query(); q.Type != c.x.request { // Join proceeds from one query to the next without returning.
-		c.x.request, c.x.version = q.Type, q.Version
-		if q.Type == training.FramePull && c.x.prepare != nil {
-			c.x.tables = c.x.prepare(q.Version)
+	if q := c.worker.Query(); q.Type != c.current.request { // Join proceeds from one query to the next without returning.
+		c.current.request, c.current.version = q.Type, q.Version
+		if q.Type == training.FramePull && c.current.prepare != nil {
+			c.current.tables = c.current.prepare(q.Version)
 		}
 	}
 	for i := range c.out.Requests {
@@ -159,7 +159,7 @@ func (c *Client) applyAssignment() error {
 
 // updatePeers rebuilds the peers for an assignment, and keeps the connections to servers that remain primaries.
 func (c *Client) updatePeers(g *training.Gang) {
-	before := slices.Clone(c.peers)
+	oldPeers := slices.Clone(c.peers)
 	c.peers = nil
 	for _, member := range g.GetServers() {
 		var p *peer
@@ -168,7 +168,7 @@ func (c *Client) updatePeers(g *training.Gang) {
 				continue
 			}
 			if p == nil {
-				p = c.peerFor(before, member)
+				p = c.peerFor(oldPeers, member)
 				p.assignment = g.Assignment
 				c.peers = append(c.peers, p)
 			}
@@ -177,16 +177,16 @@ func (c *Client) updatePeers(g *training.Gang) {
 			}
 		}
 	}
-	for _, p := range before {
+	for _, p := range oldPeers {
 		if p != nil {
-			c.drop(p)
+			c.dropPeer(p)
 		}
 	}
 }
 
-// drop closes a peer whose server no longer leads any partition. c.mu must be held.
-func (c *Client) drop(p *peer) {
-	close(p.work)
+// dropPeer closes a peer whose server no longer leads any partition. c.mu must be held.
+func (c *Client) dropPeer(p *peer) {
+	close(p.startRound)
 	p.disconnect()
 	for i := range c.parts {
 		if c.parts[i].peer == p {
@@ -207,8 +207,8 @@ func (c *Client) peerFor(before []*peer, member *weirv1.Member) *peer {
 	}
 	p := newPeer(c, member)
 	c.running.Go(func() {
-		for range p.work {
-			p.err = p.roundTrip(&c.x)
+		for range p.startRound {
+			p.err = p.roundTrip(&c.current)
 			p.done <- struct{}{}
 		}
 	})
@@ -241,7 +241,7 @@ func (c *Client) transfer() error {
 	if c.newest.Load() != c.worker.Gang() {
 		return nil
 	}
-	if c.peers[0].memory != nil || !c.x.isLarge() {
+	if c.peers[0].memory != nil || !c.current.isLarge() {
 		if decided := c.transferSequentially(); decided {
 			return context.Cause(c.ctx)
 		}
@@ -255,13 +255,13 @@ func (c *Client) transfer() error {
 func (c *Client) transferSequentially() (decided bool) {
 	for _, p := range c.peers {
 		if p.pending > 0 && p.failingSince.IsZero() {
-			p.err = p.send(&c.x)
+			p.err = p.send(&c.current)
 		}
 	}
 	decided = true
 	for _, p := range slices.Backward(c.peers) { // When the last server responds the others usually have too, so this blocks only once.
 		if p.pending > 0 && p.failingSince.IsZero() && p.err == nil {
-			p.err = p.receive(&c.x, fastPathTimeout)
+			p.err = p.receive(&c.current, fastPathTimeout)
 		}
 		if needsDecision(p.err) {
 			return true
@@ -282,10 +282,10 @@ func (c *Client) transferConcurrently() {
 			first, p.running = p, false
 			continue
 		}
-		p.work <- struct{}{}
+		p.startRound <- struct{}{}
 	}
 	if first != nil {
-		first.err = first.roundTrip(&c.x)
+		first.err = first.roundTrip(&c.current)
 	}
 	for _, p := range c.peers {
 		if p.running {
@@ -306,14 +306,14 @@ func (c *Client) handleResults() error {
 		err := p.err
 		p.err = nil
 		var e worker.Event
-		switch refusal := (*ReassignedError)(nil); {
+		switch reassigned := (*ReassignedError)(nil); {
 		case err == nil, errors.Is(err, errNoResponseYet), errors.Is(err, errInterrupted):
 			continue
-		case errors.As(err, &refusal):
+		case errors.As(err, &reassigned):
 			if c.cfg.Learned != nil {
-				c.cfg.Learned(refusal.Assignment)
+				c.cfg.Learned(reassigned.Assignment)
 			}
-			c.Follow(refusal.Assignment)
+			c.Follow(reassigned.Assignment)
 			if err := c.applyAssignment(); err != nil {
 				return err
 			}

@@ -10,7 +10,7 @@ import (
 )
 
 // handleWithFaults is handle with fault injection points at every stage of a frame.
-func (s *host) handleWithFaults(p *partition, f *server.Frame, woken *wakeList) error {
+func (s *host) handleWithFaults(p *partition, f *server.Frame, wakeups *wakeList) error {
 	h, faults := f.Header, s.cfg.Faults
 	out := s.getOut()
 	defer putOut(out)
@@ -19,7 +19,7 @@ func (s *host) handleWithFaults(p *partition, f *server.Frame, woken *wakeList) 
 	}
 	if h.Type == training.FramePush {
 		p.mu.Lock()
-		last := completes(p.core, &h)
+		last := completesStep(p.core, &h)
 		p.mu.Unlock()
 		if last {
 			faults.At(fault.Reduced, h.Version)
@@ -28,16 +28,16 @@ func (s *host) handleWithFaults(p *partition, f *server.Frame, woken *wakeList) 
 	p.mu.Lock()
 	err := p.core.Handle(f, out)
 	g, state := p.gang, p.core.State()
-	made := state != nil && state.Version() > h.Version
+	advanced := state != nil && state.Version() > h.Version
 	p.mu.Unlock()
 	switch {
 	case h.Type != training.FramePush:
-	case made:
+	case advanced:
 		s.reachApplied(p, h.Version+1)
 	default:
 		faults.At(fault.PushCounted, h.Version)
 	}
-	return s.finishCall(p, g, out, woken, err)
+	return s.finishCall(p, g, out, wakeups, err)
 }
 
 // reachApplied passes the fault points after a partition has produced a version.
@@ -49,20 +49,20 @@ func (s *host) reachApplied(p *partition, version uint64) {
 }
 
 // reachPulled passes the fault points after a pull's response is sent. The pull may have arrived in an earlier call.
-func (s *host) reachPulled(p *partition, out *server.Out, woken *wakeList) {
-	i := slices.IndexFunc(out.Responses, func(a server.Response) bool { return a.Header.Type == training.FrameValues })
+func (s *host) reachPulled(p *partition, out *server.Out, wakeups *wakeList) {
+	i := slices.IndexFunc(out.Responses, func(resp server.Response) bool { return resp.Header.Type == training.FrameValues })
 	if i < 0 {
 		return
 	}
-	woken.wake()
+	wakeups.wake()
 	s.cfg.Faults.At(fault.Pulled, out.Responses[i].Header.Version)
 	if p.hasTables {
 		s.cfg.Faults.At(fault.RowsRead, out.Responses[i].Header.Version)
 	}
 }
 
-// completes reports whether a push is the last one of its training step.
-func completes(core *server.Partition, h *wire.Header) bool {
+// completesStep reports whether a push is the last one of its training step.
+func completesStep(core *server.Partition, h *wire.Header) bool {
 	if core.State() == nil || !core.Leads() {
 		return false
 	}
@@ -70,8 +70,8 @@ func completes(core *server.Partition, h *wire.Header) bool {
 	return len(missing) > 0 && slices.Min(missing) >= h.Lo && slices.Max(missing) < h.Hi
 }
 
-// published returns the version that a call has published, if any.
-func published(out *server.Out) (version uint64, ok bool) {
+// publishedVersion returns the version that a call has published, if any.
+func publishedVersion(out *server.Out) (version uint64, ok bool) {
 	for i := range out.Events {
 		if out.Events[i].Kind == server.Published {
 			return out.Events[i].Version, true

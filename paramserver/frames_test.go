@@ -77,17 +77,17 @@ func testAssignment() *weirv1.Assignment {
 
 // withCopies returns a later assignment with the given copy lists. Index 0 is the server under test, and 1 is another
 // server.
-func withCopies(fence uint64, listed ...[]uint32) *weirv1.Assignment {
+func withCopies(fence uint64, copyLists ...[]uint32) *weirv1.Assignment {
 	a := testAssignment()
 	a.Fence.Index, a.Servers = fence, []*weirv1.Member{{TaskId: serverTask}, {TaskId: otherTask, Address: "other:1"}}
-	for _, indices := range listed {
+	for _, indices := range copyLists {
 		a.Copies = append(a.Copies, &weirv1.Copies{Fence: a.Fence, Listed: indices})
 	}
 	return a
 }
 
 // newTestServer returns a server without a listener, and a function that stops its goroutines.
-func newTestServer(tb testing.TB, config string) (s *host, end func()) {
+func newTestServer(tb testing.TB, config string) (s *host, cleanup func()) {
 	tb.Helper()
 	ctx, cancel := context.WithCancel(tb.Context())
 	store, err := blob.Open(ctx, "mem://")
@@ -148,10 +148,10 @@ func FuzzHello(f *testing.F) {
 			t.Error("admitted without the secret")
 		}
 		taskID := string(hello[proofBytes:])
-		_, wrong := training.TaskIndex(taskID)
+		_, parseErr := training.TaskIndex(taskID)
 		err = r.authenticate(t.Context(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
-		if (err == nil) != (wrong == nil) {
-			t.Errorf("task %q: %v, want %v", taskID, err, wrong)
+		if (err == nil) != (parseErr == nil) {
+			t.Errorf("task %q: %v, want %v", taskID, err, parseErr)
 		}
 	})
 }
@@ -174,9 +174,9 @@ func FuzzRequestFrame(f *testing.F) {
 	for _, kind := range []wire.Type{training.FrameMarks, training.FrameCounts, training.FramePoints, training.FrameNewest, training.FrameDigest, training.FrameMissing, training.FrameFrozen, training.FramePing} {
 		f.Add(uint8(2), uint8(kind), uint16(0), uint64(0), uint32(1), uint32(0), uint32(0), uint32(7), 0.0, []byte{})
 	}
-	f.Fuzz(func(t *testing.T, which, kind uint8, flags uint16, version uint64, partition, lo, hi, records uint32, loss float64, payload []byte) {
-		s, end := newTestServer(t, testConfigs[int(which)%len(testConfigs)])
-		defer end()
+	f.Fuzz(func(t *testing.T, configIndex, kind uint8, flags uint16, version uint64, partition, lo, hi, records uint32, loss float64, payload []byte) {
+		s, cleanup := newTestServer(t, testConfigs[int(configIndex)%len(testConfigs)])
+		defer cleanup()
 		nc := &scriptedConn{}
 		h := wire.Header{Fence: wire.Fence{Index: 3}, Lineage: 1}
 		newRequest := func(kind wire.Type, partition uint32) wire.Header {
@@ -213,7 +213,7 @@ func FuzzRequestFrame(f *testing.F) {
 		}
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
-		if !slices.ContainsFunc(r.conn.queue, func(a response) bool { return a.Header.Request == last.Request }) {
+		if !slices.ContainsFunc(r.conn.queue, func(resp response) bool { return resp.Header.Request == last.Request }) {
 			t.Error("the next request got no response")
 		}
 	})
@@ -222,8 +222,8 @@ func FuzzRequestFrame(f *testing.F) {
 // checkConnError checks that err is descriptive, and is fatal to the server only for a non-finite gradient.
 func checkConnError(t *testing.T, err error) {
 	t.Helper()
-	names := func(place string) bool { return strings.Contains(err.Error(), place) }
-	if !slices.ContainsFunc([]string{"partition", "table", "type", "lineage", "marks"}, names) {
+	mentions := func(substr string) bool { return strings.Contains(err.Error(), substr) }
+	if !slices.ContainsFunc([]string{"partition", "table", "type", "lineage", "marks"}, mentions) {
 		t.Errorf("error is not descriptive: %v", err)
 	}
 	if isPermanent(err) && !errors.Is(err, shard.ErrNotFinite) {

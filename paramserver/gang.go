@@ -18,8 +18,8 @@ import (
 // gang is the server's state for one assignment.
 type gang struct {
 	*training.Gang
-	fence   wire.Fence
-	refusal []byte // encoded assignment, returned to senders with a stale fence
+	fence             wire.Fence
+	encodedAssignment []byte // encoded assignment, returned to senders with a stale fence
 	// partitions has the copies that this server stores or is receiving.
 	partitions  map[uint32]*partition
 	norms       *norms       // nil unless updates need the norm of the gradient
@@ -29,9 +29,9 @@ type gang struct {
 // assign applies a newer assignment. Within a lineage the partitions keep their state; a new lineage restores them all
 // from its checkpoint.
 func (s *host) assign(a *weirv1.Assignment) error {
-	if waiting := s.deferred; waiting != nil {
-		if waiting.assignment == nil || training.Newer(a, waiting.assignment) {
-			waiting.assignment = a
+	if deferred := s.deferred; deferred != nil {
+		if deferred.assignment == nil || training.Newer(a, deferred.assignment) {
+			deferred.assignment = a
 		}
 		return nil
 	}
@@ -44,11 +44,11 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	if s.spec == nil {
 		return fmt.Errorf("assignment %v arrived before the task spec", training.FenceOf(a.GetFence()))
 	}
-	refusal, err := withoutSecret(a)
+	encoded, err := withoutSecret(a)
 	if err != nil {
 		return fmt.Errorf("encode assignment %v: %w", training.FenceOf(a.GetFence()), err)
 	}
-	next := &gang{Gang: training.GangOf(a), fence: training.FenceOf(a.GetFence()), refusal: refusal}
+	next := &gang{Gang: training.GangOf(a), fence: training.FenceOf(a.GetFence()), encodedAssignment: encoded}
 	if old != nil && old.GetLineage() == a.GetLineage() {
 		err = s.carryOver(old, next)
 	} else {
@@ -85,12 +85,12 @@ func (s *host) carryOver(old, next *gang) error {
 	next.partitions = make(map[uint32]*partition)
 	for i := range next.Partitions {
 		index := uint32(i)
-		switch has := next.Partitions[i].Has(s.cfg.TaskID); {
-		case has && old.partitions[index] != nil:
+		switch hasCopy := next.Partitions[i].Has(s.cfg.TaskID); {
+		case hasCopy && old.partitions[index] != nil:
 			next.partitions[index] = old.partitions[index]
-		case has && !next.Replicated:
+		case hasCopy && !next.Replicated:
 			return fmt.Errorf("cannot apply assignment %v: this server has no state for partition %d (training lineage %d)", next.fence, index, next.GetLineage())
-		case has:
+		case hasCopy:
 			next.partitions[index] = s.newPartition(next, index, nil)
 		}
 	}
@@ -100,10 +100,10 @@ func (s *host) carryOver(old, next *gang) error {
 // activate passes the new copy lists to all partitions, including those that leave this server. Requests that become
 // invalid are refused with the new assignment, so workers learn of it even without a coordinator.
 func (s *host) activate(old, next *gang) error {
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	if s.spec.Division.NumShards() > 1 {
-		s.assignActivations(old, next, &woken)
+		s.assignActivations(old, next, &wakeups)
 	}
 	if s.spec.Guard.Active() {
 		s.assignNorms(old, next)
@@ -112,26 +112,26 @@ func (s *host) activate(old, next *gang) error {
 	if old != nil && old.GetLineage() == next.GetLineage() {
 		for index, p := range old.partitions {
 			if next.partitions[index] == nil {
-				if err := s.assignPartition(p, next, &woken); err != nil {
+				if err := s.assignPartition(p, next, &wakeups); err != nil {
 					return err
 				}
 			}
 		}
 	}
 	for _, p := range next.partitions {
-		if err := s.assignPartition(p, next, &woken); err != nil {
+		if err := s.assignPartition(p, next, &wakeups); err != nil {
 			return err
 		}
 	}
-	return s.resendNorms(next, &woken)
+	return s.resendNorms(next, &wakeups)
 }
 
 // closeLineage closes the partitions of the old lineage.
 func (s *host) closeLineage(old, next *gang) error {
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	for _, p := range old.partitions {
-		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
+		if err := s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
 			p.gang = next
 			err := core.Assign(training.Copies{Fence: next.fence}, true, out)
 			if p.cancel != nil {
@@ -143,7 +143,7 @@ func (s *host) closeLineage(old, next *gang) error {
 		}
 	}
 	if old.activations != nil {
-		s.refuseActivations(old, next, &woken)
+		s.refuseActivations(old, next, &wakeups)
 	}
 	return nil
 }

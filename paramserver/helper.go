@@ -13,9 +13,9 @@ import (
 // It starts lazily, with the first large push. The reader owns all fields except done and err.
 type helper struct {
 	host      *host
-	work      chan helperJob // the reader blocks when it is full
+	jobs      chan helperJob // the reader blocks when it is full
 	barrier   chan struct{}  // receives a value for each barrier, which is a job without a partition
-	ended     chan struct{}
+	exited    chan struct{}
 	submitted uint64            // number of jobs so far
 	last      map[uint32]uint64 // sequence number of each partition's latest job, from 1
 
@@ -54,30 +54,30 @@ func (h *helper) isFree() bool {
 
 // submit queues a frame. An error in handling it closes the connection.
 func (h *helper) submit(p *partition, f *server.Frame, c *conn) {
-	if h.work == nil {
-		h.work, h.barrier, h.ended = make(chan helperJob, maxHelperJobs), make(chan struct{}), make(chan struct{})
+	if h.jobs == nil {
+		h.jobs, h.barrier, h.exited = make(chan helperJob, maxHelperJobs), make(chan struct{}), make(chan struct{})
 		h.last = make(map[uint32]uint64)
 		go h.run(c) // stop waits for it.
 	}
 	h.submitted++
 	h.last[p.index] = h.submitted
-	h.work <- helperJob{p, *f}
+	h.jobs <- helperJob{p, *f}
 }
 
 // wait blocks until all submitted frames have been handled.
 func (h *helper) wait() {
 	h.submitted++
-	h.work <- helperJob{}
+	h.jobs <- helperJob{}
 	<-h.barrier
 }
 
 // stop stops the helper and returns its error, or else err.
 func (h *helper) stop(err error) error {
-	if h.work == nil {
+	if h.jobs == nil {
 		return err
 	}
-	close(h.work)
-	<-h.ended
+	close(h.jobs)
+	<-h.exited
 	if h.err != nil {
 		return h.err
 	}
@@ -85,25 +85,25 @@ func (h *helper) stop(err error) error {
 }
 
 func (h *helper) run(c *conn) {
-	defer close(h.ended)
-	var woken wakeList
-	defer woken.wake()
-	for e := range h.work {
+	defer close(h.exited)
+	var wakeups wakeList
+	defer wakeups.wake()
+	for e := range h.jobs {
 		switch {
 		case e.partition == nil:
-			woken.wake()
+			wakeups.wake()
 			h.done.Add(1)
 			h.barrier <- struct{}{}
 			continue
 		case h.err == nil:
-			if h.err = h.host.handle(e.partition, &e.frame, &woken); h.err != nil {
+			if h.err = h.host.handle(e.partition, &e.frame, &wakeups); h.err != nil {
 				_ = c.Close() // stops the reader
 			}
 		case e.frame.Payload.Release != nil:
 			e.frame.Payload.Release()
 		}
-		if len(h.work) == 0 {
-			woken.wake()
+		if len(h.jobs) == 0 {
+			wakeups.wake()
 		}
 		h.done.Add(1)
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// wide is a model whose two partitions are large enough for the helper.
-const wide = `{"model": {"layers": [{"type": "dense", "units": 10000}]}, "data": {"schema": {"features": [{}], "classes": ["a", "b"]}}}`
+// wideModel is a model whose two partitions are large enough for the helper.
+const wideModel = `{"model": {"layers": [{"type": "dense", "units": 10000}]}, "data": {"schema": {"features": [{}], "classes": ["a", "b"]}}}`
 
-// pushes returns a connection with a push of a constant gradient and a pull for both partitions in each step.
-func pushes(t *testing.T, s *host, value float32, steps int) *scriptedConn {
+// connWithPushes returns a connection with a push of a constant gradient and a pull for both partitions in each step.
+func connWithPushes(t *testing.T, s *host, value float32, steps int) *scriptedConn {
 	nc := &scriptedConn{}
 	h := wire.Header{Fence: wire.Fence{Index: 3}, Lineage: 1}
 	for step := range uint64(steps) {
@@ -39,9 +39,9 @@ func pushes(t *testing.T, s *host, value float32, steps int) *scriptedConn {
 // Each pull must return the version that the preceding push produces, whichever goroutine handles them.
 func TestHelperPreservesPartitionOrder(t *testing.T) {
 	const steps = 20
-	s, end := newTestServer(t, wide)
+	s, end := newTestServer(t, wideModel)
 	defer end()
-	r := s.connect(pushes(t, s, 1, steps))
+	r := s.connect(connWithPushes(t, s, 1, steps))
 	if err := r.run(t.Context()); !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
@@ -51,11 +51,11 @@ func TestHelperPreservesPartitionOrder(t *testing.T) {
 	r.conn.mu.Lock()
 	defer r.conn.mu.Unlock()
 	responded := make(map[[2]uint64]bool)
-	for _, a := range r.conn.queue {
-		if a.Header.Type != training.FrameValues || a.Header.Version != a.Header.Request {
-			t.Errorf("partition %d responded with %+v", a.Header.Partition, a.Header)
+	for _, resp := range r.conn.queue {
+		if resp.Header.Type != training.FrameValues || resp.Header.Version != resp.Header.Request {
+			t.Errorf("partition %d responded with %+v", resp.Header.Partition, resp.Header)
 		}
-		responded[[2]uint64{uint64(a.Header.Partition), a.Header.Version}] = true
+		responded[[2]uint64{uint64(resp.Header.Partition), resp.Header.Version}] = true
 	}
 	if len(responded) != 2*steps {
 		t.Errorf("got %d responses, want %d", len(responded), 2*steps)
@@ -63,9 +63,9 @@ func TestHelperPreservesPartitionOrder(t *testing.T) {
 }
 
 func TestHelperErrorClosesConnection(t *testing.T) {
-	s, end := newTestServer(t, wide)
+	s, end := newTestServer(t, wideModel)
 	defer end()
-	r := s.connect(pushes(t, s, float32(math.NaN()), 1))
+	r := s.connect(connWithPushes(t, s, float32(math.NaN()), 1))
 	if err := r.run(t.Context()); !errors.Is(err, shard.ErrNotFinite) || !isPermanent(err) {
 		t.Errorf("NaN gradient: got %v, want a permanent ErrNotFinite", err)
 	}
@@ -73,14 +73,14 @@ func TestHelperErrorClosesConnection(t *testing.T) {
 
 // The reader waits for the helper between two pushes to one partition, and may handle the second one itself.
 func TestHelperFlushesAtBarrier(t *testing.T) {
-	s, end := newTestServer(t, wide)
+	s, end := newTestServer(t, wideModel)
 	defer end()
 	r, p := s.connect(&scriptedConn{}), s.gang.Load().partitions[0]
 	r.helper.host, r.frame.Header = s, wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}}
 	defer r.helper.stop(nil)
 	p.mu.Lock()
 	r.helper.submit(p, &r.frame, r.conn)
-	r.helper.work <- helperJob{} // as wait does, before the helper has handled the frame
+	r.helper.jobs <- helperJob{} // as wait does, before the helper has handled the frame
 	p.mu.Unlock()
 	if <-r.helper.barrier; len(r.conn.wake) == 0 {
 		t.Error("the response was not flushed")

@@ -34,23 +34,23 @@ func countResources(t *testing.T) resources {
 	return resources{runtime.NumGoroutine(), len(files), bytes.Count(maps, []byte("memfd:weir"))}
 }
 
-func (b resources) atMost(c resources) bool {
-	return b.goroutines <= c.goroutines && b.files <= c.files && b.mappings <= c.mappings
+func (r resources) atMost(c resources) bool {
+	return r.goroutines <= c.goroutines && r.files <= c.files && r.mappings <= c.mappings
 }
 
 // breakingConn closes in the middle of a write.
 type breakingConn struct {
 	net.Conn
-	left int // bytes
+	remaining int // bytes
 }
 
 func (c *breakingConn) Write(b []byte) (int, error) {
-	if len(b) <= c.left {
-		c.left -= len(b)
+	if len(b) <= c.remaining {
+		c.remaining -= len(b)
 		return c.Conn.Write(b)
 	}
-	n, _ := c.Conn.Write(b[:c.left])
-	c.left = 0
+	n, _ := c.Conn.Write(b[:c.remaining])
+	c.remaining = 0
 	c.Close()
 	return n, net.ErrClosed
 }
@@ -58,23 +58,23 @@ func (c *breakingConn) Write(b []byte) (int, error) {
 // stalledConn stops reading after some bytes, so that the server's writes block.
 type stalledConn struct {
 	net.Conn
-	left  int
-	once  sync.Once
-	ended chan struct{}
+	remaining int
+	once      sync.Once
+	done      chan struct{}
 }
 
 func (c *stalledConn) Read(b []byte) (int, error) {
-	if c.left == 0 {
-		<-c.ended
+	if c.remaining == 0 {
+		<-c.done
 		return 0, net.ErrClosed
 	}
-	n, err := c.Conn.Read(b[:min(len(b), c.left)])
-	c.left -= n
+	n, err := c.Conn.Read(b[:min(len(b), c.remaining)])
+	c.remaining -= n
 	return n, err
 }
 
 func (c *stalledConn) Close() error {
-	c.once.Do(func() { close(c.ended) })
+	c.once.Do(func() { close(c.done) })
 	return c.Conn.Close()
 }
 
@@ -133,14 +133,14 @@ func TestBrokenConnectionsLeakNothing(t *testing.T) {
 		train(func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := dialTCP(ctx, address)
 			if dials++; dials == 1 {
-				return &breakingConn{Conn: conn, left: size}, err
+				return &breakingConn{Conn: conn, remaining: size}, err
 			}
 			return conn, err
 		})
 	}
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dialTCP(ctx, address)
-		return &stalledConn{Conn: conn, left: 500, ended: make(chan struct{})}, err
+		return &stalledConn{Conn: conn, remaining: 500, done: make(chan struct{})}, err
 	}
 	stalled := s.connect(t, s.assignment, len(parameters), func(string, string) {})
 	time.AfterFunc(50*time.Millisecond, stalled.cancel)
@@ -150,12 +150,12 @@ func TestBrokenConnectionsLeakNothing(t *testing.T) {
 	stalled.disconnect()
 
 	train(transport.Dial)
-	for began := time.Now(); ; time.Sleep(time.Millisecond) {
+	for start := time.Now(); ; time.Sleep(time.Millisecond) {
 		after := countResources(t)
 		if after.atMost(before) {
 			break
 		}
-		if time.Since(began) > 10*time.Second {
+		if time.Since(start) > 10*time.Second {
 			t.Fatalf("leak: got %+v, want at most %+v", after, before)
 		}
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// origin is the source of a lineage's initial state.
-type origin struct {
+// stateSource is the source of a lineage's initial state.
+type stateSource struct {
 	manifest   *checkpoint.Manifest // nil for version 0
 	start      *warmstart.Start     // nil without a warm start
 	initialize func(dst []float32, first int, seed uint64)
@@ -29,7 +29,7 @@ type origin struct {
 // load creates this server's partitions from the lineage's checkpoint or from the initial model. All listed copies load
 // the same state independently.
 func (s *host) load(g *gang) (map[uint32]*partition, error) {
-	from, err := s.originOf(g)
+	from, err := s.stateSourceOf(g)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *host) load(g *gang) (map[uint32]*partition, error) {
 }
 
 // loadShards loads the listed copies on this server, indexed by partition. It reads a checkpoint on all CPUs.
-func (s *host) loadShards(g *gang, from origin) ([]*shard.Partition, error) {
+func (s *host) loadShards(g *gang, from stateSource) ([]*shard.Partition, error) {
 	shards := make([]*shard.Partition, len(g.Partitions))
 	group := new(errgroup.Group)
 	group.SetLimit(1)
@@ -80,7 +80,7 @@ func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *part
 	}
 }
 
-func (s *host) originOf(g *gang) (from origin, err error) {
+func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 	s.committed.Store(g.GetRestore()) // The committed checkpoint may go backward after a rollback.
 	if restore := g.GetRestore(); restore != nil {
 		if from.manifest, err = checkpoint.Read(s.ctx, s.cfg.Store, restore.GetManifest()); err != nil {
@@ -110,7 +110,7 @@ func (s *host) originOf(g *gang) (from origin, err error) {
 	return from, err
 }
 
-func (s *host) loadShard(g *gang, from origin, index uint32) (*shard.Partition, error) {
+func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partition, error) {
 	cfg := s.spec.Shard(g.Assignment, int(index))
 	first, end := cfg.First, cfg.End
 	limit := wire.MaxPayloadBytes

@@ -45,20 +45,20 @@ func (s *host) dropBackup() error {
 	if g == nil || !g.Replicated {
 		return nil
 	}
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	for _, p := range g.partitions {
-		gone := false
-		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
-			gone = core.DropBackup(out)
+		dropped := false
+		if err := s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
+			dropped = core.DropBackup(out)
 			return nil
 		}); err != nil {
 			return err
 		}
-		if gone {
+		if dropped {
 			s.cfg.Logger.Warn("dropped a backup copy to free memory", "partition", p.index)
 			s.cfg.Faults.At(fault.CopyGivenUp, 0)
-			woken.wake()
+			wakeups.wake()
 			runtime.GC() // Refresh the live heap size, or the next check would drop another copy.
 			return nil
 		}

@@ -52,11 +52,11 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 			h.Flags |= training.FlagSharedRows
 		}
 		h.ResponseOffset = p.w.ResponseOffset(wire.Bytes(s.parametersOf(x)), p.pullSize(s))
-		if !s.held {
+		if !s.pullsValues {
 			h.Flags |= training.FlagEmpty
 		}
 	case training.FrameRead:
-		first := max(x.first, s.first) - s.first
+		first := max(x.offset, s.first) - s.first
 		h.Lo, h.Hi = uint32(first), uint32(first+len(s.overlap(x)))
 	case training.FramePost:
 		h.Lo, h.Hi, h.Records, h.Digest = x.part.shard, x.part.phase, x.part.round, x.digest
@@ -74,7 +74,7 @@ func (p *peer) canShareRows() bool { return p.memory != nil && len(p.assignment.
 // pullSize returns the expected payload size of the response to a pull, in bytes.
 func (p *peer) pullSize(s *partitionView) int {
 	size := 0
-	if s.held {
+	if s.pullsValues {
 		size = 4 * (s.end - s.first)
 	}
 	if s.sharedRows {
@@ -167,25 +167,25 @@ func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 }
 
 // rowsOf returns the caller's memory for the rows requested from this partition.
-func (s *partitionView) rowsOf(tables []Rows, table, dimension int) []float32 {
-	return tables[table].Values[s.rows[table][0]*dimension : s.rows[table][1]*dimension]
+func (v *partitionView) rowsOf(tables []Rows, table, dimension int) []float32 {
+	return tables[table].Values[v.rows[table][0]*dimension : v.rows[table][1]*dimension]
 }
 
 // parametersOf returns the caller's memory for this partition's values, or nil if the worker does not hold them.
-func (s *partitionView) parametersOf(x *exchange) []float32 {
-	if !s.held {
+func (v *partitionView) parametersOf(x *exchange) []float32 {
+	if !v.pullsValues {
 		return nil
 	}
-	return x.parameters[s.offset:][:s.end-s.first]
+	return x.parameters[v.offset:][:v.end-v.first]
 }
 
 // overlap returns the part of a Read's destination that falls in this partition.
-func (s *partitionView) overlap(x *exchange) []float32 {
-	first, end := max(x.first, s.first), min(x.first+len(x.parameters), s.end)
+func (v *partitionView) overlap(x *exchange) []float32 {
+	first, end := max(x.offset, v.first), min(x.offset+len(x.parameters), v.end)
 	if first >= end {
 		return nil
 	}
-	return x.parameters[first-x.first : end-x.first]
+	return x.parameters[first-x.offset : end-x.offset]
 }
 
 // acceptsVersion reports whether a version is a valid response to the pull (M2).

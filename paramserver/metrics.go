@@ -49,13 +49,13 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 
 // registerTableGauges registers gauges for the size of this server's embedding tables.
 func (s *host) registerTableGauges(registry prometheus.Registerer) {
-	sum := func(of func(shard.TableSize) float64) func() float64 {
+	sum := func(value func(shard.TableSize) float64) func() float64 {
 		return func() float64 {
 			total := 0.0
 			if g := s.gang.Load(); g != nil {
 				for _, p := range g.partitions {
 					for _, size := range p.tableSizes() {
-						total += of(size)
+						total += value(size)
 					}
 				}
 			}

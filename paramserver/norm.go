@@ -33,7 +33,7 @@ func (s *host) assignNorms(old, next *gang) {
 }
 
 // resendNorms submits this server's partial norms again, because the previous collector may have failed.
-func (s *host) resendNorms(g *gang, woken *wakeList) error {
+func (s *host) resendNorms(g *gang, wakeups *wakeList) error {
 	if g.norms == nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (s *host) resendNorms(g *gang, woken *wakeList) error {
 		version, part := p.core.Norm()
 		p.mu.Unlock()
 		if version > 0 {
-			if err := s.addLocalNorm(g, index, version, part, woken); err != nil {
+			if err := s.addLocalNorm(g, index, version, part, wakeups); err != nil {
 				return err
 			}
 		}
@@ -52,8 +52,8 @@ func (s *host) resendNorms(g *gang, woken *wakeList) error {
 }
 
 // addLocalNorm adds the partial norm of one of this server's partitions.
-func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part float64, woken *wakeList) error {
-	return s.addNorm(g, woken, func(core *server.Norms, out *server.Out) { core.Add(version, index, part, 0, nil, out) })
+func (s *host) addLocalNorm(g *gang, index uint32, version uint64, part float64, wakeups *wakeList) error {
+	return s.addNorm(g, wakeups, func(core *server.Norms, out *server.Out) { core.Add(version, index, part, 0, nil, out) })
 }
 
 // handleNorm handles another server's partial norm, which is also its request for the total.
@@ -69,14 +69,14 @@ func (r *reader) handleNorm(g *gang) error {
 	if err := r.frames.Discard(); err != nil {
 		return err
 	}
-	return r.host.addNorm(g, &r.woken, func(core *server.Norms, out *server.Out) {
+	return r.host.addNorm(g, &r.wakeups, func(core *server.Norms, out *server.Out) {
 		core.Add(h.Version, h.Partition, h.Loss, r.conn.peer, h, out)
 	})
 }
 
 // addNorm applies add to the current round. Once the round is complete, the server with partition 0 settles it, and any
 // other server forwards its partial norms there.
-func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, out *server.Out)) error {
+func (s *host) addNorm(g *gang, wakeups *wakeList, add func(core *server.Norms, out *server.Out)) error {
 	out := s.getOut()
 	defer putOut(out)
 	n := g.norms
@@ -97,28 +97,28 @@ func (s *host) addNorm(g *gang, woken *wakeList, add func(core *server.Norms, ou
 		complete = false
 	}
 	n.mu.Unlock()
-	s.deliver(nil, g, out, woken)
+	s.deliver(nil, g, out, wakeups)
 	if !complete {
 		return nil
 	}
-	return s.settleNorm(g, version, total, woken)
+	return s.settleNorm(g, version, total, wakeups)
 }
 
 // settleNorm ends a round and applies the pending updates of this server's partitions.
-func (s *host) settleNorm(g *gang, version uint64, total float64, woken *wakeList) error {
+func (s *host) settleNorm(g *gang, version uint64, total float64, wakeups *wakeList) error {
 	out := s.getOut()
 	defer putOut(out)
 	n := g.norms
 	n.mu.Lock()
 	settled := n.core.Settle(version, total, out)
 	n.mu.Unlock()
-	s.deliver(nil, g, out, woken)
+	s.deliver(nil, g, out, wakeups)
 	if !settled {
 		return nil
 	}
-	woken.wake()
+	wakeups.wake()
 	for _, p := range g.partitions {
-		if err := s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+		if err := s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
 			err := core.Settle(version, total, out)
 			if err == nil && core.Leads() && core.State() != nil && core.State().Version() == version {
 				s.reachApplied(p, version)
@@ -127,7 +127,7 @@ func (s *host) settleNorm(g *gang, version uint64, total float64, woken *wakeLis
 		}); err != nil {
 			return err
 		}
-		woken.wake()
+		wakeups.wake()
 	}
 	return nil
 }

@@ -13,8 +13,8 @@ import (
 // Partition 0 moves away while partition 1 reduces its step. The server must not mistake its partial norm for the
 // total.
 func TestNormIsNotSettledUnderAnOlderAssignment(t *testing.T) {
-	s, end := newTestServer(t, testConfigs[0])
-	defer end()
+	s, cleanup := newTestServer(t, testConfigs[0])
+	defer cleanup()
 	s.cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 	old := s.gang.Load()
 	p, out := old.partitions[1], s.getOut()

@@ -258,15 +258,15 @@ func TestOnlySilentServerIsReported(t *testing.T) {
 			}
 			drop.Store(true)
 		})
-		late := make(chan error, 1)
+		stepErr := make(chan error, 1)
 		time.AfterFunc(2*time.Hour, func() {
 			_, err := other.Step(0, gradient(1, 2, 1), false, make([]float32, numParameters))
-			late <- err
+			stepErr <- err
 		})
 		if _, err := client.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
 			t.Error(err)
 		}
-		if err := <-late; err != nil {
+		if err := <-stepErr; err != nil {
 			t.Error(err)
 		}
 		<-reported
@@ -308,7 +308,7 @@ func testHangingServer(t *testing.T, network *memnet.Network, dial func(ctx cont
 		if err != nil {
 			t.Fatal(err)
 		}
-		open, shut := make(chan struct{}), make(chan struct{})
+		open, blocked := make(chan struct{}), make(chan struct{})
 		close(open)
 		var gate atomic.Pointer[chan struct{}]
 		gate.Store(&open)
@@ -319,7 +319,7 @@ func testHangingServer(t *testing.T, network *memnet.Network, dial func(ctx cont
 		var resume sync.Once
 		end := func() {
 			gate.Store(&open)
-			close(shut)
+			close(blocked)
 		}
 		var reported atomic.Bool
 		client := s.connect(t, s.assignment, numParameters, func(string, string) {
@@ -332,7 +332,7 @@ func testHangingServer(t *testing.T, network *memnet.Network, dial func(ctx cont
 		if _, err := client.Pull(0, parameters); err != nil {
 			t.Fatal(err)
 		}
-		gate.Store(&shut)
+		gate.Store(&blocked)
 		contributions := []paramserver.Contribution{{Subtree: shard.Subtree{Lo: 0, Hi: 1}, Records: 1, Gradient: make([]float32, numParameters)}}
 		if _, err := client.Step(0, contributions, false, parameters); err != nil {
 			t.Error(err)
@@ -396,11 +396,11 @@ func TestInvalidGradientFailsJob(t *testing.T) {
 				s := inMemory(t, 2, nil)
 				s.assign(s.assignment)
 				var clients []connection
-				var pushing sync.WaitGroup
+				var wg sync.WaitGroup
 				for _, c := range test.contributions {
 					client := s.connect(t, s.assignment, numParameters, func(string, string) {})
 					clients = append(clients, client)
-					pushing.Go(func() {
+					wg.Go(func() {
 						if _, err := client.Step(0, c, false, make([]float32, numParameters)); !errors.Is(err, context.Canceled) {
 							t.Errorf("a step with a broken gradient ended with %v", err)
 						}
@@ -411,15 +411,15 @@ func TestInvalidGradientFailsJob(t *testing.T) {
 				if !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), test.want) {
 					t.Errorf("delivered %v, want a permanent failure with %q", failure, test.want)
 				}
-				for i := range s.ended {
-					if err := <-s.ended[i]; err == nil {
+				for i := range s.results {
+					if err := <-s.results[i]; err == nil {
 						t.Errorf("server %d ended without an error", i)
 					}
 				}
 				for _, client := range clients {
 					client.cancel()
 				}
-				pushing.Wait()
+				wg.Wait()
 				for _, client := range clients {
 					client.disconnect()
 				}
@@ -492,7 +492,7 @@ func TestServerRefusesBadSettings(t *testing.T) {
 		if failure := (<-s.sessions[0].delivered).GetFailure(); !failure.GetPermanent() {
 			t.Errorf("delivered %v, want a permanent failure", failure)
 		}
-		if err := <-s.ended[0]; err == nil {
+		if err := <-s.results[0]; err == nil {
 			t.Error("no error")
 		}
 	})

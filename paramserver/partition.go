@@ -35,32 +35,32 @@ type partition struct {
 	skipped uint64               // skipped training steps already added to the metric
 }
 
-// outs pools the results of calls. Each is in use until its responses and events are handled.
-var outs = sync.Pool{New: func() any { return new(server.Out) }}
+// outPool pools the results of calls. Each is in use until its responses and events are handled.
+var outPool = sync.Pool{New: func() any { return new(server.Out) }}
 
-// call runs do under the partition's lock, and then acts on its responses and events. It does not allocate.
-func (s *host) call(p *partition, woken *wakeList, do func(core *server.Partition, out *server.Out) error) error {
+// withPartition runs do under the partition's lock, and then acts on its responses and events. It does not allocate.
+func (s *host) withPartition(p *partition, wakeups *wakeList, do func(core *server.Partition, out *server.Out) error) error {
 	out := s.getOut()
 	defer putOut(out)
 	p.mu.Lock()
 	err := do(p.core, out)
 	g := p.gang
 	p.mu.Unlock()
-	return s.finishCall(p, g, out, woken, err)
+	return s.finishCall(p, g, out, wakeups, err)
 }
 
 // handle handles a worker's frame.
-func (s *host) handle(p *partition, f *server.Frame, woken *wakeList) error {
+func (s *host) handle(p *partition, f *server.Frame, wakeups *wakeList) error {
 	if s.cfg.Faults.Planned() {
-		return s.handleWithFaults(p, f, woken)
+		return s.handleWithFaults(p, f, wakeups)
 	}
-	return s.call(p, woken, func(core *server.Partition, out *server.Out) error { return core.Handle(f, out) })
+	return s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error { return core.Handle(f, out) })
 }
 
 // followFrame handles a frame from the partition's primary. It reports whether an update is waiting to be applied,
 // which the caller defers until the acknowledgment is sent (B2).
-func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behind bool, err error) {
-	err = s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+func (s *host) followFrame(p *partition, f *server.Frame, wakeups *wakeList) (behind bool, err error) {
+	err = s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
 		err := core.Follow(f, out)
 		behind = out.Behind
 		return err
@@ -69,51 +69,51 @@ func (s *host) followFrame(p *partition, f *server.Frame, woken *wakeList) (behi
 }
 
 // handleAck handles a follower's response.
-func (s *host) handleAck(p *partition, task string, h *wire.Header, woken *wakeList) error {
-	return s.call(p, woken, func(core *server.Partition, out *server.Out) error {
+func (s *host) handleAck(p *partition, task string, h *wire.Header, wakeups *wakeList) error {
+	return s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
 		core.HandleAck(task, h, out)
 		return nil
 	})
 }
 
 // catchUp applies a follower's queued updates.
-func (s *host) catchUp(p *partition, woken *wakeList) error {
+func (s *host) catchUp(p *partition, wakeups *wakeList) error {
 	s.cfg.Faults.At(fault.UpdateConfirmed, fault.LatestVersion)
 	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.LatestVersion)
-	return s.call(p, woken, (*server.Partition).CatchUp)
+	return s.withPartition(p, wakeups, (*server.Partition).CatchUp)
 }
 
 func (s *host) getOut() *server.Out {
-	out := outs.Get().(*server.Out)
+	out := outPool.Get().(*server.Out)
 	out.Send = s.send
 	return out
 }
 
 func putOut(out *server.Out) {
 	out.Reset()
-	outs.Put(out)
+	outPool.Put(out)
 }
 
 // finishCall sends the responses of a call and handles its events. No lock may be held.
-func (s *host) finishCall(p *partition, g *gang, out *server.Out, woken *wakeList, err error) error {
-	version, isNew := published(out)
+func (s *host) finishCall(p *partition, g *gang, out *server.Out, wakeups *wakeList, err error) error {
+	version, isNew := publishedVersion(out)
 	if isNew {
 		s.cfg.Faults.At(fault.Held, version)
 	}
-	s.deliver(p, g, out, woken)
+	s.deliver(p, g, out, wakeups)
 	if err != nil {
 		return s.classifyError(err, p, g)
 	}
 	for i := range out.Events {
-		if err := s.handleEvent(p, g, &out.Events[i], woken); err != nil {
+		if err := s.handleEvent(p, g, &out.Events[i], wakeups); err != nil {
 			return err
 		}
 	}
 	if !s.cfg.Faults.Planned() {
 		return nil
 	}
-	if s.reachPulled(p, out, woken); isNew {
-		woken.wake()
+	if s.reachPulled(p, out, wakeups); isNew {
+		wakeups.wake()
 		s.cfg.Faults.At(fault.Answered, version)
 	}
 	return nil
@@ -127,7 +127,7 @@ type partitionError struct {
 	fence     *weirv1.Fence // of the partition's copy list
 }
 
-func (v partitionError) Unwrap() error { return v.error }
+func (e partitionError) Unwrap() error { return e.error }
 
 // classifyError marks the errors that fail the job as permanent.
 func (s *host) classifyError(err error, p *partition, g *gang) error {
@@ -145,22 +145,22 @@ func (s *host) classifyError(err error, p *partition, g *gang) error {
 }
 
 // deliver queues responses on their connections.
-func (s *host) deliver(p *partition, g *gang, out *server.Out, woken *wakeList) {
-	s.links.wake(woken)
+func (s *host) deliver(p *partition, g *gang, out *server.Out, wakeups *wakeList) {
+	s.links.wake(wakeups)
 	for i := range out.Responses {
-		a := response{Response: out.Responses[i], partition: p}
-		if a.Refused {
+		resp := response{Response: out.Responses[i], partition: p}
+		if resp.Refused {
 			s.metrics.refused.Inc()
-			a.Header.Fence, a.Bytes = g.fence, g.refusal
+			resp.Header.Fence, resp.Bytes = g.fence, g.encodedAssignment
 		}
-		if c := s.conns.find(a.To); c == nil || !c.send(a, woken) {
-			a.release()
+		if c := s.conns.find(resp.To); c == nil || !c.send(resp, wakeups) {
+			resp.release()
 		}
 	}
 }
 
 // handleEvent acts on one event of a partition.
-func (s *host) handleEvent(p *partition, g *gang, event *server.Event, woken *wakeList) error {
+func (s *host) handleEvent(p *partition, g *gang, event *server.Event, wakeups *wakeList) error {
 	switch event.Kind {
 	case server.Published:
 		s.metrics.versions.Inc()
@@ -176,7 +176,7 @@ func (s *host) handleEvent(p *partition, g *gang, event *server.Event, woken *wa
 		s.cfg.Faults.At(fault.CheckpointFrozen, event.Version)
 		s.startWriting(g, p)
 	case server.NormReady:
-		return s.addLocalNorm(g, p.index, event.Version, event.Norm, woken)
+		return s.addLocalNorm(g, p.index, event.Version, event.Norm, wakeups)
 	case server.SnapshotNeeded:
 		task := event.Task // The event's memory is reused.
 		s.group.Go(func() error { return s.sendSnapshot(p, task) })
@@ -205,7 +205,7 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 	}
 	mayBeDead := lost && !event.SelfReported && event.Task != s.cfg.TaskID
 	s.group.Go(func() error {
-		if mayBeDead && !s.staysLost(report) {
+		if mayBeDead && !s.isStillLost(report) {
 			return nil
 		}
 		// Deliver waits for a quorum, and fails only when the server stops.
@@ -223,8 +223,8 @@ func (s *host) reportCopy(g *gang, p *partition, event *server.Event) {
 // new copy.
 const lossReportDelay = 300 * time.Millisecond
 
-// staysLost waits for lossReportDelay, and reports whether the partition's copy list is still the one in the report.
-func (s *host) staysLost(report *weirv1.CopyReport) bool {
+// isStillLost waits for lossReportDelay, and reports whether the partition's copy list is still the one in the report.
+func (s *host) isStillLost(report *weirv1.CopyReport) bool {
 	if !wait.Sleep(s.ctx, lossReportDelay) {
 		return false
 	}
@@ -235,10 +235,10 @@ func (s *host) staysLost(report *weirv1.CopyReport) bool {
 // sendSnapshot sends a snapshot to a joining copy, frame by frame while training continues.
 func (s *host) sendSnapshot(p *partition, task string) error {
 	s.cfg.Faults.At(fault.SnapshotAsked, fault.LatestVersion)
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	var snapshot *server.Snapshot
-	if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) (err error) {
+	if err := s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) (err error) {
 		if core.State() == nil || !core.Leads() {
 			return nil
 		}
@@ -248,14 +248,14 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 		return err
 	}
 	for more := true; more && s.ctx.Err() == nil; {
-		woken.wake()
+		wakeups.wake()
 		s.links.throttle(task)
-		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) (err error) {
+		if err := s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) (err error) {
 			more, err = core.SendNext(snapshot, out)
 			return err
 		}); err != nil {
 			s.cfg.Logger.Warn("snapshot transfer to a copy failed", "partition", p.index, "task", task, "err", err)
-			return s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
+			return s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
 				core.FailFollower(task, "snapshot transfer failed: "+err.Error(), out)
 				return nil
 			})
@@ -267,10 +267,10 @@ func (s *host) sendSnapshot(p *partition, task string) error {
 }
 
 // assignPartition applies a newer gang's copy list to a partition.
-func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
-	led, leads, copies := false, false, 0
-	err := s.call(p, woken, func(core *server.Partition, out *server.Out) error {
-		if led = p.gang != nil && core.Leads(); led {
+func (s *host) assignPartition(p *partition, g *gang, wakeups *wakeList) error {
+	wasPrimary, isPrimary, copies := false, false, 0
+	err := s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
+		if wasPrimary = p.gang != nil && core.Leads(); wasPrimary {
 			copies = len(p.gang.Partitions[p.index].Listed)
 		}
 		p.gang = g
@@ -279,15 +279,15 @@ func (s *host) assignPartition(p *partition, g *gang, woken *wakeList) error {
 			p.cancel()
 			p.writing = nil
 		}
-		leads = core.Leads()
+		isPrimary = core.Leads()
 		return err
 	})
 	switch {
-	case leads && !led:
+	case isPrimary && !wasPrimary:
 		s.cfg.Faults.At(fault.Promoted, fault.LatestVersion)
-	case led && !leads:
+	case wasPrimary && !isPrimary:
 		s.cfg.Faults.At(fault.MovedAway, fault.LatestVersion)
-	case leads && len(g.Partitions[p.index].Listed) > copies:
+	case isPrimary && len(g.Partitions[p.index].Listed) > copies:
 		s.cfg.Faults.At(fault.CopyListed, fault.LatestVersion)
 	}
 	return err

@@ -20,78 +20,78 @@ type payload struct {
 }
 
 // keys builds the payload of a pull, and records the requested rows in s.
-func (b *payload) keys(tables []Rows, s *partitionView) [][]byte {
-	b.parts = append(b.parts[:0], nil)
-	b.lengths = b.lengths[:0]
+func (p *payload) keys(tables []Rows, s *partitionView) [][]byte {
+	p.parts = append(p.parts[:0], nil)
+	p.lengths = p.lengths[:0]
 	s.pulled = true
 	for i := range tables {
 		first, end := sparse.Cut(tables[i].Keys, s.partitions, int(s.partition))
 		s.rows[i] = [2]int{first, end}
-		b.lengths = append(b.lengths, uint64(end-first))
-		b.parts = append(b.parts, wire.Bytes(tables[i].Keys[first:end]))
+		p.lengths = append(p.lengths, uint64(end-first))
+		p.parts = append(p.parts, wire.Bytes(tables[i].Keys[first:end]))
 		s.pulledKeys[i] = append(s.pulledKeys[i][:0], tables[i].Keys[first:end]...)
 	}
-	b.parts[0] = wire.Bytes(b.lengths)
-	return b.parts
+	p.parts[0] = wire.Bytes(p.lengths)
+	return p.parts
 }
 
 // gradients builds the payload of a push. It reports whether the rows are those pulled last, in which case the keys can
 // be omitted (W4).
-func (b *payload) gradients(c *Contribution, dimensions []int, s *partitionView) (parts [][]byte, reuseKeys bool) {
-	b.parts = b.encoder.append(b.parts[:0], b.encoder.codec, c.Gradient[s.shardOffset:][:s.end-s.first], s.first)
-	b.keyParts, b.valueParts = b.keyParts[:0], b.valueParts[:0]
+func (p *payload) gradients(c *Contribution, dimensions []int, s *partitionView) (parts [][]byte, reuseKeys bool) {
+	p.parts = p.encoder.append(p.parts[:0], p.encoder.codec, c.Gradient[s.shardOffset:][:s.end-s.first], s.first)
+	p.keyParts, p.valueParts = p.keyParts[:0], p.valueParts[:0]
 	if len(c.Tables) == 0 {
-		return b.parts, false
+		return p.parts, false
 	}
 	reuseKeys = s.pulled
-	lengths, values := len(b.parts), len(c.Gradient)
-	b.parts = append(b.parts, nil)
-	b.lengths = b.lengths[:0]
+	lengths, values := len(p.parts), len(c.Gradient)
+	p.parts = append(p.parts, nil)
+	p.lengths = p.lengths[:0]
 	for i := range c.Tables {
 		g, d := &c.Tables[i], dimensions[i]
 		first, end := sparse.Cut(g.Keys, s.partitions, int(s.partition))
-		b.lengths = append(b.lengths, uint64(end-first))
+		p.lengths = append(p.lengths, uint64(end-first))
 		reuseKeys = reuseKeys && slices.Equal(g.Keys[first:end], s.pulledKeys[i])
-		b.keyParts = append(b.keyParts, len(b.parts))
-		b.parts = append(b.parts, wire.Bytes(g.Keys[first:end]), wire.Bytes(g.Counts[first:end]))
-		if b.encoder.codec.ForRows() == codec.None {
-			b.valueParts = append(b.valueParts, len(b.parts))
+		p.keyParts = append(p.keyParts, len(p.parts))
+		p.parts = append(p.parts, wire.Bytes(g.Keys[first:end]), wire.Bytes(g.Counts[first:end]))
+		if p.encoder.codec.ForRows() == codec.None {
+			p.valueParts = append(p.valueParts, len(p.parts))
 		}
-		b.parts = b.encoder.append(b.parts, b.encoder.codec.ForRows(), g.Values[first*d:end*d], values+first*d)
+		p.parts = p.encoder.append(p.parts, p.encoder.codec.ForRows(), g.Values[first*d:end*d], values+first*d)
 		values += len(g.Values)
 	}
-	b.parts[lengths] = wire.Bytes(b.lengths)
-	return b.parts, reuseKeys
+	p.parts[lengths] = wire.Bytes(p.lengths)
+	return p.parts, reuseKeys
 }
 
 // omitKeys removes the keys from a push.
-func (b *payload) omitKeys() {
-	for _, i := range b.keyParts {
-		b.parts[i] = nil
+func (p *payload) omitKeys() {
+	for _, i := range p.keyParts {
+		p.parts[i] = nil
 	}
 }
 
 // shareGradients replaces a push's row gradients with their shared memory locations. It returns false unless all are in
 // shared memory.
-func (b *payload) shareGradients(w *transport.Writer) bool {
-	if !b.appendOffsets(w, len(b.valueParts), func(table int) []byte { return b.parts[b.valueParts[table]] }) {
+func (p *payload) shareGradients(w *transport.Writer) bool {
+	if !p.appendOffsets(w, len(p.valueParts), func(table int) []byte { return p.parts[p.valueParts[table]] }) {
 		return false
 	}
-	for _, i := range b.valueParts {
-		b.parts[i] = nil
+	for _, i := range p.valueParts {
+		p.parts[i] = nil
 	}
 	return true
 }
 
 // shareRows is like shareGradients for the destination of a pull's rows.
-func (b *payload) shareRows(w *transport.Writer, tables []Rows, dimensions []int, s *partitionView) bool {
-	return b.appendOffsets(w, len(tables), func(table int) []byte { return wire.Bytes(s.rowsOf(tables, table, dimensions[table])) })
+func (p *payload) shareRows(w *transport.Writer, tables []Rows, dimensions []int, s *partitionView) bool {
+	return p.appendOffsets(w, len(tables), func(table int) []byte { return wire.Bytes(s.rowsOf(tables, table, dimensions[table])) })
 }
 
 // appendOffsets appends the shared memory location of each table's rows. It returns false if there are no rows, or if
 // some are not in shared memory.
-func (b *payload) appendOffsets(w *transport.Writer, tables int, rows func(table int) []byte) bool {
-	b.offsets = b.offsets[:0]
+func (p *payload) appendOffsets(w *transport.Writer, tables int, rows func(table int) []byte) bool {
+	p.offsets = p.offsets[:0]
 	nonempty := false
 	for table := range tables {
 		memory := rows(table)
@@ -99,10 +99,10 @@ func (b *payload) appendOffsets(w *transport.Writer, tables int, rows func(table
 		if offset == 0 && len(memory) > 0 {
 			return false
 		}
-		b.offsets, nonempty = append(b.offsets, offset), nonempty || offset != 0
+		p.offsets, nonempty = append(p.offsets, offset), nonempty || offset != 0
 	}
 	if nonempty {
-		b.parts = append(b.parts, wire.Bytes(b.offsets))
+		p.parts = append(p.parts, wire.Bytes(p.offsets))
 	}
 	return nonempty
 }

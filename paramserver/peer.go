@@ -51,10 +51,10 @@ type peer struct {
 	pending int              // queries without a response, sent or not
 	out     worker.Out
 
-	work    chan struct{} // starts a roundTrip on the peer's goroutine
-	done    chan struct{} // signals its completion
-	err     error         // result of the last transfer
-	running bool          // see Client.transferConcurrently
+	startRound chan struct{} // starts a roundTrip on the peer's goroutine
+	done       chan struct{} // signals its completion
+	err        error         // result of the last transfer
+	running    bool          // see Client.transferConcurrently
 
 	conn         *transport.ClientConn // nil while disconnected
 	memory       *shm.Memory           // message buffer shared with a local server, or nil
@@ -80,7 +80,7 @@ type partitionView struct {
 	partition   uint32
 	partitions  int        // P
 	first, end  int        // its range of the flat vector
-	held        bool       // whether this worker pulls its values
+	pullsValues bool       // whether this worker pulls its values
 	offset      int        // offset of the values in the worker's parameters
 	shardOffset int        // offset of the values in the shard's parameters
 	rows        [][2]int   // per table, the range [first, end) of the requested rows that belong to it
@@ -96,7 +96,7 @@ type partitionView struct {
 }
 
 func newPeer(c *Client, server *weirv1.Member) *peer {
-	p := &peer{client: c, cfg: c.cfg, server: server, vectors: c.vectors, work: make(chan struct{}, 1), done: make(chan struct{}, 1)}
+	p := &peer{client: c, cfg: c.cfg, server: server, vectors: c.vectors, startRound: make(chan struct{}, 1), done: make(chan struct{}, 1)}
 	p.payload.encoder = encoder{codec: c.cfg.Codec, key: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	return p
@@ -309,13 +309,13 @@ func (p *peer) receive(x *exchange, timeout time.Duration) error {
 // readHeader reads the next header other than a pong into p.received, and pings a silent server. If timeout is below
 // pingInterval, it returns errNoResponseYet instead of pinging, and the response may still arrive.
 func (p *peer) readHeader(timeout time.Duration) error {
-	silent := time.Duration(0)
+	silence := time.Duration(0)
 	for {
 		if err := p.beginWait(timeout); err != nil {
 			return err
 		}
 		if p.cfg.Faults.Drops(p.server.GetTaskId()) {
-			p.hold(timeout)
+			p.injectLinkStall(timeout)
 		}
 		err := p.r.Next(&p.received)
 		interrupted := p.endWait()
@@ -325,7 +325,7 @@ func (p *peer) readHeader(timeout time.Duration) error {
 			if p.received.PayloadBytes > 0 {
 				return fmt.Errorf("%w: invalid ping response size: %d bytes", wire.ErrCorrupt, p.received.PayloadBytes)
 			}
-			silent = 0
+			silence = 0
 		case err == nil:
 			return p.limitPayload()
 		case !errors.Is(err, os.ErrDeadlineExceeded):
@@ -335,13 +335,13 @@ func (p *peer) readHeader(timeout time.Duration) error {
 		case timeout < pingInterval:
 			return errNoResponseYet
 		case p.sending.Load(): // The server may respond only after it has read everything, and flush has a deadline.
-		case silent >= 2*silenceTimeout:
+		case silence >= 2*silenceTimeout:
 			return errSilent
 		default:
-			if silent > 0 {
-				p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silent))
+			if silence > 0 {
+				p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silence))
 			}
-			silent += timeout
+			silence += timeout
 			ping := p.header(training.FramePing)
 			p.w.Frame(&ping, nil)
 			if err := p.flush(); err != nil {
@@ -351,8 +351,8 @@ func (p *peer) readHeader(timeout time.Duration) error {
 	}
 }
 
-// hold injects a one-way link failure. It returns when the fault ends or the next read would fail.
-func (p *peer) hold(timeout time.Duration) {
+// injectLinkStall injects a one-way link failure. It returns when the fault ends or the next read would fail.
+func (p *peer) injectLinkStall(timeout time.Duration) {
 	deadline := time.Now().Add(timeout)
 	p.cfg.Faults.Hold(p.server.GetTaskId(), func() bool {
 		p.mu.Lock()

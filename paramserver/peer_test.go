@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
-// unconnected returns a client that cannot reach any server and is canceled after a minute.
-func unconnected(t *testing.T, a *weirv1.Assignment) *Client {
+// newUnconnectedClient returns a client that cannot reach any server and is canceled after a minute.
+func newUnconnectedClient(t *testing.T, a *weirv1.Assignment) *Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
@@ -33,42 +33,42 @@ func unconnected(t *testing.T, a *weirv1.Assignment) *Client {
 	return c
 }
 
-// pipe gives a peer an unbuffered connection, and returns the server's end.
-func pipe(t *testing.T, p *peer) net.Conn {
+// attachPipe gives a peer an unbuffered connection, and returns the server's end.
+func attachPipe(t *testing.T, p *peer) net.Conn {
 	t.Helper()
-	near, far := net.Pipe()
-	t.Cleanup(func() { far.Close() })
-	p.cfg.Dial = func(context.Context, string) (net.Conn, error) { return near, nil }
+	clientConn, serverConn := net.Pipe()
+	t.Cleanup(func() { serverConn.Close() })
+	p.cfg.Dial = func(context.Context, string) (net.Conn, error) { return clientConn, nil }
 	go func() {
-		w := transport.NewWriter(far)
+		w := transport.NewWriter(serverConn)
 		w.Frame(&wire.Header{Type: training.FrameChallenge}, make([]byte, wire.NonceBytes))
-		_, _ = far.Read(make([]byte, 100)) // the preface; open reports any error
+		_, _ = serverConn.Read(make([]byte, 100)) // the preface; open reports any error
 		_ = w.Flush()
 	}()
 	if err := p.open(); err != nil {
 		t.Fatal(err)
 	}
-	return far
+	return serverConn
 }
 
 func TestFollowAfterFailedReadDoesNotPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, withCopies(4, here, here))
+		c := newUnconnectedClient(t, withCopies(4, localOnly, localOnly))
 		p := c.peers[0]
-		pipe(t, p)
+		attachPipe(t, p)
 		p.conn.Close() // as the sending goroutine does after an error
 		if p.readHeader(pingInterval) == nil {
 			t.Fatal("read a frame from a closed connection")
 		}
 		p.disconnect()
-		c.Follow(withCopies(5, here, here))
+		c.Follow(withCopies(5, localOnly, localOnly))
 	})
 }
 
 // Coordinators do not send such an assignment, but the state holds one while a job is preempted.
 func TestClientWaitsWhileNoServerLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := unconnected(t, withCopies(4, here, here))
+		c := newUnconnectedClient(t, withCopies(4, localOnly, localOnly))
 		c.Follow(&weirv1.Assignment{Fence: &weirv1.Fence{Index: 5}, Lineage: 1, Replicas: 2, Partitions: 2})
 		if _, err := c.Newest(); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want to wait for the next assignment", err)
@@ -79,12 +79,12 @@ func TestClientWaitsWhileNoServerLeads(t *testing.T) {
 // Both servers share memory with the worker. The second loses its partition, regains it, and is then unreachable.
 func TestRequestsStayWithTheirServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		there := []uint32{1}
-		c := unconnected(t, withCopies(4, here, there))
+		remote := []uint32{1}
+		c := newUnconnectedClient(t, withCopies(4, localOnly, remote))
 		for _, task := range []string{serverTask, otherTask} {
 			c.worker.Next(&worker.Event{Kind: worker.Connected, From: task}, &c.out)
 		}
-		for _, a := range []*weirv1.Assignment{withCopies(5, here, here), withCopies(6, here, there)} {
+		for _, a := range []*weirv1.Assignment{withCopies(5, localOnly, localOnly), withCopies(6, localOnly, remote)} {
 			if c.Follow(a); c.applyAssignment() != nil {
 				t.Fatal("the client failed")
 			}
@@ -93,7 +93,7 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := c.parts[1].peer
-		p.requeue(&c.x)
+		p.requeue(&c.current)
 		if len(p.queue) != 1 || p.queue[0].To != otherTask {
 			t.Errorf("requests for the second server: %+v", p.queue)
 		}
@@ -103,8 +103,8 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 // Earlier writes may have filled the socket buffers.
 func TestSmallWriteHasDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := unconnected(t, withCopies(4, here, here)).peers[0]
-		pipe(t, p)
+		p := newUnconnectedClient(t, withCopies(4, localOnly, localOnly)).peers[0]
+		attachPipe(t, p)
 		p.w.Frame(&wire.Header{Type: training.FramePull})
 		if err := p.flush(); !errors.Is(err, errStuck) {
 			t.Errorf("write to a server that does not read: got %v, want errStuck", err)
@@ -119,8 +119,8 @@ func TestMalformedResponsesAreRejected(t *testing.T) {
 	}
 	for _, kind := range []wire.Type{training.FramePong, training.FrameRefused} {
 		synctest.Test(t, func(t *testing.T) {
-			p := unconnected(t, withCopies(4, here, here)).peers[0]
-			w := transport.NewWriter(pipe(t, p))
+			p := newUnconnectedClient(t, withCopies(4, localOnly, localOnly)).peers[0]
+			w := transport.NewWriter(attachPipe(t, p))
 			w.Frame(&wire.Header{Type: kind}, other)
 			go w.Flush()
 			err := p.readHeader(pingInterval)

@@ -33,13 +33,13 @@ const flushAfterBytes = 4 << 20
 
 // reader handles the frames of one connection.
 type reader struct {
-	host   *host
-	conn   *conn
-	frames *transport.Reader
-	frame  server.Frame // current frame
-	woken  wakeList     // connections with responses queued since the last flush
-	behind []*partition // copies with updates to apply
-	pushes uint64
+	host      *host
+	conn      *conn
+	frames    *transport.Reader
+	frame     server.Frame // current frame
+	wakeups   wakeList     // connections with responses queued since the last flush
+	lagging   []*partition // copies with updates to apply
+	numPushes uint64
 
 	mapping  *sharedMapping     // shared memory of a local worker, or nil
 	lastPull map[uint32]*lookup // rows pulled last, by partition
@@ -67,22 +67,22 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var from io.Reader = nc
-	var sharing *shm.Receiver
+	var receiver *shm.Receiver
 	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: s.cfg.Faults}
 	s.conns.add(c)
 	defer s.conns.remove(c)
 	if unix, ok := nc.(*net.UnixConn); ok {
-		sharing = &shm.Receiver{UnixConn: unix}
-		defer sharing.Drop() // in case the worker exits during the handshake
-		from = sharing
+		receiver = &shm.Receiver{UnixConn: unix}
+		defer receiver.Drop() // in case the worker exits during the handshake
+		from = receiver
 	}
 	r := &reader{host: s, conn: c, frames: transport.NewReader(from), lastPull: make(map[uint32]*lookup)}
 	nonce, hello, err := r.handshake()
 	if err != nil {
 		return err
 	}
-	if sharing != nil {
-		if r.mapping, err = newSharedMapping(sharing); err != nil {
+	if receiver != nil {
+		if r.mapping, err = newSharedMapping(receiver); err != nil {
 			return err
 		}
 		if r.mapping != nil {
@@ -117,10 +117,10 @@ func (s *host) dropRequests(c *conn) (err error) {
 	if g == nil {
 		return nil
 	}
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	for _, p := range g.partitions {
-		err = errors.Join(err, s.call(p, &woken, func(core *server.Partition, out *server.Out) error { return core.Disconnect(c.peer, out) }))
+		err = errors.Join(err, s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error { return core.Disconnect(c.peer, out) }))
 	}
 	if g.norms != nil {
 		g.norms.mu.Lock()
@@ -177,7 +177,7 @@ func (r *reader) authenticate(ctx context.Context, nonce, hello []byte) error {
 
 // run handles frames until the connection closes.
 func (r *reader) run(ctx context.Context) (err error) {
-	defer r.woken.wake()
+	defer r.wakeups.wake()
 	r.helper.host = r.host
 	defer func() { err = r.helper.stop(err) }()
 	handled := 0 // payload bytes since the last flush
@@ -212,14 +212,14 @@ func (r *reader) run(ctx context.Context) (err error) {
 // flush sends the queued responses. It applies replicated updates only afterward, so that they do not delay the
 // acknowledgments (B2).
 func (r *reader) flush() error {
-	r.woken.wake()
-	for _, p := range r.behind {
-		if err := r.host.catchUp(p, &r.woken); err != nil {
+	r.wakeups.wake()
+	for _, p := range r.lagging {
+		if err := r.host.catchUp(p, &r.wakeups); err != nil {
 			return err
 		}
 	}
-	r.behind = r.behind[:0]
-	r.woken.wake()
+	r.lagging = r.lagging[:0]
+	r.wakeups.wake()
 	return nil
 }
 
@@ -272,7 +272,7 @@ func (r *reader) handle(ctx context.Context) error {
 		r.helper.submit(p, &r.frame, r.conn)
 		return nil
 	}
-	return r.host.handle(p, &r.frame, &r.woken)
+	return r.host.handle(p, &r.frame, &r.wakeups)
 }
 
 // refuse rejects the current frame and returns the newer assignment.
@@ -280,15 +280,15 @@ func (r *reader) refuse(g *gang) error {
 	r.host.metrics.refused.Inc()
 	h := &r.frame.Header
 	r.conn.send(response{Response: server.Response{
-		Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Fence: g.fence, Partition: h.Partition}, Bytes: g.refusal,
-	}}, &r.woken)
+		Header: wire.Header{Type: training.FrameRefused, Request: h.Request, Fence: g.fence, Partition: h.Partition}, Bytes: g.encodedAssignment,
+	}}, &r.wakeups)
 	return r.frames.Discard()
 }
 
 // reply responds to the current frame without a payload.
 func (r *reader) reply(h wire.Header) {
 	h.Request, h.Partition = r.frame.Header.Request, r.frame.Header.Partition
-	r.conn.send(response{Response: server.Response{Header: h}}, &r.woken)
+	r.conn.send(response{Response: server.Response{Header: h}}, &r.wakeups)
 }
 
 // readLookup reads the row keys of a pull.
@@ -320,11 +320,11 @@ func (r *reader) push(p *partition, control []byte) error {
 	if r.helper.hasPending(p) {
 		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
 	}
-	var began time.Time
-	if r.pushes++; r.pushes%pushSampleInterval == 0 {
-		began = time.Now()
+	var start time.Time
+	if r.numPushes++; r.numPushes%pushSampleInterval == 0 {
+		start = time.Now()
 	}
-	gradient, kept := r.decoder.view(r.frames, r.decoder.codec, p.length)
+	gradient, retained := r.decoder.view(r.frames, r.decoder.codec, p.length)
 	borrowed := gradient != nil
 	p.mu.Lock()
 	payload := p.core.PushBuffer(!borrowed)
@@ -345,19 +345,19 @@ func (r *reader) push(p *partition, control []byte) error {
 	if err != nil {
 		return err // The connection closes, and the buffers are garbage collected.
 	}
-	if kept {
+	if retained {
 		payload.Release = r.mapping.ref()
 	}
 	r.frame.Payload = payload
 	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
 	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
-	if began.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
+	if start.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
 		r.helper.submit(p, &r.frame, r.conn)
 		return nil
 	}
-	err = r.host.handle(p, &r.frame, &r.woken)
-	if !began.IsZero() {
-		r.host.metrics.pushSeconds.Observe(time.Since(began).Seconds())
+	err = r.host.handle(p, &r.frame, &r.wakeups)
+	if !start.IsZero() {
+		r.host.metrics.pushSeconds.Observe(time.Since(start).Seconds())
 	}
 	return err
 }
@@ -401,9 +401,9 @@ func (r *reader) follow(p *partition) (err error) {
 	case training.FrameSnapshotEnd:
 		r.host.cfg.Faults.At(fault.SnapshotReceived, h.Version)
 	}
-	behind, err := r.host.followFrame(p, &r.frame, &r.woken)
-	if behind && !slices.Contains(r.behind, p) {
-		r.behind = append(r.behind, p)
+	behind, err := r.host.followFrame(p, &r.frame, &r.wakeups)
+	if behind && !slices.Contains(r.lagging, p) {
+		r.lagging = append(r.lagging, p)
 	}
 	if err == nil && r.host.cfg.Faults.Planned() {
 		err = r.flush()
@@ -431,8 +431,8 @@ func (r *reader) awaitGang(ctx context.Context) (*gang, error) {
 	if g := s.gang.Load(); g != nil && !g.fence.Less(r.frame.Header.Fence) {
 		return g, nil
 	}
-	r.woken.wake()
-	alive := time.Tick(pingInterval / 2)
+	r.wakeups.wake()
+	keepalive := time.Tick(pingInterval / 2)
 	for {
 		s.mu.Lock()
 		g, changed := s.gang.Load(), s.changed
@@ -442,9 +442,9 @@ func (r *reader) awaitGang(ctx context.Context) (*gang, error) {
 		}
 		select {
 		case <-changed:
-		case <-alive:
+		case <-keepalive:
 			r.reply(wire.Header{Type: training.FramePong})
-			r.woken.wake()
+			r.wakeups.wake()
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -466,13 +466,13 @@ func newSharedMapping(r *shm.Receiver) (*sharedMapping, error) {
 	if err != nil || len(memories) == 0 {
 		return nil, err
 	}
-	l := &sharedMapping{memories: memories, shared: transport.Shared{Scratch: memories[0].Bytes()}}
+	m := &sharedMapping{memories: memories, shared: transport.Shared{Scratch: memories[0].Bytes()}}
 	if len(memories) > 1 {
-		l.shared.Vectors = memories[1].Bytes()
+		m.shared.Vectors = memories[1].Bytes()
 	}
-	l.refs.Store(1)
-	l.release = l.unref
-	return l, nil
+	m.refs.Store(1)
+	m.release = m.unref
+	return m, nil
 }
 
 // ref keeps the memory mapped until the returned function is called.

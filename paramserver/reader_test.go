@@ -16,21 +16,21 @@ import (
 
 // dialAuthenticated returns the worker's end of an unbuffered connection after the handshake, and a channel that is
 // closed when the server is done with it.
-func dialAuthenticated(t *testing.T, s *host) (conn net.Conn, ended chan struct{}) {
+func dialAuthenticated(t *testing.T, s *host) (conn net.Conn, done chan struct{}) {
 	t.Helper()
-	conn, far := net.Pipe()
+	conn, serverConn := net.Pipe()
 	t.Cleanup(func() { conn.Close() })
-	ended = make(chan struct{})
+	done = make(chan struct{})
 	go func() {
-		defer close(ended)
-		_ = s.serve(s.ctx, far) // Every connection ends with an error.
+		defer close(done)
+		_ = s.serve(s.ctx, serverConn) // Every connection ends with an error.
 	}()
 	r, nonce := transport.NewReader(conn), make([]byte, wire.NonceBytes)
 	if err := errors.Join(r.Next(new(wire.Header)), r.Payload(nonce)); err != nil {
 		t.Fatal(err)
 	}
 	write(t, conn, wire.Header{Type: training.FrameHello}, prove(testAssignment().Secret, nonce, workerTask), []byte(workerTask))
-	return conn, ended
+	return conn, done
 }
 
 func write(t *testing.T, conn net.Conn, h wire.Header, payload ...[]byte) {
@@ -45,27 +45,27 @@ func write(t *testing.T, conn net.Conn, h wire.Header, payload ...[]byte) {
 
 func TestReaderAndWriterStopEachOther(t *testing.T) {
 	pull := wire.Header{Type: training.FramePull, Fence: wire.Fence{Index: 3}, Lineage: 1}
-	for name, breakOff := range map[string]func(t *testing.T, conn net.Conn){
+	for name, interrupt := range map[string]func(t *testing.T, conn net.Conn){
 		"an invalid frame arrives while a response is unread": func(t *testing.T, conn net.Conn) {
 			write(t, conn, pull)
-			wrong := pull
-			wrong.Partition = 9
-			write(t, conn, wrong)
+			invalid := pull
+			invalid.Partition = 9
+			write(t, conn, invalid)
 		},
 		"the worker exits while its frame waits for an assignment": func(t *testing.T, conn net.Conn) {
-			early := pull
-			early.Fence.Index++
-			write(t, conn, early)
+			futureFence := pull
+			futureFence.Fence.Index++
+			write(t, conn, futureFence)
 			conn.Close()
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s, end := newTestServer(t, wide)
-			defer end()
-			conn, ended := dialAuthenticated(t, s)
-			breakOff(t, conn)
+			s, cleanup := newTestServer(t, wideModel)
+			defer cleanup()
+			conn, done := dialAuthenticated(t, s)
+			interrupt(t, conn)
 			select {
-			case <-ended:
+			case <-done:
 			case <-time.After(time.Minute):
 				t.Errorf("%s: the server keeps the connection", name)
 			}
@@ -76,7 +76,7 @@ func TestReaderAndWriterStopEachOther(t *testing.T) {
 // A closing connection withdraws its pulls through the current gang and then unmaps their memory. The gang must
 // therefore stay current while any of its partitions can respond.
 func TestGangStaysCurrentUntilPartitionsClose(t *testing.T) {
-	s, end := newTestServer(t, wide)
+	s, end := newTestServer(t, wideModel)
 	defer end()
 	old := s.gang.Load()
 	var whileClosing *gang

@@ -55,18 +55,18 @@ func newReplicaSet(t *testing.T, sp *weirv1.TaskSpec, size, first int) *replicaS
 	return f
 }
 
-func (f *replicaSet) task(i int) string { return f.assignment.Servers[i].TaskId }
+func (rs *replicaSet) task(i int) string { return rs.assignment.Servers[i].TaskId }
 
 // arrange sends the next assignment to all servers. It returns false if nothing changes.
-func (f *replicaSet) arrange() bool {
-	next := training.Arrange(f.copies, f.alive, 2)
-	a := proto.CloneOf(f.current)
+func (rs *replicaSet) arrange() bool {
+	next := training.Arrange(rs.copies, rs.alive, 2)
+	a := proto.CloneOf(rs.current)
 	a.Fence.Index++
 	a.Servers, a.Copies = nil, nil
-	place := make(map[string]uint32)
-	for i, server := range f.alive {
-		place[server.Task] = uint32(i)
-		member := proto.CloneOf(f.assignment.Servers[slices.IndexFunc(f.assignment.Servers, func(m *weirv1.Member) bool { return m.TaskId == server.Task })])
+	indexOf := make(map[string]uint32)
+	for i, server := range rs.alive {
+		indexOf[server.Task] = uint32(i)
+		member := proto.CloneOf(rs.assignment.Servers[slices.IndexFunc(rs.assignment.Servers, func(m *weirv1.Member) bool { return m.TaskId == server.Task })])
 		member.Indices = nil
 		for p := range next {
 			if next[p].Primary() == server.Task {
@@ -77,59 +77,59 @@ func (f *replicaSet) arrange() bool {
 	}
 	changed := false
 	for p := range next {
-		if !slices.Equal(next[p].Listed, f.sent[p].Listed) || next[p].Joining != f.sent[p].Joining {
+		if !slices.Equal(next[p].Listed, rs.sent[p].Listed) || next[p].Joining != rs.sent[p].Joining {
 			next[p].Fence, changed = training.FenceOf(a.Fence), true
 		}
 		c := &weirv1.Copies{Fence: &weirv1.Fence{Index: next[p].Fence.Index}}
 		for _, task := range next[p].Listed {
-			c.Listed = append(c.Listed, place[task])
+			c.Listed = append(c.Listed, indexOf[task])
 		}
 		if next[p].Joining != "" {
-			c.Joining = proto.Uint32(place[next[p].Joining])
+			c.Joining = proto.Uint32(indexOf[next[p].Joining])
 		}
 		a.Copies = append(a.Copies, c)
 	}
 	if !changed {
 		return false
 	}
-	f.current, f.copies, f.sent = a, next, slices.Clone(next)
-	for i, session := range f.sessions {
-		if f.kill[i] != nil && slices.ContainsFunc(f.alive, func(s training.Server) bool { return s.Task == f.task(i) }) {
+	rs.current, rs.copies, rs.sent = a, next, slices.Clone(next)
+	for i, session := range rs.sessions {
+		if rs.kill[i] != nil && slices.ContainsFunc(rs.alive, func(s training.Server) bool { return s.Task == rs.task(i) }) {
 			session.assign(a)
 		}
 	}
 	return true
 }
 
-// lose kills a server and removes it from all copy lists.
-func (f *replicaSet) lose(i int) {
-	f.kill[i]()
-	<-f.ended[i]
-	f.kill[i] = nil
-	f.alive = slices.DeleteFunc(f.alive, func(s training.Server) bool { return s.Task == f.task(i) })
-	for p := range f.copies {
-		c := &f.copies[p]
-		c.Listed = slices.DeleteFunc(slices.Clone(c.Listed), func(task string) bool { return task == f.task(i) })
-		if c.Joining == f.task(i) {
+// killServer kills a server and removes it from all copy lists.
+func (rs *replicaSet) killServer(i int) {
+	rs.kill[i]()
+	<-rs.results[i]
+	rs.kill[i] = nil
+	rs.alive = slices.DeleteFunc(rs.alive, func(s training.Server) bool { return s.Task == rs.task(i) })
+	for p := range rs.copies {
+		c := &rs.copies[p]
+		c.Listed = slices.DeleteFunc(slices.Clone(c.Listed), func(task string) bool { return task == rs.task(i) })
+		if c.Joining == rs.task(i) {
 			c.Joining = ""
 		}
 	}
-	f.arrange()
+	rs.arrange()
 }
 
 // applyReports applies the servers' copy reports until there are no more, and returns the number of joins.
-func (f *replicaSet) applyReports(t *testing.T) (joined int) {
+func (rs *replicaSet) applyReports(t *testing.T) (joined int) {
 	t.Helper()
 	for {
 		synctest.Wait()
 		applied := false
-		for _, session := range f.sessions {
+		for _, session := range rs.sessions {
 			for len(session.delivered) > 0 {
 				report := (<-session.delivered).GetCopy()
-				if report == nil || report.Fence.GetIndex() != f.copies[report.Partition].Fence.Index {
+				if report == nil || report.Fence.GetIndex() != rs.copies[report.Partition].Fence.Index {
 					continue
 				}
-				c := &f.copies[report.Partition]
+				c := &rs.copies[report.Partition]
 				if report.Lost == "" && c.Joining != report.TaskId {
 					continue
 				}
@@ -148,11 +148,11 @@ func (f *replicaSet) applyReports(t *testing.T) (joined int) {
 		if !applied {
 			return joined
 		}
-		f.arrange()
+		rs.arrange()
 	}
 }
 
-func clipped(t *testing.T) *weirv1.TaskSpec {
+func clippedSpec(t *testing.T) *weirv1.TaskSpec {
 	sp := spec(t, numUnits)
 	var config map[string]any
 	if err := json.Unmarshal([]byte(sp.Config), &config); err != nil {
@@ -170,7 +170,7 @@ func clipped(t *testing.T) *weirv1.TaskSpec {
 // Servers are killed and replaced one after another during training. With clipping, the partitions also depend on each
 // other for the norm.
 func TestFailoverLosesNoUpdate(t *testing.T) {
-	for name, sp := range map[string]*weirv1.TaskSpec{"plain": spec(t, numUnits), "clipped": clipped(t)} {
+	for name, sp := range map[string]*weirv1.TaskSpec{"plain": spec(t, numUnits), "clipped": clippedSpec(t)} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newReplicaSet(t, sp, 5, 3)
@@ -203,7 +203,7 @@ func TestFailoverLosesNoUpdate(t *testing.T) {
 				}
 				train(3)
 				for next := 3; next < 5; next++ {
-					f.lose(next - 3)
+					f.killServer(next - 3)
 					train(2)
 					f.alive = append(f.alive, training.Server{Task: f.task(next), Node: fmt.Sprint(next)})
 					f.arrange()
@@ -234,11 +234,11 @@ func TestHighLatencyCopyJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newReplicaSet(t, spec(t, numUnits), 2, 1)
 		defer f.stop(t)
-		near := f.dial
+		fastDial := f.dial
 		client := f.connect(t, f.current, numParameters, failOnSuspicion(t))
 		defer client.disconnect()
 		f.dial = func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := near(ctx, address)
+			conn, err := fastDial(ctx, address)
 			return slowConn{conn}, err
 		}
 		f.alive = append(f.alive, training.Server{Task: f.task(1), Node: "1"})

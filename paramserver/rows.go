@@ -56,22 +56,22 @@ func newLookup() *lookup {
 
 // readLengths reads each table's key count and checks the counts against the left bytes of the payload. size returns
 // the bytes that a number of a table's rows occupy, at least 4 per row.
-func readLengths(r *transport.Reader, lengths []uint64, left int, size func(table, rows int) int) error {
-	if left < 8*len(lengths) {
-		return fmt.Errorf("%w: the payload (%d bytes) is too short to hold the row counts of %d tables", wire.ErrCorrupt, left, len(lengths))
+func readLengths(r *transport.Reader, lengths []uint64, remaining int, size func(table, rows int) int) error {
+	if remaining < 8*len(lengths) {
+		return fmt.Errorf("%w: the payload (%d bytes) is too short to hold the row counts of %d tables", wire.ErrCorrupt, remaining, len(lengths))
 	}
 	if err := r.Part(wire.Bytes(lengths)); err != nil {
 		return err
 	}
-	left -= 8 * len(lengths)
+	remaining -= 8 * len(lengths)
 	for i, n := range lengths {
-		if n > uint64(left/4) || size(i, int(n)) > left {
-			return fmt.Errorf("%w: the payload declares %d rows for table %d, but only %d bytes remain", wire.ErrCorrupt, n, i, left)
+		if n > uint64(remaining/4) || size(i, int(n)) > remaining {
+			return fmt.Errorf("%w: the payload declares %d rows for table %d, but only %d bytes remain", wire.ErrCorrupt, n, i, remaining)
 		}
-		left -= size(i, int(n))
+		remaining -= size(i, int(n))
 	}
-	if left != 0 {
-		return fmt.Errorf("%w: %d trailing bytes after the last row of the last table", wire.ErrCorrupt, left)
+	if remaining != 0 {
+		return fmt.Errorf("%w: %d trailing bytes after the last row of the last table", wire.ErrCorrupt, remaining)
 	}
 	return nil
 }
@@ -158,38 +158,38 @@ type rowDecoder struct {
 }
 
 // read reads the payloadBytes that follow the dense gradient. Gradients in shared memory are not copied.
-func (g *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
+func (d *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int, dst []shard.RowGradients) error {
 	shared := h.Flags&training.FlagSharedRows != 0
 	keyBytes := 8
-	if g.pulled != nil {
+	if d.pulled != nil {
 		keyBytes = 0
 	}
-	codec := g.decoder.codec.ForRows()
-	g.lengths = sparse.Resize(g.lengths, len(g.tables))
+	codec := d.decoder.codec.ForRows()
+	d.lengths = sparse.Resize(d.lengths, len(d.tables))
 	size := func(i, rows int) int {
 		if shared {
 			return (keyBytes + 4) * rows
 		}
-		return (keyBytes+4)*rows + codec.Bytes(rows*g.tables[i].Dimension)
+		return (keyBytes+4)*rows + codec.Bytes(rows*d.tables[i].Dimension)
 	}
-	if err := readLengths(r, g.lengths, payloadBytes-offsetBytes(h, len(g.tables)), size); err != nil {
+	if err := readLengths(r, d.lengths, payloadBytes-offsetBytes(h, len(d.tables)), size); err != nil {
 		return err
 	}
-	for i, n := range g.lengths {
-		rows, dimension := &dst[i], g.tables[i].Dimension
+	for i, n := range d.lengths {
+		rows, dimension := &dst[i], d.tables[i].Dimension
 		if shared && 4*int(n)*dimension > maxRowBytes { // The payload length does not bound shared rows.
 			return fmt.Errorf("%w: unexpected gradients for %d rows of table %d", wire.ErrCorrupt, n, i)
 		}
-		if g.pulled == nil {
+		if d.pulled == nil {
 			rows.Resize(int(n), dimension)
 			if err := r.Part(wire.Bytes(rows.Keys)); err != nil {
 				return err
 			}
 		} else {
-			if int(n) != len(g.pulled[i].Keys) {
-				return fmt.Errorf("%w: received gradients for %d rows of table %d, but %d were pulled", wire.ErrCorrupt, n, i, len(g.pulled[i].Keys))
+			if int(n) != len(d.pulled[i].Keys) {
+				return fmt.Errorf("%w: received gradients for %d rows of table %d, but %d were pulled", wire.ErrCorrupt, n, i, len(d.pulled[i].Keys))
 			}
-			rows.Take(&g.pulled[i], dimension)
+			rows.Take(&d.pulled[i], dimension)
 		}
 		if err := r.Part(wire.Bytes(rows.Counts)); err != nil {
 			return err
@@ -197,24 +197,24 @@ func (g *rowDecoder) read(r *transport.Reader, h *wire.Header, payloadBytes int,
 		if shared {
 			continue
 		}
-		if values, _ := g.decoder.view(r, codec, len(rows.Values)); values != nil {
+		if values, _ := d.decoder.view(r, codec, len(rows.Values)); values != nil {
 			rows.Lend(values)
-		} else if err := g.decoder.read(r, codec, rows.Values); err != nil {
+		} else if err := d.decoder.read(r, codec, rows.Values); err != nil {
 			return err
 		}
 	}
 	if shared {
-		return g.readOffsets(r, dst)
+		return d.readOffsets(r, dst)
 	}
 	return nil
 }
 
-func (g *rowDecoder) readOffsets(r *transport.Reader, dst []shard.RowGradients) error {
-	g.offsets = sparse.Resize(g.offsets, len(g.tables))
-	if err := r.Part(wire.Bytes(g.offsets)); err != nil {
+func (d *rowDecoder) readOffsets(r *transport.Reader, dst []shard.RowGradients) error {
+	d.offsets = sparse.Resize(d.offsets, len(d.tables))
+	if err := r.Part(wire.Bytes(d.offsets)); err != nil {
 		return err
 	}
-	for i, offset := range g.offsets {
+	for i, offset := range d.offsets {
 		values, err := sharedValues(r, offset, len(dst[i].Values))
 		if err != nil {
 			return err

@@ -56,13 +56,13 @@ func TestRowsAreRoutedByKey(t *testing.T) {
 			g.Values[j] = float32(j)
 		}
 	}
-	wanted := []Rows{{Keys: keys}, {Keys: keys[10:90]}}
+	requested := []Rows{{Keys: keys}, {Keys: keys[10:90]}}
 	var pulled [2][]uint64
 	var pushed [2]shard.RowGradients
 	for p := range partitions {
 		s := &partitionView{partition: uint32(p), partitions: partitions, first: 0, end: 4, rows: make([][2]int, 2), pulledKeys: make([][]uint64, 2)}
 		var b payload
-		r, size := frame(t, b.keys(wanted, s)...)
+		r, size := frame(t, b.keys(requested, s)...)
 		var l lookup
 		if err := l.read(r, &wire.Header{PayloadBytes: uint32(size)}, 0, twoTables()); err != nil {
 			t.Fatal(err)
@@ -97,8 +97,8 @@ func TestRowsAreRoutedByKey(t *testing.T) {
 		}
 	}
 	for i, want := range contribution.Tables {
-		if !slices.Equal(pulled[i], wanted[i].Keys) {
-			t.Errorf("table %d: got %d pulled keys, want %d", i, len(pulled[i]), len(wanted[i].Keys))
+		if !slices.Equal(pulled[i], requested[i].Keys) {
+			t.Errorf("table %d: got %d pulled keys, want %d", i, len(pulled[i]), len(requested[i].Keys))
 		}
 		if got := pushed[i]; !slices.Equal(got.Keys, want.Keys) || !slices.Equal(got.Counts, want.Counts) || !slices.Equal(got.Values, want.Values) {
 			t.Errorf("table %d: the gradients of all partitions together differ from what was pushed", i)

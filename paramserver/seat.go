@@ -56,9 +56,9 @@ func (s *Seat) Post(phase int, values []float32) error {
 
 // Settle agrees on a boolean within the group, and returns the first value that shard 0 proposed. A worker that repeats
 // a step may propose a different one.
-func (s *Seat) Settle(wanted bool) (settled bool, err error) {
+func (s *Seat) Settle(value bool) (settled bool, err error) {
 	proposal := []float32{0}
-	if wanted {
+	if value {
 		proposal[0] = 1
 	}
 	if s.shard == 0 {
@@ -93,5 +93,5 @@ func (s *Seat) Close() { s.peer.disconnect() }
 // Read reads the flat vector at a version into dst, starting at offset first. The range may belong to any shard. It
 // returns ErrGone unless the version is one of the latest two or is being checkpointed.
 func (c *Client) Read(version uint64, dst []float32, first int) error {
-	return c.exchange(exchange{request: training.FrameRead, version: version, parameters: dst, first: first})
+	return c.exchange(exchange{request: training.FrameRead, version: version, parameters: dst, offset: first})
 }

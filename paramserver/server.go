@@ -7,7 +7,7 @@
 // checkpoint or snapshot of a partition has one more. The goroutine that delivers the last contribution to a training
 // step computes the update. Reading never waits for writing, so the two ends of a connection cannot deadlock.
 //
-// Lock order: conn.writing or serverLink.writing; then one of partition.mu, norms.mu and activations.mu; then any one
+// Lock order: conn.writeMu or serverLink.writeMu; then one of partition.mu, norms.mu and activations.mu; then any one
 // other lock. Only the two writing locks are held during blocking I/O.
 package paramserver
 
@@ -83,8 +83,8 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	if s.checkpoints, err = checkpoint.NewWriter(cfg.Store); err != nil {
 		return err
 	}
-	s.checkpoints.Failed = func(err error, pause time.Duration) {
-		cfg.Logger.Warn("cannot write a checkpoint part to the blob store; retrying", "pause", pause, "err", err)
+	s.checkpoints.Failed = func(err error, backoff time.Duration) {
+		cfg.Logger.Warn("cannot write a checkpoint part to the blob store; retrying", "pause", backoff, "err", err)
 	}
 	s.checkpoints.Written = func(version uint64) { cfg.Faults.At(fault.ChunkWritten, version) }
 	s.registerTableGauges(cfg.Registry)
@@ -100,8 +100,8 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 		return context.Cause(ctx)
 	}
 	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err)}
-	if v, ok := errors.AsType[partitionError](err); ok {
-		failure.Partition, failure.Fence = &v.partition, v.fence
+	if partErr, ok := errors.AsType[partitionError](err); ok {
+		failure.Partition, failure.Fence = &partErr.partition, partErr.fence
 	}
 	return errors.Join(err, session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{Failure: failure}}))
 }
@@ -157,7 +157,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	if err != nil {
 		return nil, nil, err
 	}
-	before, err := warmstart.Open(ctx, store, &config)
+	warmStart, err := warmstart.Open(ctx, store, &config)
 	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) {
 		return nil, nil, permanentError{err}
 	} else if err != nil {
@@ -166,11 +166,11 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	if err := applyDescription(ctx, store, spec, &config); err != nil {
 		return nil, nil, err
 	}
-	t, err := training.NewSpec(config, spec.GetSeed(), before.Updates())
+	t, err := training.NewSpec(config, spec.GetSeed(), warmStart.Updates())
 	if err != nil {
 		return nil, nil, permanentError{err}
 	}
-	return t, before, nil
+	return t, warmStart, nil
 }
 
 // runOrders executes the coordinators' orders until a stop order arrives.
@@ -236,9 +236,9 @@ func (s *host) handleOrder(order *weirv1.TaskOrder) error {
 }
 
 // currentGang returns the current gang, or the given one if there is none.
-func (s *host) currentGang(otherwise *gang) *gang {
+func (s *host) currentGang(fallback *gang) *gang {
 	if g := s.gang.Load(); g != nil {
 		return g
 	}
-	return otherwise
+	return fallback
 }

@@ -50,24 +50,24 @@ func newServerLinks(h *host) *serverLinks {
 }
 
 // assign closes the connections to servers that have left the gang.
-func (all *serverLinks) assign(g *gang) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.gang = g
-	for task, b := range all.byTask {
+func (ls *serverLinks) assign(g *gang) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.gang = g
+	for task, link := range ls.byTask {
 		if memberOf(g, task) == nil {
-			b.cancel()
-			delete(all.byTask, task)
+			link.cancel()
+			delete(ls.byTask, task)
 		}
 	}
 }
 
 // currentGang returns the gang for server-to-server traffic. It changes before host.gang does, and stays set during a
 // restore.
-func (all *serverLinks) currentGang() *gang {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	return all.gang
+func (ls *serverLinks) currentGang() *gang {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.gang
 }
 
 func memberOf(g *gang, task string) *weirv1.Member {
@@ -80,69 +80,69 @@ func memberOf(g *gang, task string) *weirv1.Member {
 }
 
 // send implements server.Out.Send. It connects in the background if necessary.
-func (all *serverLinks) send(task string, h *wire.Header, parts ...[]byte) {
-	if b := all.find(task); b != nil {
+func (ls *serverLinks) send(task string, h *wire.Header, parts ...[]byte) {
+	if b := ls.find(task); b != nil {
 		b.add(h, parts)
 	}
 }
 
-func (all *serverLinks) find(task string) *serverLink {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	b := all.byTask[task]
-	if b != nil || all.gang == nil {
+func (ls *serverLinks) find(task string) *serverLink {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	b := ls.byTask[task]
+	if b != nil || ls.gang == nil {
 		return b
 	}
-	member := memberOf(all.gang, task)
+	member := memberOf(ls.gang, task)
 	if member == nil {
 		return nil // The server has left the gang, and the partition is about to be reassigned.
 	}
-	ctx, cancel := context.WithCancel(all.host.ctx)
-	b = &serverLink{host: all.host, member: member, wake: make(chan struct{}, 1), cancel: cancel}
-	b.filling, b.drained.L, b.updates = transport.NewWriter(b), &b.mu, make([]int, all.gang.GetPartitions())
-	if b.maxUpdates = maxBacklogSteps; all.host.spec.Mode == training.Async { // Each replica's gradient may be a separate update.
-		b.maxUpdates *= int(all.gang.GetReplicas())
+	ctx, cancel := context.WithCancel(ls.host.ctx)
+	b = &serverLink{host: ls.host, member: member, wake: make(chan struct{}, 1), cancel: cancel}
+	b.fillBuf, b.drained.L, b.updates = transport.NewWriter(b), &b.mu, make([]int, ls.gang.GetPartitions())
+	if b.maxUpdates = maxBacklogSteps; ls.host.spec.Mode == training.Async { // Each replica's gradient may be a separate update.
+		b.maxUpdates *= int(ls.gang.GetReplicas())
 	}
-	all.byTask[task] = b
-	all.host.group.Go(func() error { return b.run(ctx) })
+	ls.byTask[task] = b
+	ls.host.group.Go(func() error { return b.run(ctx) })
 	return b
 }
 
-// wake adds the links with newly queued frames to woken, so they are flushed with the responses.
-func (all *serverLinks) wake(woken *wakeList) {
-	if !all.anyDirty.Load() {
+// wake adds the links with newly queued frames to wakeups, so they are flushed with the responses.
+func (ls *serverLinks) wake(wakeups *wakeList) {
+	if !ls.anyDirty.Load() {
 		return
 	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for _, b := range all.dirty {
-		woken.add(b)
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, b := range ls.dirty {
+		wakeups.add(b)
 	}
-	all.dirty = all.dirty[:0]
-	all.anyDirty.Store(false)
+	ls.dirty = ls.dirty[:0]
+	ls.anyDirty.Store(false)
 }
 
-func (all *serverLinks) markDirty(b *serverLink) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.dirty = append(all.dirty, b)
-	all.anyDirty.Store(true)
+func (ls *serverLinks) markDirty(b *serverLink) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.dirty = append(ls.dirty, b)
+	ls.anyDirty.Store(true)
 }
 
 // throttle blocks until a link's backlog is at most maxWaitingBytes, or the link is closed.
-func (all *serverLinks) throttle(task string) {
-	b := all.find(task)
+func (ls *serverLinks) throttle(task string) {
+	b := ls.find(task)
 	if b == nil {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for !b.ended && b.filling.Pending()+int(b.unsent.Load()) > maxWaitingBytes {
+	for !b.closed && b.fillBuf.Pending()+int(b.unsent.Load()) > maxWaitingBytes {
 		b.drained.Wait()
 	}
 }
 
-// serverLink is the connection to one other server. It is double-buffered: frames are queued in filling while sending
+// serverLink is the connection to one other server. It is double-buffered: frames are queued in fillBuf while sendBuf
 // is written.
 type serverLink struct {
 	host       *host
@@ -153,159 +153,159 @@ type serverLink struct {
 	wake chan struct{} // signals the writer
 	peer *peer         // current connection, owned by run
 
-	writing sync.Mutex        // guards sending and, together with mu, the swap of filling; acquired before mu
-	sending *transport.Writer // nil while disconnected
-	unsent  atomic.Int64      // bytes in sending
+	writeMu sync.Mutex        // guards sendBuf and, together with mu, the swap of fillBuf; acquired before mu
+	sendBuf *transport.Writer // nil while disconnected
+	unsent  atomic.Int64      // bytes in sendBuf
 
 	mu              sync.Mutex // guards the fields below
-	filling         *transport.Writer
-	updates         []int                   // number of updates in filling, by partition
+	fillBuf         *transport.Writer
+	updates         []int                   // number of updates in fillBuf, by partition
 	cancelConn      context.CancelCauseFunc // cancels the connection or the dial; nil before the first
 	drained         sync.Cond               // signaled when the backlog shrinks or the link closes
-	ended           bool                    // the link is closed for good
+	closed          bool                    // the link is closed for good
 	dirty           bool                    // it is in serverLinks.dirty
 	expectsResponse bool                    // a frame was sent since the last one was received
 	broken          bool                    // the connection has failed, and not all partitions have been notified
-	missed          bool                    // a frame was dropped while it was broken
+	droppedFrame    bool                    // a frame was dropped while it was broken
 	faultPoint      fault.Point             // fault point to reach after the next flush
 	version         uint64                  // version for that point
 	pieces          [][]byte
 }
 
 // Write lets a transport.Writer buffer frames before there is a connection. open flushes them.
-func (b *serverLink) Write(data []byte) (int, error) { return b.peer.conn.Write(data) }
+func (l *serverLink) Write(data []byte) (int, error) { return l.peer.conn.Write(data) }
 
 var errBehind = errors.New("the backup server fell too far behind the primary")
 
 // add copies a frame into the queue. It is sent when the caller flushes its wakeList.
-func (b *serverLink) add(h *wire.Header, parts [][]byte) {
-	b.mu.Lock()
-	if b.broken {
-		b.missed = true
-		b.mu.Unlock()
+func (l *serverLink) add(h *wire.Header, parts [][]byte) {
+	l.mu.Lock()
+	if l.broken {
+		l.droppedFrame = true
+		l.mu.Unlock()
 		return
 	}
-	b.pieces = b.pieces[:0]
+	l.pieces = l.pieces[:0]
 	for _, part := range parts {
 		for ; len(part) > transport.CopyBytes; part = part[transport.CopyBytes:] { // Larger parts would be referenced instead of copied.
-			b.pieces = append(b.pieces, part[:transport.CopyBytes])
+			l.pieces = append(l.pieces, part[:transport.CopyBytes])
 		}
-		b.pieces = append(b.pieces, part)
+		l.pieces = append(l.pieces, part)
 	}
-	b.filling.Frame(h, b.pieces...)
+	l.fillBuf.Frame(h, l.pieces...)
 	if h.Type == training.FrameUpdate {
-		b.updates[h.Partition]++
-		if b.updates[h.Partition] > b.maxUpdates && b.filling.Pending() > b.host.links.maxBacklogBytes && b.cancelConn != nil {
-			b.cancelConn(errBehind)
+		l.updates[h.Partition]++
+		if l.updates[h.Partition] > l.maxUpdates && l.fillBuf.Pending() > l.host.links.maxBacklogBytes && l.cancelConn != nil {
+			l.cancelConn(errBehind)
 		}
 	}
 	if point := faultPointAfter(h); point != "" {
-		b.faultPoint, b.version = point, h.Version
+		l.faultPoint, l.version = point, h.Version
 	}
-	b.expectsResponse = true
-	isFirst, isLarge := !b.dirty, b.filling.Pending() >= transport.PipelineBytes
-	b.dirty = true
-	b.mu.Unlock()
+	l.expectsResponse = true
+	isFirst, isLarge := !l.dirty, l.fillBuf.Pending() >= transport.PipelineBytes
+	l.dirty = true
+	l.mu.Unlock()
 	if isFirst {
-		b.host.links.markDirty(b)
+		l.host.links.markDirty(l)
 	}
 	if isLarge { // Start early, so that the other server can work in parallel.
-		b.signal()
+		l.signal()
 	}
 }
 
-func (b *serverLink) signal() { wait.Notify(b.wake) }
+func (l *serverLink) signal() { wait.Notify(l.wake) }
 
 // trySend sends the queue from the calling goroutine if it can do so without blocking.
-func (b *serverLink) trySend() bool {
-	if b.host.cfg.Faults.Planned() || !b.writing.TryLock() {
+func (l *serverLink) trySend() bool {
+	if l.host.cfg.Faults.Planned() || !l.writeMu.TryLock() {
 		return false
 	}
-	defer b.writing.Unlock()
-	if b.sending == nil || b.unsent.Load() > 0 || !b.sending.CanTry() {
+	defer l.writeMu.Unlock()
+	if l.sendBuf == nil || l.unsent.Load() > 0 || !l.sendBuf.CanTry() {
 		return false
 	}
-	b.swap()
-	if !b.sending.TryFlush() {
+	l.swap()
+	if !l.sendBuf.TryFlush() {
 		return false
 	}
-	b.markDrained()
+	l.markDrained()
 	return true
 }
 
 // markDrained records that sending is empty, and wakes the throttled snapshots.
-func (b *serverLink) markDrained() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.unsent.Store(0)
-	b.drained.Broadcast()
+func (l *serverLink) markDrained() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unsent.Store(0)
+	l.drained.Broadcast()
 }
 
-// swap exchanges filling with sending, which must be empty. b.writing must be held.
-func (b *serverLink) swap() (point fault.Point, version uint64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.filling, b.sending, b.dirty = b.sending, b.filling, false
-	clear(b.updates)
-	b.unsent.Store(int64(b.sending.Pending()) + 1) // Pending excludes headers, so it may be 0.
-	point, version = b.faultPoint, b.version
-	b.faultPoint = ""
+// swap exchanges fillBuf with sendBuf, which must be empty. l.writeMu must be held.
+func (l *serverLink) swap() (point fault.Point, version uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.fillBuf, l.sendBuf, l.dirty = l.sendBuf, l.fillBuf, false
+	clear(l.updates)
+	l.unsent.Store(int64(l.sendBuf.Pending()) + 1) // Pending excludes headers, so it may be 0.
+	point, version = l.faultPoint, l.version
+	l.faultPoint = ""
 	return point, version
 }
 
 // run maintains the connection until ctx is canceled. When it breaks, all followers on it are lost, because their
 // streams may have a gap.
-func (b *serverLink) run(ctx context.Context) error {
+func (l *serverLink) run(ctx context.Context) error {
 	defer func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.ended = true
-		b.drained.Broadcast()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.closed = true
+		l.drained.Broadcast()
 	}()
 	for ctx.Err() == nil {
-		err := b.runConn(ctx)
+		err := l.runConn(ctx)
 		if isPermanent(err) {
 			return err
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
-		b.host.cfg.Logger.Debug("connection to another server lost", "task", b.member.GetTaskId(), "err", err)
-		if err := b.failStreams(err); err != nil {
+		l.host.cfg.Logger.Debug("connection to another server lost", "task", l.member.GetTaskId(), "err", err)
+		if err := l.failStreams(err); err != nil {
 			return err
 		}
 		if !wait.Sleep(ctx, minBackoff) {
 			return nil
 		}
-		var woken wakeList
-		if err := b.host.resendNorms(b.host.links.currentGang(), &woken); err != nil { // Norm requests may have been lost too.
+		var wakeups wakeList
+		if err := l.host.resendNorms(l.host.links.currentGang(), &wakeups); err != nil { // Norm requests may have been lost too.
 			return err
 		}
-		woken.wake()
+		wakeups.wake()
 	}
 	return nil
 }
 
 // failStreams notifies all partitions that the connection has failed. It repeats if one of them starts a new stream
 // meanwhile, because those frames were dropped.
-func (b *serverLink) failStreams(reason error) error {
-	b.mu.Lock()
-	b.broken = true
-	b.mu.Unlock()
+func (l *serverLink) failStreams(reason error) error {
+	l.mu.Lock()
+	l.broken = true
+	l.mu.Unlock()
 	for {
-		if err := b.host.failFollower(b.member.GetTaskId(), reason); err != nil {
+		if err := l.host.failFollower(l.member.GetTaskId(), reason); err != nil {
 			return err
 		}
-		b.mu.Lock()
-		missed := b.missed
-		b.missed = false
-		if !missed {
-			b.filling, b.expectsResponse, b.broken, b.dirty = transport.NewWriter(b), false, false, false
-			clear(b.updates)
-			b.drained.Broadcast()
+		l.mu.Lock()
+		dropped := l.droppedFrame
+		l.droppedFrame = false
+		if !dropped {
+			l.fillBuf, l.expectsResponse, l.broken, l.dirty = transport.NewWriter(l), false, false, false
+			clear(l.updates)
+			l.drained.Broadcast()
 		}
-		b.mu.Unlock()
-		if !missed {
+		l.mu.Unlock()
+		if !dropped {
 			return nil
 		}
 	}
@@ -313,10 +313,10 @@ func (b *serverLink) failStreams(reason error) error {
 
 // failFollower marks a server's copies as lost in all partitions that this server leads.
 func (s *host) failFollower(task string, reason error) error {
-	var woken wakeList
-	defer woken.wake()
+	var wakeups wakeList
+	defer wakeups.wake()
 	for _, p := range s.links.currentGang().partitions {
-		if err := s.call(p, &woken, func(core *server.Partition, out *server.Out) error {
+		if err := s.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
 			if core.Leads() {
 				core.FailFollower(task, fmt.Sprintf("the connection to it failed: %v", reason), out)
 			}
@@ -329,133 +329,133 @@ func (s *host) failFollower(task string, reason error) error {
 }
 
 // runConn connects, then writes queued frames and reads responses until either fails.
-func (b *serverLink) runConn(ctx context.Context) (err error) {
-	g := b.host.links.currentGang()
+func (l *serverLink) runConn(ctx context.Context) (err error) {
+	g := l.host.links.currentGang()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {
 		if cancel(nil); errors.Is(context.Cause(ctx), errBehind) && !isPermanent(err) {
 			err = errBehind
 		}
 	}()
-	b.mu.Lock()
-	b.cancelConn = cancel
-	b.mu.Unlock()
-	b.peer = &peer{ctx: ctx, assignment: g.Assignment, server: b.member, cfg: ClientConfig{
-		TaskID: b.host.cfg.TaskID, Dial: b.host.cfg.Dial, Fallbacks: b.host.fallbacks, Accuse: b.reportUnresponsive,
+	l.mu.Lock()
+	l.cancelConn = cancel
+	l.mu.Unlock()
+	l.peer = &peer{ctx: ctx, assignment: g.Assignment, server: l.member, cfg: ClientConfig{
+		TaskID: l.host.cfg.TaskID, Dial: l.host.cfg.Dial, Fallbacks: l.host.fallbacks, Accuse: l.reportUnresponsive,
 	}}
-	if err := b.peer.connectToServer(); err != nil {
+	if err := l.peer.connectToServer(); err != nil {
 		return err
 	}
-	defer b.peer.disconnect()
-	defer b.detach()
+	defer l.peer.disconnect()
+	defer l.detach()
 	readErr := make(chan error, 1)
-	b.host.group.Go(func() error { // Start reading first, so that a hung write is reported, even the first one.
-		err := b.readLoop()
+	l.host.group.Go(func() error { // Start reading first, so that a hung write is reported, even the first one.
+		err := l.readLoop()
 		readErr <- err
 		cancel(nil) // stops the writer
 		return nil
 	})
-	err = b.writeLoop(ctx)
+	err = l.writeLoop(ctx)
 	cancel(nil) // stops the reader
 	return errors.Join(<-readErr, err)
 }
 
 // open attaches the buffers to the connection, and first flushes the frames that were queued before it existed.
-func (b *serverLink) open() error {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	b.mu.Lock()
-	before := b.filling
-	b.filling, b.sending = transport.NewWriter(b.peer.conn), transport.NewWriter(b.peer.conn)
-	clear(b.updates)
-	b.mu.Unlock()
-	return before.Flush()
+func (l *serverLink) open() error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	l.mu.Lock()
+	previous := l.fillBuf
+	l.fillBuf, l.sendBuf = transport.NewWriter(l.peer.conn), transport.NewWriter(l.peer.conn)
+	clear(l.updates)
+	l.mu.Unlock()
+	return previous.Flush()
 }
 
 // detach prevents further writes to the connection.
-func (b *serverLink) detach() {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	b.sending = nil
-	b.markDrained()
+func (l *serverLink) detach() {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	l.sendBuf = nil
+	l.markDrained()
 }
 
 // writeLoop sends the frames that trySend could not, until ctx is canceled.
-func (b *serverLink) writeLoop(ctx context.Context) error {
-	if err := b.open(); err != nil {
+func (l *serverLink) writeLoop(ctx context.Context) error {
+	if err := l.open(); err != nil {
 		return err
 	}
-	b.host.cfg.Faults.At(fault.PeerConnected, fault.LatestVersion)
+	l.host.cfg.Faults.At(fault.PeerConnected, fault.LatestVersion)
 	for {
-		if err := b.flush(); err != nil {
+		if err := l.flush(); err != nil {
 			return err
 		}
 		select {
-		case <-b.wake:
+		case <-l.wake:
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-func (b *serverLink) flush() error {
-	b.writing.Lock()
-	defer b.writing.Unlock()
-	if b.unsent.Load() > 0 { // trySend left a partial write.
-		if err := b.sending.Flush(); err != nil {
+func (l *serverLink) flush() error {
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	if l.unsent.Load() > 0 { // trySend left a partial write.
+		if err := l.sendBuf.Flush(); err != nil {
 			return err
 		}
 	}
-	point, version := b.swap()
+	point, version := l.swap()
 	if point == fault.UpdateSent {
-		b.host.cfg.Faults.At(fault.UpdateBegun, version)
+		l.host.cfg.Faults.At(fault.UpdateBegun, version)
 	}
-	b.host.cfg.Faults.Pass()
-	if err := b.sending.Flush(); err != nil {
+	l.host.cfg.Faults.Pass()
+	if err := l.sendBuf.Flush(); err != nil {
 		return err
 	}
-	b.markDrained()
+	l.markDrained()
 	if point != "" {
-		b.host.cfg.Faults.At(point, version)
+		l.host.cfg.Faults.At(point, version)
 	}
 	return nil
 }
 
 // readLoop handles the other server's responses.
-func (b *serverLink) readLoop() error {
-	var woken wakeList
-	defer woken.wake()
+func (l *serverLink) readLoop() error {
+	var wakeups wakeList
+	defer wakeups.wake()
 	var h wire.Header
-	task := b.member.GetTaskId()
+	task := l.member.GetTaskId()
 	for {
-		if b.peer.r.Idle() || b.host.cfg.Faults.Planned() {
-			woken.wake()
+		if l.peer.r.Idle() || l.host.cfg.Faults.Planned() {
+			wakeups.wake()
 		}
-		if err := b.readHeader(&h); err != nil {
+		if err := l.readHeader(&h); err != nil {
 			return err
 		}
-		if err := b.peer.r.Discard(); err != nil {
+		if err := l.peer.r.Discard(); err != nil {
 			return err
 		}
-		g := b.host.links.currentGang()
+		g := l.host.links.currentGang()
 		switch h.Type {
 		case training.FrameAck, training.FrameNeedSnapshot:
 			p := g.partitions[h.Partition]
 			if p == nil {
 				continue
 			}
-			if err := b.host.handleAck(p, task, &h, &woken); err != nil {
+			if err := l.host.handleAck(p, task, &h, &wakeups); err != nil {
 				return err
 			}
 		case training.FrameNormTotal:
 			if g.norms != nil {
-				if err := b.host.settleNorm(g, h.Version, h.Loss, &woken); err != nil {
+				if err := l.host.settleNorm(g, h.Version, h.Loss, &wakeups); err != nil {
 					return err
 				}
 			}
 		case training.FrameRefused: // The refusal leaves a gap in the stream of this partition only.
 			if p := g.partitions[h.Partition]; p != nil {
-				if err := b.host.call(p, &woken, func(core *server.Partition, out *server.Out) error {
+				if err := l.host.withPartition(p, &wakeups, func(core *server.Partition, out *server.Out) error {
 					core.FailFollower(task, "it has a newer assignment of copies", out)
 					return nil
 				}); err != nil {
@@ -468,36 +468,36 @@ func (b *serverLink) readLoop() error {
 
 // readHeader reads the next header. If a response is due and the server is silent, it pings the server, and reports it
 // if the ping times out too.
-func (b *serverLink) readHeader(h *wire.Header) error {
+func (l *serverLink) readHeader(h *wire.Header) error {
 	pinged := false
 	for {
-		if b.peer.r.Idle() { // Setting a deadline costs as much as a small frame.
-			if err := b.peer.conn.SetReadDeadline(time.Now().Add(linkTimeout)); err != nil {
+		if l.peer.r.Idle() { // Setting a deadline costs as much as a small frame.
+			if err := l.peer.conn.SetReadDeadline(time.Now().Add(linkTimeout)); err != nil {
 				return err
 			}
-			if faults, task := b.host.cfg.Faults, b.member.GetTaskId(); faults.Drops(task) {
+			if faults, task := l.host.cfg.Faults, l.member.GetTaskId(); faults.Drops(task) {
 				deadline := time.Now().Add(linkTimeout)
-				faults.Hold(task, func() bool { return b.peer.ctx.Err() != nil || time.Now().After(deadline) })
+				faults.Hold(task, func() bool { return l.peer.ctx.Err() != nil || time.Now().After(deadline) })
 			}
 		}
-		err := b.peer.r.Next(h)
-		b.host.cfg.Faults.Pass()
-		b.mu.Lock()
-		expected := b.expectsResponse
+		err := l.peer.r.Next(h)
+		l.host.cfg.Faults.Pass()
+		l.mu.Lock()
+		expected := l.expectsResponse
 		if err == nil {
-			b.expectsResponse = false
+			l.expectsResponse = false
 		}
-		b.mu.Unlock()
+		l.mu.Unlock()
 		switch {
 		case err == nil:
 			return nil
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case pinged:
-			b.reportUnresponsive(b.member.GetTaskId(), fmt.Sprintf("no response to another server for %v", 2*linkTimeout))
-		case expected || b.host.waitsFor(b.member.GetTaskId()): // One response does not mean that all partitions have theirs.
-			b.add(&wire.Header{Type: training.FramePing}, nil)
-			b.signal()
+			l.reportUnresponsive(l.member.GetTaskId(), fmt.Sprintf("no response to another server for %v", 2*linkTimeout))
+		case expected || l.host.waitsFor(l.member.GetTaskId()): // One response does not mean that all partitions have theirs.
+			l.add(&wire.Header{Type: training.FramePing}, nil)
+			l.signal()
 			pinged = true
 		}
 	}
@@ -513,9 +513,9 @@ func (s *host) waitsFor(task string) (waits bool) {
 	return waits
 }
 
-func (b *serverLink) reportUnresponsive(task, reason string) {
-	b.host.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Accusation{Accusation: &weirv1.Accusation{
-		TaskId: task, Reason: reason, Fence: b.host.links.currentGang().GetFence(),
+func (l *serverLink) reportUnresponsive(task, reason string) {
+	l.host.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Accusation{Accusation: &weirv1.Accusation{
+		TaskId: task, Reason: reason, Fence: l.host.links.currentGang().GetFence(),
 	}}})
 }
 

@@ -44,8 +44,8 @@ func (f *frozenPeer) Deliver(_ context.Context, report *weirv1.TaskReport) error
 
 func withFrozenPeer(t *testing.T, config string, a *weirv1.Assignment, test func(t *testing.T, f *frozenPeer)) {
 	synctest.Test(t, func(t *testing.T) {
-		s, end := newTestServer(t, config)
-		defer end()
+		s, cleanup := newTestServer(t, config)
+		defer cleanup()
 		network := memnet.New()
 		listener, err := network.Listen("other:1")
 		if err != nil {
@@ -93,11 +93,11 @@ func (f *frozenPeer) handleWorkerFrame(t *testing.T, from training.Peer, h wire.
 		frame.Payload = p.core.PushBuffer(true)
 		p.mu.Unlock()
 	}
-	var woken wakeList
-	if err := f.handle(p, &frame, &woken); err != nil {
+	var wakeups wakeList
+	if err := f.handle(p, &frame, &wakeups); err != nil {
 		t.Fatal(err)
 	}
-	woken.wake()
+	wakeups.wake()
 	synctest.Wait()
 }
 
@@ -107,11 +107,11 @@ func ack(partition uint32) wire.Header {
 }
 
 // Copy lists for withCopies.
-var here, both = []uint32{0}, []uint32{0, 1}
+var localOnly, localAndPeer = []uint32{0}, []uint32{0, 1}
 
 func TestResponsesAreFlushedAfterAnyAckBurst(t *testing.T) {
 	for name, last := range map[string]wire.Header{"a pong": {Type: training.FramePong}, "a partition that is not here": ack(7)} {
-		withFrozenPeer(t, wide, withCopies(4, both, here), func(t *testing.T, f *frozenPeer) {
+		withFrozenPeer(t, wideModel, withCopies(4, localAndPeer, localOnly), func(t *testing.T, f *frozenPeer) {
 			worker := f.connect(&scriptedConn{}).conn
 			f.handleWorkerFrame(t, worker.peer, wire.Header{Type: training.FramePull})
 			f.sendFromPeer(t, ack(0), last)
@@ -123,7 +123,7 @@ func TestResponsesAreFlushedAfterAnyAckBurst(t *testing.T) {
 }
 
 func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
-	withFrozenPeer(t, wide, withCopies(4, both, both), func(t *testing.T, f *frozenPeer) {
+	withFrozenPeer(t, wideModel, withCopies(4, localAndPeer, localAndPeer), func(t *testing.T, f *frozenPeer) {
 		synctest.Wait()
 		f.sendFromPeer(t, ack(0))
 		if time.Sleep(3 * linkTimeout); !f.reported.Load() {
@@ -133,7 +133,7 @@ func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
 }
 
 func TestPeerFrozenAfterChallengeIsReported(t *testing.T) {
-	withFrozenPeer(t, wide, withCopies(4, here, here), func(t *testing.T, f *frozenPeer) {
+	withFrozenPeer(t, wideModel, withCopies(4, localOnly, localOnly), func(t *testing.T, f *frozenPeer) {
 		f.send(otherTask, &wire.Header{Type: training.FrameSum}, make([]byte, 1<<20)) // more than the network buffers
 		if time.Sleep(3 * linkTimeout); !f.reported.Load() {
 			t.Error("the frozen server was not reported")
@@ -143,7 +143,7 @@ func TestPeerFrozenAfterChallengeIsReported(t *testing.T) {
 
 // A throttled snapshot pins its version, so it must not wait forever.
 func TestThrottledSnapshotsStopWhenPeerLeaves(t *testing.T) {
-	withFrozenPeer(t, wide, withCopies(4, here, here), func(t *testing.T, f *frozenPeer) {
+	withFrozenPeer(t, wideModel, withCopies(4, localOnly, localOnly), func(t *testing.T, f *frozenPeer) {
 		for range 2 { // The second is queued while the first is being written.
 			f.send(otherTask, &wire.Header{Type: training.FrameSlot}, make([]byte, 2*maxWaitingBytes))
 			synctest.Wait()
@@ -159,9 +159,9 @@ func TestThrottledSnapshotsStopWhenPeerLeaves(t *testing.T) {
 		if synctest.Wait(); waiting.Load() != 3 {
 			t.Fatal("snapshots do not wait for a server that reads nothing")
 		}
-		without := withCopies(5, here, here)
-		without.Servers = without.Servers[:1]
-		if err := f.assign(without); err != nil {
+		withoutPeer := withCopies(5, localOnly, localOnly)
+		withoutPeer.Servers = withoutPeer.Servers[:1]
+		if err := f.assign(withoutPeer); err != nil {
 			t.Fatal(err)
 		}
 		if synctest.Wait(); waiting.Load() > 0 {
@@ -172,18 +172,18 @@ func TestThrottledSnapshotsStopWhenPeerLeaves(t *testing.T) {
 
 // Training does not wait for a joining copy, and without a quorum no assignment removes a frozen one.
 func TestBacklogOfFrozenJoiningCopyIsBounded(t *testing.T) {
-	a := withCopies(4, here, here)
+	a := withCopies(4, localOnly, localOnly)
 	a.Copies[0].Joining = proto.Uint32(1)
-	withFrozenPeer(t, wide, a, func(t *testing.T, f *frozenPeer) {
+	withFrozenPeer(t, wideModel, a, func(t *testing.T, f *frozenPeer) {
 		synctest.Wait()
-		const most = 4 << 20
-		f.links.maxBacklogBytes = most / 2
-		for step := range uint64(most / (4 * f.gang.Load().partitions[0].length)) {
+		const limit = 4 << 20
+		f.links.maxBacklogBytes = limit / 2
+		for step := range uint64(limit / (4 * f.gang.Load().partitions[0].length)) {
 			f.handleWorkerFrame(t, 0, wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2})
 		}
 		time.Sleep(2 * lossReportDelay)
 		if report := f.lost.Load(); !strings.Contains(report.GetLost(), "behind") {
-			t.Errorf("after %d MiB of updates: got report %v, want a lost copy", most>>20, report)
+			t.Errorf("after %d MiB of updates: got report %v, want a lost copy", limit>>20, report)
 		}
 	})
 }

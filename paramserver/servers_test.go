@@ -44,7 +44,7 @@ func (s session) assign(a *weirv1.Assignment) {
 type servers struct {
 	assignment *weirv1.Assignment
 	sessions   []session
-	ended      []chan error // each receives the result of Run
+	results    []chan error // each receives the result of Run
 	kill       []func()     // each stops one server immediately
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dimensions []int // of the model's tables
@@ -78,12 +78,12 @@ func start(tb testing.TB, spec *weirv1.TaskSpec, store blob.Store, replicas, par
 		s.assignment.Servers = append(s.assignment.Servers, m)
 		session := session{orders: make(chan *weirv1.TaskOrder, 8), delivered: make(chan *weirv1.TaskReport, 8)}
 		session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}}
-		ended := make(chan error, 1)
+		result := make(chan error, 1)
 		ctx, kill := context.WithCancel(context.Background())
-		s.sessions, s.ended, s.kill = append(s.sessions, session), append(s.ended, ended), append(s.kill, kill)
+		s.sessions, s.results, s.kill = append(s.sessions, session), append(s.results, result), append(s.kill, kill)
 		dial := func(ctx context.Context, address string) (net.Conn, error) { return s.dial(ctx, address) }
 		cfg := paramserver.Config{Dial: dial, Listener: listener, Store: store, TaskID: m.GetTaskId(), Logger: slog.New(slog.DiscardHandler)}
-		go func() { ended <- paramserver.Run(ctx, cfg, session) }()
+		go func() { result <- paramserver.Run(ctx, cfg, session) }()
 	}
 	return s
 }
@@ -109,7 +109,7 @@ func (s *servers) stop(tb testing.TB) {
 			continue
 		}
 		session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{}}
-		if err := <-s.ended[i]; err != nil {
+		if err := <-s.results[i]; err != nil {
 			tb.Errorf("server %d ended with %v", i, err)
 		}
 	}
@@ -128,10 +128,10 @@ func (c connection) disconnect() {
 }
 
 // connect returns a client for worker 0.
-func (s *servers) connect(tb testing.TB, a *weirv1.Assignment, numParameters int, accuse func(taskID, reason string)) connection {
+func (s *servers) connect(tb testing.TB, a *weirv1.Assignment, numParameters int, reportSuspect func(taskID, reason string)) connection {
 	ctx, cancel := context.WithCancel(context.Background())
 	client, err := paramserver.Connect(ctx, paramserver.ClientConfig{
-		TaskID: "run/train/1/worker/0/1", NumParameters: numParameters, Dimensions: s.dimensions, Dial: s.dial, Accuse: accuse,
+		TaskID: "run/train/1/worker/0/1", NumParameters: numParameters, Dimensions: s.dimensions, Dial: s.dial, Accuse: reportSuspect,
 		Fallbacks: s.fallbacks,
 	}, a)
 	if err != nil {

@@ -55,11 +55,11 @@ func startProxy(t *testing.T, target string) string {
 		t.Fatal(err)
 	}
 	server := &http.Server{Handler: proxy, Protocols: &protocols}
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(listener) }()
+	result := make(chan error, 1)
+	go func() { result <- server.Serve(listener) }()
 	t.Cleanup(func() {
 		server.Close()
-		if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+		if err := <-result; !errors.Is(err, http.ErrServerClosed) {
 			t.Errorf("the proxy ended with %v", err)
 		}
 		transport.CloseIdleConnections()
@@ -69,7 +69,7 @@ func startProxy(t *testing.T, target string) string {
 
 func TestTrainingThroughProxyForHTTP2(t *testing.T) {
 	var p proxies
-	if proxied, all := trainRows(t, p.dial(t)), trainRows(t, dialTCP); !slices.Equal(proxied, all) {
+	if proxied, direct := trainRows(t, p.dial(t)), trainRows(t, dialTCP); !slices.Equal(proxied, direct) {
 		t.Error("rows differ with and without a proxy")
 	}
 }
@@ -264,27 +264,27 @@ func TestIdleStreamStaysAlive(t *testing.T) {
 		s.fallbacks = transport.NewFallbacks(slog.New(slog.DiscardHandler))
 		open := s.dial
 		s.dial = onlyHTTP2(open, false)
-		began := time.Now()
+		start := time.Now()
 		first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer first.disconnect()
 		if _, err := first.Newest(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > 15*time.Second {
-			t.Errorf("two servers were reached after %v", took)
+		if elapsed := time.Since(start); elapsed > 15*time.Second {
+			t.Errorf("two servers were reached after %v", elapsed)
 		}
 		s.dial = open
 		second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 		defer second.disconnect()
-		late := make(chan error, 1)
+		stepErr := make(chan error, 1)
 		time.AfterFunc(3*time.Hour, func() {
 			_, err := second.Step(0, gradient(1, 2, 1), false, make([]float32, numParameters))
-			late <- err
+			stepErr <- err
 		})
 		if _, err := first.Step(0, gradient(0, 1, 1), false, make([]float32, numParameters)); err != nil {
 			t.Error(err)
 		}
-		if err := <-late; err != nil {
+		if err := <-stepErr; err != nil {
 			t.Error(err)
 		}
 	})

@@ -36,18 +36,18 @@ func (s *host) openTableFile() (shard.File, error) {
 	}, s.cfg.Faults}, nil
 }
 
-func (f tableFile) ReadAt(b []byte, at int64) (int, error) {
-	n, err := f.File.ReadAt(b, at)
+func (f tableFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
 	if err != nil {
 		f.fail(err)
 	}
 	return n, err
 }
 
-func (f tableFile) WriteAt(b []byte, at int64) (int, error) {
+func (f tableFile) WriteAt(b []byte, offset int64) (int, error) {
 	n, err := 0, f.faults.Err(fault.RowsSpilled, fault.LatestVersion)
 	if err == nil {
-		n, err = f.File.WriteAt(b, at)
+		n, err = f.File.WriteAt(b, offset)
 		f.faults.At(fault.RowsSpilled, fault.LatestVersion)
 	}
 	if err != nil {

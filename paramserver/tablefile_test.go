@@ -17,8 +17,8 @@ func TestTableFileErrorStopsServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if left, err := os.ReadDir(s.cfg.Folder); err != nil || len(left) > 0 {
-		t.Errorf("%d files would outlive the process: %v", len(left), err)
+	if entries, err := os.ReadDir(s.cfg.Folder); err != nil || len(entries) > 0 {
+		t.Errorf("%d files would outlive the process: %v", len(entries), err)
 	}
 	if _, err := f.WriteAt([]byte("rows"), 10); err != nil {
 		t.Error(err)

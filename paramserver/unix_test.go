@@ -135,7 +135,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 		conn, err = transport.Dial(ctx, address)
 		return conn, err
 	}
-	const steps, broken = 6, 3
+	const steps, breakAt = 6, 3
 	first := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer first.disconnect()
 	vectors := first.Vectors(numParameters, numParameters) // parameters and gradient
@@ -147,7 +147,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 	s.dial = dialTCP
 	second := s.connect(t, s.assignment, numParameters, failOnSuspicion(t))
 	defer second.disconnect()
-	ended := make(chan error, 1)
+	result := make(chan error, 1)
 	go func() {
 		var err error
 		parameters := make([]float32, numParameters)
@@ -155,7 +155,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 			_, stepErr := second.Step(step, gradient(1, 2, 1), false, parameters)
 			err = errors.Join(err, stepErr)
 		}
-		ended <- err
+		result <- err
 	}()
 	s.dial = func(ctx context.Context, address string) (net.Conn, error) { return transport.Dial(ctx, address) }
 	for step := uint64(0); step < steps; step++ {
@@ -163,7 +163,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 			vectors[1][i] = float32(step)
 		}
 		c := []paramserver.Contribution{{Subtree: shard.Subtree{Lo: 0, Hi: 1}, Records: 1, Gradient: vectors[1]}}
-		if step == broken {
+		if step == breakAt {
 			conn.Close()
 		}
 		if _, err := first.Step(step, c, false, vectors[0]); err != nil {
@@ -175,7 +175,7 @@ func TestVectorsAreUsedInPlace(t *testing.T) {
 			}
 		}
 	}
-	if err := <-ended; err != nil {
+	if err := <-result; err != nil {
 		t.Error(err)
 	}
 	if first.Moves() != 1 {
@@ -316,7 +316,7 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 }
 
 func TestSharedMemoryAndTCPRowsAgree(t *testing.T) {
-	if unix, all := trainRows(t, transport.Dial), trainRows(t, dialTCP); !slices.Equal(unix, all) {
+	if unix, tcp := trainRows(t, transport.Dial), trainRows(t, dialTCP); !slices.Equal(unix, tcp) {
 		t.Error("rows differ with and without shared memory")
 	}
 }

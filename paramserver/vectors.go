@@ -28,12 +28,12 @@ func (c *Client) Vectors(lengths ...int) [][]float32 {
 	} else {
 		buffer = wire.Bytes(make([]float32, total/4)) // Fall back to private memory, which is copied.
 	}
-	made := make([][]float32, len(lengths))
+	result := make([][]float32, len(lengths))
 	for i, n := range lengths {
-		made[i] = wire.Floats(buffer[:4*n])[:n:n]
+		result[i] = wire.Floats(buffer[:4*n])[:n:n]
 		buffer = buffer[size(n):]
 	}
-	return made
+	return result
 }
 
 // SharedMemory returns the memory of the vectors, so that other local processes can map it. It returns nil if they are
@@ -47,11 +47,11 @@ func (c *Client) SharedMemory() *shm.Memory {
 
 // Moves returns how often that memory was replaced at the same addresses. Other processes must remap it after each
 // move.
-func (c *Client) Moves() int { return c.moves }
+func (c *Client) Moves() int { return c.numRemaps }
 
-// move abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory with
+// remap abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory with
 // the same contents at the same addresses.
-func (c *Client) move() error {
+func (c *Client) remap() error {
 	for _, p := range c.peers {
 		if p.memory != nil {
 			p.disconnect()
@@ -61,7 +61,7 @@ func (c *Client) move() error {
 	if c.vectors == nil {
 		return nil
 	}
-	c.moves++
+	c.numRemaps++
 	return c.vectors.memory.Renew()
 }
 

@@ -68,7 +68,7 @@ func (g *Graph) embed(e *embedded, records int, values, mask []float32) {
 	}
 	e.values = g.input(e.Name, floatTensor(values, shape))
 	if e.gradient != nil {
-		e.values.back = func(gradient []float32) { copy(e.gradient, gradient) }
+		e.values.backprop = func(gradient []float32) { copy(e.gradient, gradient) }
 		g.values = append(g.values, e.values)
 	}
 	if e.Length > 0 {
@@ -106,9 +106,9 @@ func loss(outputs *Value, labels []int32, targets []float32) (sum float64, gradi
 	return sum, gradient
 }
 
-// checkOutputs panics unless out has shape [records, wanted].
-func checkOutputs(out *Value, records, wanted int) {
-	if shape := out.tensor.Shape(); !slices.Equal(shape, []int{records, wanted}) {
-		panic(Mistake(fmt.Sprintf("the model returned shape %v for %d records, expected %d values per record", shape, records, wanted)))
+// checkOutputs panics unless out has shape [records, wantOutputs].
+func checkOutputs(out *Value, records, wantOutputs int) {
+	if shape := out.tensor.Shape(); !slices.Equal(shape, []int{records, wantOutputs}) {
+		panic(Mistake(fmt.Sprintf("the model returned shape %v for %d records, expected %d values per record", shape, records, wantOutputs)))
 	}
 }

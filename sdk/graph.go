@@ -31,8 +31,8 @@ type Value struct {
 	graph  *Graph
 	tensor tensor.Tensor
 	name   string // name in the ONNX graph
-	// back propagates the value's gradient to its inputs. It is nil if the value needs no gradient.
-	back     func(gradient []float32)
+	// backprop propagates the value's gradient to its inputs. It is nil if the value needs no gradient.
+	backprop func(gradient []float32)
 	gradient []float32
 }
 
@@ -85,7 +85,7 @@ func apply(operator string, attributes []*onnxpb.AttributeProto, inputs ...tenso
 // accumulate adds part to the value's gradient. It may retain part.
 func (v *Value) accumulate(part []float32) {
 	switch {
-	case v.back == nil:
+	case v.backprop == nil:
 	case v.gradient == nil:
 		v.gradient = part
 	default: // Do not add in place: other values may share these slices.
@@ -98,22 +98,22 @@ func (v *Value) accumulate(part []float32) {
 }
 
 // needsGradient reports whether v depends on anything trainable.
-func (v *Value) needsGradient() bool { return v.back != nil }
+func (v *Value) needsGradient() bool { return v.backprop != nil }
 
 // backward backpropagates the gradient of output to all parameters.
 func (g *Graph) backward(output *Value, gradient []float32) {
 	output.accumulate(gradient)
 	for _, v := range slices.Backward(g.values) {
 		if v.gradient != nil {
-			v.back(v.gradient)
+			v.backprop(v.gradient)
 		}
 	}
 }
 
 // withBackward sets v's backward function if any input in from needs a gradient, and returns v.
-func (v *Value) withBackward(back func(gradient []float32), from ...*Value) *Value {
+func (v *Value) withBackward(backprop func(gradient []float32), from ...*Value) *Value {
 	if slices.ContainsFunc(from, (*Value).needsGradient) {
-		v.back = back
+		v.backprop = backprop
 	}
 	return v
 }

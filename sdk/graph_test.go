@@ -78,13 +78,13 @@ func TestGradients(t *testing.T) {
 			value(gradient)
 			const step = 1e-2
 			for i := range flat {
-				before := flat[i]
-				flat[i] = before + step
-				above := value(nil)
-				flat[i] = before - step
-				below := value(nil)
-				flat[i] = before
-				want := (above - below) / (2 * step)
+				original := flat[i]
+				flat[i] = original + step
+				plus := value(nil)
+				flat[i] = original - step
+				minus := value(nil)
+				flat[i] = original
+				want := (plus - minus) / (2 * step)
 				if math.Abs(want-float64(gradient[i])) > 0.01*max(1, math.Abs(want)) {
 					t.Errorf("parameter %d: got gradient %g, want %g by finite differences", i, gradient[i], want)
 				}

@@ -183,20 +183,20 @@ func recoverError(err *error) {
 // userFrames formats the frames of a stack trace that are outside this package and the Go runtime, innermost last as in
 // a Python traceback.
 func userFrames(stack string) string {
-	_, here, _, _ := runtime.Caller(0)
+	_, thisFile, _, _ := runtime.Caller(0)
 	lines := strings.Split(strings.TrimSpace(stack), "\n")
-	var own []string
+	var frames []string
 	for i := 1; i+1 < len(lines); i += 2 { // Each frame has two lines: function and location.
 		function, location := lines[i], strings.TrimSpace(lines[i+1])
-		ours := path.Dir(location) == path.Dir(here) && !strings.Contains(location, "_test.go:")
-		if ours || strings.HasPrefix(function, "runtime") || strings.HasPrefix(function, "panic(") || strings.HasPrefix(function, "main.main(") {
+		isSDK := path.Dir(location) == path.Dir(thisFile) && !strings.Contains(location, "_test.go:")
+		if isSDK || strings.HasPrefix(function, "runtime") || strings.HasPrefix(function, "panic(") || strings.HasPrefix(function, "main.main(") {
 			continue
 		}
 		if end := strings.LastIndexByte(function, '('); end > 0 {
 			function = function[:end]
 		}
 		location, _, _ = strings.Cut(location, " +0x")
-		own = append([]string{fmt.Sprintf("  %s, in %s", location, path.Base(function))}, own...)
+		frames = append([]string{fmt.Sprintf("  %s, in %s", location, path.Base(function))}, frames...)
 	}
-	return strings.Join(own, "\n")
+	return strings.Join(frames, "\n")
 }

@@ -92,19 +92,19 @@ func batch() program.Batch {
 	}
 }
 
-func near(a, b float64) bool { return math.Abs(a-b) <= 1e-5*max(1, math.Abs(a)) }
+func approxEqual(a, b float64) bool { return math.Abs(a-b) <= 1e-5*max(1, math.Abs(a)) }
 
 // An SDK model has the same loss and gradient as the equivalent built-in layers.
 func TestModelMatchesBuiltInLayers(t *testing.T) {
 	p := start(t, "layers", `{"units": 6}`)
 	d := describe(t, p)
-	own := schema
-	own.Categories = nil
-	same, err := model.New(model.Spec{Layers: []model.Layer{{Type: "dense", Units: 6, Activation: "relu"}}}, own)
+	builtinSchema := schema
+	builtinSchema.Categories = nil
+	builtin, err := model.New(model.Spec{Layers: []model.Layer{{Type: "dense", Units: 6, Activation: "relu"}}}, builtinSchema)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(d.Start) != same.NumParameters() || !d.Layout.Repeatable {
+	if len(d.Start) != builtin.NumParameters() || !d.Layout.Repeatable {
 		t.Fatalf("described %+v, with %d values", d.Layout, len(d.Start))
 	}
 	b, gradient, want := batch(), make([]float32, len(d.Start)), make([]float32, len(d.Start))
@@ -112,11 +112,11 @@ func TestModelMatchesBuiltInLayers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if expected := same.Gradient(model.NewWorkspace(), d.Start, model.Batch{Rows: b.Rows, Features: b.Features, Labels: b.Labels}, want); !near(loss, expected) {
+	if expected := builtin.Gradient(model.NewWorkspace(), d.Start, model.Batch{Rows: b.Rows, Features: b.Features, Labels: b.Labels}, want); !approxEqual(loss, expected) {
 		t.Errorf("loss %g, want %g", loss, expected)
 	}
 	for i := range want {
-		if !near(float64(gradient[i]), float64(want[i])) {
+		if !approxEqual(float64(gradient[i]), float64(want[i])) {
 			t.Errorf("gradient %d is %g, want %g", i, gradient[i], want[i])
 		}
 	}

@@ -32,30 +32,30 @@ func (n *network) name() string {
 // node adds a node with one output and returns the output's name.
 func (n *network) node(operator string, attributes []*onnxpb.AttributeProto, inputs []*Value) string {
 	name := n.name()
-	written := &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Output: []string{name}}
+	nodeProto := &onnxpb.NodeProto{OpType: operator, Attribute: attributes, Output: []string{name}}
 	for _, input := range inputs {
-		written.Input = append(written.Input, input.name)
+		nodeProto.Input = append(nodeProto.Input, input.name)
 	}
-	n.graph.Node = append(n.graph.Node, written)
+	n.graph.Node = append(n.graph.Node, nodeProto)
 	return name
 }
 
 // constant adds an initializer and returns its name.
 func (n *network) constant(t tensor.Tensor) string {
-	written := &onnxpb.TensorProto{Name: n.name()}
+	tensorProto := &onnxpb.TensorProto{Name: n.name()}
 	for _, d := range t.Shape() {
-		written.Dims = append(written.Dims, int64(d))
+		tensorProto.Dims = append(tensorProto.Dims, int64(d))
 	}
 	if ints, ok := t.Data().([]int64); ok {
-		written.DataType, written.Int64Data = int32(onnxpb.TensorProto_INT64), ints
+		tensorProto.DataType, tensorProto.Int64Data = int32(onnxpb.TensorProto_INT64), ints
 	} else {
-		written.DataType = int32(onnxpb.TensorProto_FLOAT)
+		tensorProto.DataType = int32(onnxpb.TensorProto_FLOAT)
 		for _, x := range floats(t) {
-			written.RawData = binary.LittleEndian.AppendUint32(written.RawData, math.Float32bits(x))
+			tensorProto.RawData = binary.LittleEndian.AppendUint32(tensorProto.RawData, math.Float32bits(x))
 		}
 	}
-	n.graph.Initializer = append(n.graph.Initializer, written)
-	return written.Name
+	n.graph.Initializer = append(n.graph.Initializer, tensorProto)
+	return tensorProto.Name
 }
 
 // input adds a per-record graph input.
@@ -72,16 +72,16 @@ func (n *network) add(input *onnxpb.ValueInfoProto) {
 
 // valueInfo describes a graph input or output. If batched is set, the first dimension is dynamic.
 func valueInfo(name string, batched bool, shape []int) *onnxpb.ValueInfoProto {
-	described := new(onnxpb.TensorShapeProto)
+	shapeProto := new(onnxpb.TensorShapeProto)
 	for i, d := range shape {
 		dimension := &onnxpb.TensorShapeProto_Dimension{Value: &onnxpb.TensorShapeProto_Dimension_DimValue{DimValue: int64(d)}}
 		if i == 0 && batched {
 			dimension.Value = &onnxpb.TensorShapeProto_Dimension_DimParam{DimParam: "records"}
 		}
-		described.Dim = append(described.Dim, dimension)
+		shapeProto.Dim = append(shapeProto.Dim, dimension)
 	}
 	return &onnxpb.ValueInfoProto{Name: name, Type: &onnxpb.TypeProto{Value: &onnxpb.TypeProto_TensorType{TensorType: &onnxpb.TypeProto_Tensor{
-		ElemType: int32(onnxpb.TensorProto_FLOAT), Shape: described,
+		ElemType: int32(onnxpb.TensorProto_FLOAT), Shape: shapeProto,
 	}}}}
 }
 

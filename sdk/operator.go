@@ -45,8 +45,8 @@ func fieldName(f reflect.StructField) string {
 	var name strings.Builder
 	letters := []rune(f.Name)
 	for i, r := range letters {
-		begins := i > 0 && unicode.IsUpper(r) && (unicode.IsLower(letters[i-1]) || i+1 < len(letters) && unicode.IsLower(letters[i+1]))
-		if begins {
+		startsWord := i > 0 && unicode.IsUpper(r) && (unicode.IsLower(letters[i-1]) || i+1 < len(letters) && unicode.IsLower(letters[i+1]))
+		if startsWord {
 			name.WriteByte('_')
 		}
 		name.WriteRune(unicode.ToLower(r))

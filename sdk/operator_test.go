@@ -46,11 +46,11 @@ func TestOperator(t *testing.T) {
 	if content, err := os.ReadFile("outputs.json"); err != nil || string(content) != `{"records":2}` {
 		t.Errorf("outputs %s, %v", content, err)
 	}
-	made, err := ReadTable("table.parquet")
+	table, err := ReadTable("table.parquet")
 	if err != nil {
 		t.Fatal(err)
 	}
-	shares, err := made.Numbers("age", "share")
+	shares, err := table.Numbers("age", "share")
 	if err != nil || !slices.Equal(shares.Data().([]float64), []float64{31, 0.25, 7, 0.25}) {
 		t.Errorf("the table has %v, %v", shares, err)
 	}

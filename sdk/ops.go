@@ -77,11 +77,11 @@ func (v *Value) Div(w *Value) *Value {
 	})
 }
 
-// binaryOp applies an elementwise binary operator. back returns both input gradients in the shape of the result.
-func (v *Value) binaryOp(operator string, w *Value, back func(gradient tensor.Tensor) (tensor.Tensor, tensor.Tensor)) *Value {
+// binaryOp applies an elementwise binary operator. backprop returns both input gradients in the shape of the result.
+func (v *Value) binaryOp(operator string, w *Value, backprop func(gradient tensor.Tensor) (tensor.Tensor, tensor.Tensor)) *Value {
 	out := v.graph.compute(operator, nil, v, w)
 	return out.withBackward(func(gradient []float32) {
-		first, second := back(floatTensor(gradient, out.tensor.Shape()))
+		first, second := backprop(floatTensor(gradient, out.tensor.Shape()))
 		if v.needsGradient() {
 			v.accumulate(floats(sumToShape(first, v.tensor.Shape())))
 		}
@@ -119,11 +119,11 @@ func (v *Value) Sqrt() *Value {
 }
 
 // unaryOp applies an elementwise operator whose derivative can be computed from its output.
-func (v *Value) unaryOp(operator string, back func(to, gradient, out []float32)) *Value {
+func (v *Value) unaryOp(operator string, backprop func(to, gradient, out []float32)) *Value {
 	out := v.graph.compute(operator, nil, v)
 	return out.withBackward(func(gradient []float32) {
 		part := make([]float32, len(gradient))
-		back(part, gradient, out.floats())
+		backprop(part, gradient, out.floats())
 		v.accumulate(part)
 	}, v)
 }
@@ -149,8 +149,8 @@ func (v *Value) Softmax() *Value {
 		for i := 0; i < len(y); i += width {
 			row, g := y[i:i+width], gradient[i:i+width]
 			mean := kernel.Dot(row, g)
-			for j, share := range row {
-				part[i+j] = share * (g[j] - mean)
+			for j, prob := range row {
+				part[i+j] = prob * (g[j] - mean)
 			}
 		}
 		v.accumulate(part)
@@ -186,17 +186,17 @@ func (v *Value) Reshape(shape ...int) *Value {
 
 // Transpose permutes the dimensions of each record. Dimension 0 is the first after the batch dimension.
 func (v *Value) Transpose(order ...int) *Value {
-	forward, back := []int64{0}, make([]int64, len(order)+1)
+	perm, inversePerm := []int64{0}, make([]int64, len(order)+1)
 	for i, d := range order {
 		if d < 0 || d >= len(order) {
 			panic(Mistake(fmt.Sprintf("%v is not a permutation of %d dimensions", order, len(order))))
 		}
-		forward = append(forward, int64(d+1))
-		back[d+1] = int64(i + 1)
+		perm = append(perm, int64(d+1))
+		inversePerm[d+1] = int64(i + 1)
 	}
-	out := v.graph.compute("Transpose", intsAttribute("perm", forward...), v)
+	out := v.graph.compute("Transpose", intsAttribute("perm", perm...), v)
 	return out.withBackward(func(gradient []float32) {
-		v.accumulate(floats(apply("Transpose", intsAttribute("perm", back...), floatTensor(gradient, out.tensor.Shape()))))
+		v.accumulate(floats(apply("Transpose", intsAttribute("perm", inversePerm...), floatTensor(gradient, out.tensor.Shape()))))
 	}, v)
 }
 
@@ -205,36 +205,36 @@ func Concat(first *Value, others ...*Value) *Value {
 	all := append([]*Value{first}, others...)
 	out := first.graph.compute("Concat", intAttribute("axis", -1), all...)
 	return out.withBackward(func(gradient []float32) {
-		width, at := out.tensor.Shape()[out.tensor.Dims()-1], 0
+		width, offset := out.tensor.Shape()[out.tensor.Dims()-1], 0
 		for _, v := range all {
-			own := v.tensor.Shape()[v.tensor.Dims()-1]
+			partWidth := v.tensor.Shape()[v.tensor.Dims()-1]
 			if v.needsGradient() {
 				part := make([]float32, 0, v.tensor.Size())
-				for i := at; i < len(gradient); i += width {
-					part = append(part, gradient[i:i+own]...)
+				for i := offset; i < len(gradient); i += width {
+					part = append(part, gradient[i:i+partWidth]...)
 				}
 				v.accumulate(part)
 			}
-			at += own
+			offset += partWidth
 		}
 	}, all...)
 }
 
 // sumToShape reverses broadcasting by summing t over the dimensions that were expanded from shape.
 func sumToShape(t tensor.Tensor, shape []int) tensor.Tensor {
-	before := t.Shape()
-	if slices.Equal(before, shape) {
+	inShape := t.Shape()
+	if slices.Equal(inShape, shape) {
 		return t
 	}
-	lead := len(before) - len(shape)
-	if slices.Equal(before[lead:], shape) { // fast path for a bias
+	extraDims := len(inShape) - len(shape)
+	if slices.Equal(inShape[extraDims:], shape) { // fast path for a bias
 		sum := make([]float32, size(shape))
 		kernel.SumRows(sum, floats(t), t.Size()/max(len(sum), 1), len(sum))
 		return floatTensor(sum, shape)
 	}
 	var repeated []int
-	for i, n := range before {
-		if i < lead || shape[i-lead] == 1 && n > 1 {
+	for i, n := range inShape {
+		if i < extraDims || shape[i-extraDims] == 1 && n > 1 {
 			repeated = append(repeated, i)
 		}
 	}
@@ -261,11 +261,11 @@ func floatTensor(list []float32, shape []int) tensor.Tensor {
 func (g *Graph) intConstant(list ...int) *Value { return g.Constant(intTensor(list...)) }
 
 func intTensor(list ...int) tensor.Tensor {
-	wide := make([]int64, len(list))
+	values := make([]int64, len(list))
 	for i, x := range list {
-		wide[i] = int64(x)
+		values[i] = int64(x)
 	}
-	return tensor.New(tensor.WithShape(len(list)), tensor.WithBacking(wide))
+	return tensor.New(tensor.WithShape(len(list)), tensor.WithBacking(values))
 }
 
 func intAttribute(name string, value int) []*onnxpb.AttributeProto {

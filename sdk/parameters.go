@@ -87,7 +87,7 @@ func (g *Graph) Parameter(name string, shape ...int) *Value {
 		from, end := p.layout.tensors[i].offset, p.layout.tensors[i].offset+size(shape)
 		v.tensor = floatTensor(p.flat[from:end:end], shape)
 		if p.gradient != nil {
-			v.back = func(gradient []float32) { copy(p.gradient[from:end], gradient) }
+			v.backprop = func(gradient []float32) { copy(p.gradient[from:end], gradient) }
 		}
 	}
 	p.values[name] = v

@@ -50,7 +50,7 @@ func serve(build func(arguments json.RawMessage) (function, error)) error {
 	if _, err := responses.Stat(); err != nil {
 		return errors.New("a model can only be run by a training worker; reference it in a workflow (run this program without arguments for an example)")
 	}
-	s := &session{build: build, own: memory{file: file}}
+	s := &session{build: build, private: memory{file: file}}
 	lines := bufio.NewReader(requests)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -75,9 +75,9 @@ func serve(build func(arguments json.RawMessage) (function, error)) error {
 
 // session is the state of the connection to a worker.
 type session struct {
-	build       func(arguments json.RawMessage) (function, error)
-	model       *tracedModel
-	own, shared memory
+	build           func(arguments json.RawMessage) (function, error)
+	model           *tracedModel
+	private, shared memory
 }
 
 func (s *session) handle(line []byte) (any, error) {
@@ -102,7 +102,7 @@ func (s *session) handle(line []byte) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		buf, err := s.own.slice(0, len(content))
+		buf, err := s.private.slice(0, len(content))
 		copy(buf, content)
 		return struct {
 			Bytes int `json:"bytes"`
@@ -121,7 +121,7 @@ func (s *session) describe(r *request) (any, error) {
 		return nil, err
 	}
 	s.model = t
-	start, err := s.own.slice(0, 4*t.layout.size)
+	start, err := s.private.slice(0, 4*t.layout.size)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (s *session) bytesAt(p plugin.Region) ([]byte, error) {
 	if p.Shared {
 		return s.shared.slice(int(p.Offset), int(p.Bytes))
 	}
-	return s.own.slice(int(p.Offset), int(p.Bytes))
+	return s.private.slice(int(p.Offset), int(p.Bytes))
 }
 
 func (s *session) floats(p plugin.Region) ([]float32, error) {

@@ -148,19 +148,19 @@ func (t *Table) SetNumbers(column string, values []float64) error {
 	return t.SetTexts(column, strs)
 }
 
-// Keep returns a new table with the records for which wanted returns true.
-func (t *Table) Keep(wanted func(record int) bool) *Table {
-	kept := &Table{names: slices.Clone(t.names), columns: make([][]string, len(t.names))}
+// Keep returns a new table with the records for which predicate returns true.
+func (t *Table) Keep(predicate func(record int) bool) *Table {
+	result := &Table{names: slices.Clone(t.names), columns: make([][]string, len(t.names))}
 	for r := range t.records {
-		if !wanted(r) {
+		if !predicate(r) {
 			continue
 		}
-		kept.records++
+		result.records++
 		for i, column := range t.columns {
-			kept.columns[i] = append(kept.columns[i], column[r])
+			result.columns[i] = append(result.columns[i], column[r])
 		}
 	}
-	return kept
+	return result
 }
 
 // Write writes the table to a file. The extension selects the format: .csv, .tsv, .jsonl or .parquet, optionally

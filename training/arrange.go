@@ -28,17 +28,17 @@ func DesiredCopies(setting int, servers []Server) int {
 	return 1
 }
 
-// Arrange returns the next copy lists of all partitions: one step from now toward the wanted number of copies, on
-// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals now when
-// placement has converged. Fences are copied from now, even for lists that changed.
+// Arrange returns the next copy lists of all partitions: one step from current toward numCopies copies, on
+// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals current when
+// placement has converged. Fences are copied from current, even for lists that changed.
 //
 // If any partition has no listed copy left, the state of the others is unusable too. All partitions then start over,
 // with all their copies listed immediately.
-func Arrange(now []Copies, servers []Server, wanted int) []Copies {
+func Arrange(current []Copies, servers []Server, numCopies int) []Copies {
 	if len(servers) == 0 {
-		return slices.Repeat([]Copies{{}}, len(now))
+		return slices.Repeat([]Copies{{}}, len(current))
 	}
-	a := newArrangement(now, servers, wanted)
+	a := newArrangement(current, servers, numCopies)
 	if slices.ContainsFunc(a.partitions, func(p placement) bool { return len(p.listed) == 0 }) {
 		a.placeInitial()
 	} else {
@@ -47,7 +47,7 @@ func Arrange(now []Copies, servers []Server, wanted int) []Copies {
 		a.balanceCopies()
 	}
 	a.balancePrimaries()
-	next := slices.Clone(now)
+	next := slices.Clone(current)
 	for i, p := range a.partitions {
 		next[i].Listed, next[i].Joining = make([]string, len(p.listed)), ""
 		for k, s := range p.listed {
@@ -88,7 +88,7 @@ func (c *Copies) Same(other *Copies) bool {
 // arrangement is the working state of Arrange. It identifies servers by index.
 type arrangement struct {
 	servers    []Server
-	wanted     int
+	numCopies  int
 	partitions []placement
 	// Per server, load counts the copies it has or will have, and primaries the partitions it leads.
 	load, primaries []int
@@ -102,7 +102,7 @@ type placement struct {
 
 const none = -1
 
-func newArrangement(now []Copies, servers []Server, wanted int) *arrangement {
+func newArrangement(now []Copies, servers []Server, numCopies int) *arrangement {
 	a := &arrangement{servers: slices.Clone(servers), load: make([]int, len(servers)), primaries: make([]int, len(servers))}
 	index := make(map[string]int, len(servers))
 	staying := 0
@@ -118,7 +118,7 @@ func newArrangement(now []Copies, servers []Server, wanted int) *arrangement {
 			a.servers[i].Leaving = false
 		}
 	}
-	a.wanted = max(min(wanted, staying), 1)
+	a.numCopies = max(min(numCopies, staying), 1)
 	for _, copies := range now {
 		p := placement{joining: none}
 		for _, task := range copies.Listed {
@@ -151,7 +151,7 @@ func (a *arrangement) placeInitial() {
 		a.partitions[i] = placement{listed: []int{s}, joining: none}
 		a.load[s]++
 	}
-	for range a.wanted - 1 {
+	for range a.numCopies - 1 {
 		for i := range a.partitions {
 			p := &a.partitions[i]
 			if s := a.candidate(p.listed, p.listed[0]); s != none {
@@ -195,14 +195,14 @@ func (a *arrangement) colocated(s int, among []int) (n int) {
 func (a *arrangement) removeSurplus() {
 	for i := range a.partitions {
 		p := &a.partitions[i]
-		for p.joining == none && len(p.listed) > a.wanted {
+		for p.joining == none && len(p.listed) > a.numCopies {
 			worst := a.firstToRemove(p.listed)
 			p.listed = slices.DeleteFunc(p.listed, func(s int) bool { return s == worst })
 			a.load[worst]--
 		}
 	}
 	for _, p := range a.partitions {
-		if p.joining != none && len(p.listed) >= a.wanted {
+		if p.joining != none && len(p.listed) >= a.numCopies {
 			a.load[a.firstToRemove(append(slices.Clone(p.listed), p.joining))]--
 		}
 	}
@@ -243,9 +243,9 @@ func (a *arrangement) addMissing() {
 		if s == none {
 			continue
 		}
-		lacking := a.numStaying(p.listed) < a.wanted
-		crowded := slices.ContainsFunc(p.listed, func(t int) bool { return a.colocated(t, p.listed) > 0 }) && a.colocated(s, p.listed) == 0
-		if lacking || crowded {
+		underReplicated := a.numStaying(p.listed) < a.numCopies
+		colocated := slices.ContainsFunc(p.listed, func(t int) bool { return a.colocated(t, p.listed) > 0 }) && a.colocated(s, p.listed) == 0
+		if underReplicated || colocated {
 			p.joining = s
 			a.load[s]++
 		}
@@ -255,19 +255,19 @@ func (a *arrangement) addMissing() {
 // balanceCopies moves copies from more loaded to less loaded servers, starting with the most loaded. The old copy is
 // removed only after the new one is listed.
 func (a *arrangement) balanceCopies() {
-	for most := slices.Max(a.load); most >= slices.Min(a.load)+2; most-- {
+	for maxLoad := slices.Max(a.load); maxLoad >= slices.Min(a.load)+2; maxLoad-- {
 		for i := range a.partitions {
-			if p := &a.partitions[i]; p.joining == none && len(p.listed) == a.wanted {
-				a.move(p, most)
+			if p := &a.partitions[i]; p.joining == none && len(p.listed) == a.numCopies {
+				a.move(p, maxLoad)
 			}
 		}
 	}
 }
 
-// move starts a join that will replace a copy on a server with a load of at least most.
-func (a *arrangement) move(p *placement, most int) {
+// move starts a join that will replace a copy on a server with a load of at least minLoad.
+func (a *arrangement) move(p *placement, minLoad int) {
 	from := slices.MaxFunc(p.listed, func(s, t int) int { return cmp.Compare(a.load[s], a.load[t]) })
-	if a.load[from] < most {
+	if a.load[from] < minLoad {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(p.listed), func(s int) bool { return s == from })
@@ -292,16 +292,16 @@ func (a *arrangement) balancePrimaries() {
 		a.primaries[p.listed[0]]++
 	}
 	for _, p := range a.partitions {
-		first := p.listed[0]
+		primary := p.listed[0]
 		best := 0
 		for k, s := range p.listed {
 			if !a.servers[s].Leaving && a.primaries[s] < a.primaries[p.listed[best]] {
 				best = k
 			}
 		}
-		if s := p.listed[best]; a.primaries[first]-a.primaries[s] >= 2 {
-			p.listed[0], p.listed[best] = s, first
-			a.primaries[first]--
+		if s := p.listed[best]; a.primaries[primary]-a.primaries[s] >= 2 {
+			p.listed[0], p.listed[best] = s, primary
+			a.primaries[primary]--
 			a.primaries[s]++
 		}
 	}

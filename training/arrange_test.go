@@ -12,10 +12,10 @@ import (
 // gangHistory applies random server changes to a placement, as the state machine would.
 type gangHistory struct {
 	*rand.Rand
-	servers []Server
-	copies  []Copies
-	wanted  int
-	last    int
+	servers   []Server
+	copies    []Copies
+	numCopies int
+	last      int
 }
 
 func (g *gangHistory) add(node string) {
@@ -56,7 +56,7 @@ func (g *gangHistory) staying() []Server {
 func (g *gangHistory) advance(t *testing.T) (changed bool) {
 	t.Helper()
 	before := g.copies
-	g.copies = Arrange(before, g.servers, g.wanted)
+	g.copies = Arrange(before, g.servers, g.numCopies)
 	empty := slices.ContainsFunc(before, func(c Copies) bool {
 		return !slices.ContainsFunc(c.Listed, func(task string) bool { return g.server(task) != nil })
 	})
@@ -76,8 +76,8 @@ func (g *gangHistory) advance(t *testing.T) (changed bool) {
 			continue
 		}
 		survivors := slices.DeleteFunc(slices.Clone(old.Listed), func(task string) bool { return g.server(task) == nil })
-		if len(now.Listed) < min(len(survivors), g.wanted, len(g.staying())) {
-			t.Fatalf("partition %d had %v and has %v, with %d wanted", i, survivors, now.Listed, g.wanted)
+		if len(now.Listed) < min(len(survivors), g.numCopies, len(g.staying())) {
+			t.Fatalf("partition %d had %v and has %v, with %d wanted", i, survivors, now.Listed, g.numCopies)
 		}
 		for _, task := range now.Listed {
 			if !slices.Contains(old.Listed, task) {
@@ -93,7 +93,7 @@ func (g *gangHistory) settle(t *testing.T) (changes int) {
 	t.Helper()
 	for g.advance(t) || g.completeJoin() {
 		if changes++; changes > 20*len(g.copies)+20 {
-			t.Fatalf("placement does not converge: %+v on %+v, want %d copies", g.copies, g.servers, g.wanted)
+			t.Fatalf("placement does not converge: %+v on %+v, want %d copies", g.copies, g.servers, g.numCopies)
 		}
 	}
 	return changes
@@ -109,31 +109,31 @@ func (g *gangHistory) checkConverged(t *testing.T) {
 		nodes[s.Node] = true
 	}
 	for i, c := range g.copies {
-		if want := max(min(g.wanted, len(staying)), 1); len(c.Listed) != want {
+		if want := max(min(g.numCopies, len(staying)), 1); len(c.Listed) != want {
 			t.Fatalf("partition %d converged to %v, want %d copies on %+v", i, c.Listed, want, g.servers)
 		}
-		on := make(map[string]bool)
+		usedNodes := make(map[string]bool)
 		for _, task := range c.Listed {
 			s := g.server(task)
-			if on[s.Node] = true; s.Leaving && len(staying) < len(g.servers) {
+			if usedNodes[s.Node] = true; s.Leaving && len(staying) < len(g.servers) {
 				t.Fatalf("partition %d remains on leaving server %+v", i, *s)
 			}
 			load[task]++
 		}
 		leads[c.Listed[0]]++
-		if len(on) < min(len(nodes), len(c.Listed)) {
-			t.Fatalf("partition %d has all copies on %v, of nodes %v", i, on, nodes)
+		if len(usedNodes) < min(len(nodes), len(c.Listed)) {
+			t.Fatalf("partition %d has all copies on %v, of nodes %v", i, usedNodes, nodes)
 		}
 	}
 	if len(nodes) < len(staying) {
 		return // With shared nodes, some servers may need more copies than others.
 	}
-	most, least, mostLeads, leastLeads := 0, len(g.copies), 0, len(g.copies)
+	maxLoad, minLoad, maxLeads, minLeads := 0, len(g.copies), 0, len(g.copies)
 	for _, s := range staying {
-		most, least = max(most, load[s.Task]), min(least, load[s.Task])
-		mostLeads, leastLeads = max(mostLeads, leads[s.Task]), min(leastLeads, leads[s.Task])
+		maxLoad, minLoad = max(maxLoad, load[s.Task]), min(minLoad, load[s.Task])
+		maxLeads, minLeads = max(maxLeads, leads[s.Task]), min(minLeads, leads[s.Task])
 	}
-	if most-least > 1 || mostLeads-leastLeads > 2 {
+	if maxLoad-minLoad > 1 || maxLeads-minLeads > 2 {
 		t.Fatalf("copies %v and primaries %v are not spread evenly over %+v", load, leads, staying)
 	}
 }
@@ -144,7 +144,7 @@ func TestArrangeConvergesUnderRandomChanges(t *testing.T) {
 		seeds = 3000
 	}
 	for seed := range seeds {
-		g := &gangHistory{Rand: rand.New(rand.NewPCG(seed, 1)), wanted: 1}
+		g := &gangHistory{Rand: rand.New(rand.NewPCG(seed, 1)), numCopies: 1}
 		g.copies = make([]Copies, 1+g.IntN(12))
 		numNodes := 1 + g.IntN(6)
 		node := func() string { return fmt.Sprint("node-", g.IntN(numNodes)) }
@@ -158,13 +158,13 @@ func TestArrangeConvergesUnderRandomChanges(t *testing.T) {
 					}
 				case 2:
 					if len(g.servers) > 1 {
-						at := g.IntN(len(g.servers))
-						g.servers = slices.Delete(slices.Clone(g.servers), at, at+1)
+						index := g.IntN(len(g.servers))
+						g.servers = slices.Delete(slices.Clone(g.servers), index, index+1)
 					}
 				case 3:
 					g.servers[g.IntN(len(g.servers))].Leaving = true
 				case 4:
-					g.wanted = 1 + g.IntN(3)
+					g.numCopies = 1 + g.IntN(3)
 				case 5:
 					g.settle(t)
 					g.checkConverged(t)
@@ -180,7 +180,7 @@ func TestArrangeConvergesUnderRandomChanges(t *testing.T) {
 }
 
 func TestScaleUpMovesMinimalCopies(t *testing.T) {
-	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 16), wanted: 1}
+	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 16), numCopies: 1}
 	g.add("a")
 	g.add("b")
 	g.settle(t)
@@ -204,7 +204,7 @@ func TestScaleUpMovesMinimalCopies(t *testing.T) {
 }
 
 func TestFailoverSpreadsPrimariesEvenly(t *testing.T) {
-	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 12), wanted: 2}
+	g := &gangHistory{Rand: rand.New(rand.NewPCG(1, 1)), copies: make([]Copies, 12), numCopies: 2}
 	for _, node := range []string{"a", "b", "c", "d"} {
 		g.add(node)
 	}
@@ -230,13 +230,13 @@ func TestFullServerGetsNoNewCopies(t *testing.T) {
 }
 
 func TestDefaultIsTwoCopiesAcrossNodes(t *testing.T) {
-	one := []Server{{Task: "a", Node: "1"}, {Task: "b", Node: "1"}}
-	two := append(slices.Clone(one), Server{Task: "c", Node: "2"})
+	oneNode := []Server{{Task: "a", Node: "1"}, {Task: "b", Node: "1"}}
+	twoNodes := append(slices.Clone(oneNode), Server{Task: "c", Node: "2"})
 	for _, c := range []struct {
 		setting int
 		servers []Server
 		want    int
-	}{{0, one, 1}, {0, two, 2}, {0, nil, 1}, {1, two, 1}, {2, one, 2}, {3, one, 2}, {3, two, 3}} {
+	}{{0, oneNode, 1}, {0, twoNodes, 2}, {0, nil, 1}, {1, twoNodes, 1}, {2, oneNode, 2}, {3, oneNode, 2}, {3, twoNodes, 3}} {
 		if got := DesiredCopies(c.setting, c.servers); got != c.want {
 			t.Errorf("copies: %d on %d servers means %d, want %d", c.setting, len(c.servers), got, c.want)
 		}

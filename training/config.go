@@ -157,8 +157,8 @@ func (c *Config) VersionsOf(fraction uint32) uint64 {
 	if fraction == 0 {
 		return all
 	}
-	every := max(c.ScoreEvery(), 1) * uint64(fraction)
-	return min((all+every-1)/every*max(c.ScoreEvery(), 1), all)
+	interval := max(c.ScoreEvery(), 1) * uint64(fraction)
+	return min((all+interval-1)/interval*max(c.ScoreEvery(), 1), all)
 }
 
 // PointEvery returns the number of versions between recorded loss values: 1, 2, 5, 10 and so on.

@@ -44,8 +44,8 @@ func (c *Copies) Primary() string {
 }
 
 // Moved reports whether the primary has changed since an earlier copy list, even if it has changed back.
-func (c *Copies) Moved(since *Copies) bool {
-	return c.Primary() != since.Primary() || c.Promoted != since.Promoted && !planted.Is(planted.MissesMoves)
+func (c *Copies) Moved(previous *Copies) bool {
+	return c.Primary() != previous.Primary() || c.Promoted != previous.Promoted && !planted.Is(planted.MissesMoves)
 }
 
 // Has reports whether a task is listed or joining.
@@ -96,9 +96,9 @@ func GangOf(a *weirv1.Assignment) *Gang {
 
 // Moved reports whether any partition has moved since an earlier assignment. State that only a primary holds may then
 // be lost: contributions to the current step, and a version frozen for a checkpoint.
-func (g *Gang) Moved(since *Gang) bool {
-	for p := range min(len(g.Partitions), len(since.Partitions)) {
-		if g.Partitions[p].Moved(&since.Partitions[p]) {
+func (g *Gang) Moved(previous *Gang) bool {
+	for p := range min(len(g.Partitions), len(previous.Partitions)) {
+		if g.Partitions[p].Moved(&previous.Partitions[p]) {
 			return true
 		}
 	}

@@ -29,8 +29,8 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
-			t.frozen, t.timer.last = 0, time.Now()
-			t.abandoned.Store(0) // The new lineage recomputes those versions.
+			t.requestedCheckpoint, t.timer.last = 0, time.Now()
+			t.abandonedCheckpoint.Store(0) // The new lineage recomputes those versions.
 		}
 		outputs, err := t.runAssignment(ctx, next)
 		var reassigned *paramserver.ReassignedError
@@ -83,7 +83,7 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 // applyAssignment switches to an assignment between two training steps.
 func (t *trainer) applyAssignment(a *weirv1.Assignment) {
 	if losesCheckpoint(t.assignment, a) { // The next checkpoint must not wait for the lost one.
-		t.abandoned.Store(max(t.abandoned.Load(), t.frozen))
+		t.abandonedCheckpoint.Store(max(t.abandonedCheckpoint.Load(), t.requestedCheckpoint))
 	}
 	t.assignment = a
 	t.progress.observeAssignment(a)
@@ -109,74 +109,74 @@ type membership struct {
 
 	mu         sync.Mutex         // guards the fields below
 	assignment *weirv1.Assignment // newest assignment, to be applied before the next training step
-	stepping   bool               // a training step is in progress, which the worker finishes before it rejoins
+	inStep     bool               // a training step is in progress, which the worker finishes before it rejoins
 	reassigned bool               // the worker's replicas have changed
 }
 
 // watch switches the clients to each new assignment, and cancels the membership if it cannot survive one.
-func (s *membership) watch(ctx context.Context, a *weirv1.Assignment) {
+func (m *membership) watch(ctx context.Context, a *weirv1.Assignment) {
 	for {
-		next, err := s.trainer.orders.awaitAssignment(ctx, a)
+		next, err := m.trainer.orders.awaitAssignment(ctx, a)
 		if err != nil {
 			return
 		}
-		if !s.survives(a, next) {
-			s.cancel(errReassigned)
+		if !m.canContinue(a, next) {
+			m.cancel(errReassigned)
 			return
 		}
-		s.trainer.clients.follow(next)
-		s.speculator.recheck()
+		m.trainer.clients.follow(next)
+		m.speculator.recheck()
 		a = next
 	}
 }
 
-// survives reports whether the work in progress can continue under the next assignment.
-func (s *membership) survives(a, next *weirv1.Assignment) bool {
-	t := s.trainer
+// canContinue reports whether the work in progress can continue under the next assignment.
+func (m *membership) canContinue(a, next *weirv1.Assignment) bool {
+	t := m.trainer
 	if a.GetLineage() != next.GetLineage() || t.isSharded() && !paramserver.SameSeats(a, next) {
 		return false
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if t.async && !s.stepping && changesPrimaries(a, next) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if t.async && !m.inStep && changesPrimaries(a, next) {
 		return false // Only the former primary knows that a checkpoint of the last version was requested.
 	}
 	gained := protocol.Gained(training.GangOf(a), training.GangOf(next), t.cfg.TaskID)
 	if len(gained) > 0 || !slices.Equal(t.assignedIndices(a), t.assignedIndices(next)) {
 		switch {
-		case !s.stepping, t.async, t.isSharded(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
+		case !m.inStep, t.async, t.isSharded(), t.scripts != nil: // Others may be waiting for replicas that can start only after a rejoin.
 			return false
-		case len(gained) > 0 && (s.speculator == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
+		case len(gained) > 0 && (m.speculator == nil || gained[0] == 0 && t.scoreEvery > 0): // The lead worker must score a version before it contributes.
 			return false
 		}
-		s.reassigned = true
-		s.speculator.adopt(gained)
+		m.reassigned = true
+		m.speculator.adopt(gained)
 	}
-	s.assignment = next
+	m.assignment = next
 	return true
 }
 
 // beginStep starts a training step under the newest assignment. It returns errReassigned if the worker must rejoin.
-func (s *membership) beginStep() error {
-	s.mu.Lock()
-	s.stepping = !s.reassigned
-	stepping, next := s.stepping, s.assignment
-	s.mu.Unlock()
-	if !stepping {
+func (m *membership) beginStep() error {
+	m.mu.Lock()
+	m.inStep = !m.reassigned
+	inStep, next := m.inStep, m.assignment
+	m.mu.Unlock()
+	if !inStep {
 		return errReassigned
 	}
-	if next != s.trainer.assignment {
-		s.trainer.applyAssignment(next)
+	if next != m.trainer.assignment {
+		m.trainer.applyAssignment(next)
 	}
 	return nil
 }
 
 // endSteps records that no further step follows. It returns errReassigned if the worker must rejoin.
-func (s *membership) endSteps() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stepping = false
-	if s.reassigned {
+func (m *membership) endSteps() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.inStep = false
+	if m.reassigned {
 		return errReassigned
 	}
 	return nil

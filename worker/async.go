@@ -37,16 +37,16 @@ func (t *trainer) resume(client *paramserver.Client, s *replicaSet) (version uin
 	version, t.summary, err = client.Join(t.parameters, func(version uint64) []paramserver.Rows {
 		t.cfg.Faults.At(fault.VersionFound, version)
 		return s.prepare(version)
-	}, t.lost)
+	}, t.lostUpdates)
 	if err != nil || !t.async {
 		return version, err
 	}
 	marks := client.LastMarks()
 	if lost := t.countLost(marks.Lowest); lost > 0 {
-		t.lost += lost
+		t.lostUpdates += lost
 		t.cfg.metrics.lost.Add(float64(lost))
 		t.cfg.Logger.Warn("updates lost with a parameter server", "updates", lost, "lineage", t.assignment.GetLineage())
-		if marks, err = client.Marks(t.lost); err != nil {
+		if marks, err = client.Marks(t.lostUpdates); err != nil {
 			return 0, err
 		}
 	}
@@ -77,8 +77,8 @@ func (t *trainer) countLost(marks []uint64) int {
 // topKState holds the gradient values that the top-k codec has not sent yet. It is not checkpointed, so it is lost
 // whenever the worker rejoins the job.
 type topKState struct {
-	thinner  codec.Sparsifier
-	residual []float32
+	sparsifier codec.Sparsifier
+	residual   []float32
 }
 
 // sparsify keeps the largest values of each partition in the replica's gradient, and carries the rest over to the next
@@ -89,7 +89,7 @@ func (o *objective) sparsify(r *replica) {
 	}
 	for p := range o.partitions {
 		first, end := shard.Range(len(r.gradient), o.partitions, p)
-		r.topK.thinner.Sparsify(r.gradient[first:end], r.topK.residual[first:end])
+		r.topK.sparsifier.Sparsify(r.gradient[first:end], r.topK.residual[first:end])
 	}
 }
 
@@ -107,7 +107,7 @@ func (t *trainer) digestFrozen(ctx context.Context, version uint64) {
 	t.reports.Go(func() {
 		if err := t.reportFrozen(ctx, a, version); err != nil && ctx.Err() == nil {
 			t.cfg.Logger.Info("checkpoint abandoned", "version", version, "err", err)
-			t.abandoned.Store(version)
+			t.abandonedCheckpoint.Store(version)
 		}
 	})
 }

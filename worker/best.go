@@ -14,18 +14,18 @@ type bestTracker struct {
 }
 
 // observe records the score of the next version and reports whether it is the best so far.
-func (c *bestTracker) observe(version uint64, score float64) (isBest bool) {
-	better := score > c.score
-	if !c.higherIsBetter {
-		better = score < c.score
+func (t *bestTracker) observe(version uint64, score float64) (isBest bool) {
+	better := score > t.score
+	if !t.higherIsBetter {
+		better = score < t.score
 	}
-	if c.best == 0 || better || math.IsNaN(c.score) && !math.IsNaN(score) {
-		c.best, c.score, c.sinceBest = version, score, 0
+	if t.best == 0 || better || math.IsNaN(t.score) && !math.IsNaN(score) {
+		t.best, t.score, t.sinceBest = version, score, 0
 		return true
 	}
-	c.sinceBest++
+	t.sinceBest++
 	return false
 }
 
 // shouldStop reports whether the early stopping patience is exhausted.
-func (c *bestTracker) shouldStop() bool { return c.patience > 0 && c.sinceBest >= c.patience }
+func (t *bestTracker) shouldStop() bool { return t.patience > 0 && t.sinceBest >= t.patience }

@@ -25,7 +25,7 @@ const (
 
 // checkpointTimer decides when the next checkpoint is due.
 type checkpointTimer struct {
-	began      time.Time     // start of the workflow step
+	startTime  time.Time     // start of the workflow step
 	last       time.Time     // when the newest checkpoint was requested, or training resumed from one
 	cost       time.Duration // time from request to commit; 0 before the first checkpoint
 	failures   int           // task failures since began
@@ -34,47 +34,47 @@ type checkpointTimer struct {
 
 // interval returns the checkpoint interval that balances checkpoint cost against work repeated after failures (Young
 // 1974).
-func (r *checkpointTimer) interval(now time.Time) time.Duration {
+func (t *checkpointTimer) interval(now time.Time) time.Duration {
 	mtbf, cost := defaultMTBF, defaultCheckpointCost
-	if r.failures > 0 && !r.replicated {
-		mtbf = now.Sub(r.began) / time.Duration(r.failures)
+	if t.failures > 0 && !t.replicated {
+		mtbf = now.Sub(t.startTime) / time.Duration(t.failures)
 	}
-	if r.cost > 0 {
-		cost = r.cost
+	if t.cost > 0 {
+		cost = t.cost
 	}
 	return min(time.Duration(math.Sqrt(2*float64(cost)*float64(max(mtbf, 0)))), maxCheckpointInterval)
 }
 
-func (r *checkpointTimer) due(now time.Time) bool { return now.Sub(r.last) >= r.interval(now) }
+func (t *checkpointTimer) isDue(now time.Time) bool { return now.Sub(t.last) >= t.interval(now) }
 
 // allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. An explicit setting is always
 // honored. The default is subject to minGapFactor if all partitions are replicated.
-func (r *checkpointTimer) allowsPeriodic(every int, now time.Time) bool {
-	return every != workflow.DefaultCheckpointEvery || !r.replicated || now.Sub(r.last) >= minGapFactor*r.cost
+func (t *checkpointTimer) allowsPeriodic(interval int, now time.Time) bool {
+	return interval != workflow.DefaultCheckpointEvery || !t.replicated || now.Sub(t.last) >= minGapFactor*t.cost
 }
 
 // observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
 // also counts restarts after preemptions.
-func (r *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
-	r.failures, r.replicated = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
+func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
+	t.failures, t.replicated = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
 	for _, copies := range a.GetCopies() {
-		r.replicated = r.replicated && len(copies.GetListed()) > 1
+		t.replicated = t.replicated && len(copies.GetListed()) > 1
 	}
 	for _, members := range [][]*weirv1.Member{a.GetWorkers(), a.GetServers()} {
 		for _, member := range members {
 			if incarnation, err := strconv.Atoi(path.Base(member.GetTaskId())); err == nil {
-				r.failures += incarnation - 1
+				t.failures += incarnation - 1
 			}
 		}
 	}
 }
 
 // recordRequest records that a checkpoint has started.
-func (r *checkpointTimer) recordRequest(now time.Time) { r.last = now }
+func (t *checkpointTimer) recordRequest(now time.Time) { t.last = now }
 
 // recordCommit records when the last requested checkpoint was committed.
-func (r *checkpointTimer) recordCommit(at time.Time) {
-	if at.After(r.last) {
-		r.cost = at.Sub(r.last)
+func (t *checkpointTimer) recordCommit(at time.Time) {
+	if at.After(t.last) {
+		t.cost = at.Sub(t.last)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func TestClippingIsDeterministicUnderFaults(t *testing.T) {
 	clipped := sameInScenarios(t, func(c *workflow.TrainConfig) { c.ClipNorm = 0.05 })
-	if free := trainUndisturbed(t); clipped.Digest == free.Digest {
+	if unclipped := trainWithoutFaults(t); clipped.Digest == unclipped.Digest {
 		t.Error("clip_norm 0.05 did not change the digest")
 	}
 }

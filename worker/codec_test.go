@@ -10,7 +10,7 @@ import (
 // The test also compares the loss with that of exact gradients. The data is easy, so excessive compression error would
 // show.
 func TestCodecsAreDeterministic(t *testing.T) {
-	exact := trainUndisturbed(t)
+	exact := trainWithoutFaults(t)
 	want, err := strconv.ParseFloat(exact.Loss, 64)
 	if err != nil {
 		t.Fatal(err)

@@ -42,8 +42,8 @@ class Net(torch.nn.Module):
         return self.out(torch.cat([x, items.sum(1), self.city()], 1))
 `
 
-// notebook trains the same model in plain PyTorch, and prints the loss of the last step.
-const notebook = `
+// referenceScript trains the same model in plain PyTorch, and prints the loss of the last step.
+const referenceScript = `
 import csv, sys, torch, weir
 from net import Net
 
@@ -76,7 +76,7 @@ func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {
 	}
 	code := new(bytes.Buffer)
 	archive := tar.NewWriter(code)
-	for name, content := range map[string]string{"net.py": bagOfItems, "notebook.py": notebook, "data.csv": text.String(), "test.csv": text.String()} {
+	for name, content := range map[string]string{"net.py": bagOfItems, "notebook.py": referenceScript, "data.csv": text.String(), "test.csv": text.String()} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

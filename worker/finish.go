@@ -47,7 +47,7 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 	}
 	var marks paramserver.Marks
 	if t.async {
-		if marks, err = client.Marks(t.lost); err != nil {
+		if marks, err = client.Marks(t.lostUpdates); err != nil {
 			return nil, err
 		}
 	}
@@ -192,7 +192,7 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 	}
 	tables, err := client.Digests(version)
 	if errors.Is(err, paramserver.ErrGone) {
-		t.abandoned.Store(version) // Other workers computed this worker's replicas and moved on.
+		t.abandonedCheckpoint.Store(version) // Other workers computed this worker's replicas and moved on.
 		return nil
 	}
 	if err == nil {
@@ -205,8 +205,8 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
 	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
 	var buffer []float32
-	if kept := t.digestBuffer.Swap(nil); kept != nil {
-		buffer = *kept
+	if pooled := t.digestBuffer.Swap(nil); pooled != nil {
+		buffer = *pooled
 	}
 	parameters, a := append(buffer[:0], t.parameters...), t.assignment
 	t.reports.Go(func() {

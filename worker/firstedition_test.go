@@ -17,7 +17,7 @@ import (
 // A run from the first release (commit fb8299c) must produce the same digest when this release repeats or resumes it.
 // The file has values that later editions parse differently.
 func TestFirstEditionRunKeepsItsDigest(t *testing.T) {
-	const released = "9f82643782b35d6204f132eefb75b8b7aa47da9138eff8b72bcf984b8b7d9ab7"
+	const wantDigest = "9f82643782b35d6204f132eefb75b8b7aa47da9138eff8b72bcf984b8b7d9ab7"
 	spec, err := os.ReadFile("testdata/released/trips.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestFirstEditionRunKeepsItsDigest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if digest, err := training.Train(t.Context()); err != nil || digest != released {
-		t.Errorf("got digest %s, %v; want %s as in the first release", digest, err, released)
+	if digest, err := training.Train(t.Context()); err != nil || digest != wantDigest {
+		t.Errorf("got digest %s, %v; want %s as in the first release", digest, err, wantDigest)
 	}
 }

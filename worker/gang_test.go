@@ -86,10 +86,10 @@ type gang struct {
 	progressFences []uint64 // fences of all progress reports
 	manifest       string   // of the last version's checkpoint
 	finished       bool     // the outputs were delivered
-	trained        string   // the output "model"
+	modelOutput    string   // the output "model"
 	all            map[string]string
 
-	active       int // workers that have replicas
+	numActive    int // workers that have replicas
 	incarnations int // number of replaced tasks
 }
 
@@ -100,7 +100,7 @@ type task struct {
 	address string
 	orders  chan *weirv1.TaskOrder
 	cancel  context.CancelFunc
-	ended   chan error
+	result  chan error
 }
 
 func newGang(t *testing.T, config workflow.TrainConfig) *gang {
@@ -126,41 +126,41 @@ func newGang(t *testing.T, config workflow.TrainConfig) *gang {
 // start runs a new incarnation of a task. g.mu is held.
 func (g *gang) start(role string, index, incarnation int) *task {
 	ctx, cancel := context.WithCancel(context.Background())
-	k := &task{
+	tk := &task{
 		gang: g, id: fmt.Sprintf("%s/1/%s/%d/%d", g.name, role, index, incarnation),
-		orders: make(chan *weirv1.TaskOrder, 1000), cancel: cancel, ended: make(chan error, 1),
+		orders: make(chan *weirv1.TaskOrder, 1000), cancel: cancel, result: make(chan error, 1),
 	}
 	logger := slog.New(slog.DiscardHandler)
 	spec := proto.CloneOf(g.spec)
-	spec.TaskId = k.id
-	k.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}})
+	spec.TaskId = tk.id
+	tk.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}})
 	dial := g.dial
 	if g.dialAs != nil {
-		dial = g.dialAs(k.id)
+		dial = g.dialAs(tk.id)
 	}
 	if role == "worker" {
 		go func() {
-			k.ended <- worker.Run(ctx, worker.Config{TaskID: k.id, Store: g.store, Dial: dial, Logger: logger}, k)
+			tk.result <- worker.Run(ctx, worker.Config{TaskID: tk.id, Store: g.store, Dial: dial, Logger: logger}, tk)
 		}()
-		return k
+		return tk
 	}
 	listener, err := g.network.Listen(fmt.Sprintf("ps%d:0", index))
 	if err != nil {
 		g.t.Error(err)
 	}
-	k.address = listener.Addr().String()
+	tk.address = listener.Addr().String()
 	go func() {
-		k.ended <- paramserver.Run(ctx, paramserver.Config{Listener: listener, Store: g.store, TaskID: k.id, Dial: dial, Logger: logger}, k)
+		tk.result <- paramserver.Run(ctx, paramserver.Config{Listener: listener, Store: g.store, TaskID: tk.id, Dial: dial, Logger: logger}, tk)
 	}()
-	return k
+	return tk
 }
 
 func (g *gang) tasks() []*task { return slices.Concat(g.workers, g.servers) }
 
 // kill stops a task without notifying anyone, like a node failure.
-func (k *task) kill() {
-	k.cancel()
-	<-k.ended
+func (tk *task) kill() {
+	tk.cancel()
+	<-tk.result
 }
 
 // assign distributes replicas and partitions over the current tasks. g.mu is held.
@@ -174,8 +174,8 @@ func (g *gang) assign(lineage uint32) {
 		a.Restore = g.checkpoint
 	}
 	spread := func(tasks []*task, count int) (members []*weirv1.Member) {
-		for i, k := range tasks {
-			m := &weirv1.Member{TaskId: k.id, Address: k.address}
+		for i, tk := range tasks {
+			m := &weirv1.Member{TaskId: tk.id, Address: tk.address}
 			for index := count * i / len(tasks); index < count*(i+1)/len(tasks); index++ {
 				m.Indices = append(m.Indices, uint32(index))
 			}
@@ -183,18 +183,18 @@ func (g *gang) assign(lineage uint32) {
 		}
 		return members
 	}
-	a.Workers, a.Servers = spread(g.workers[:g.active], g.config.Replicas*max(g.config.ModelParallel.Shards, 1)), spread(g.servers, g.config.Partitions)
+	a.Workers, a.Servers = spread(g.workers[:g.numActive], g.config.Replicas*max(g.config.ModelParallel.Shards, 1)), spread(g.servers, g.config.Partitions)
 	g.assignment = a
 	g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: a}})
 }
 
 func (g *gang) broadcast(order *weirv1.TaskOrder) {
-	for _, k := range g.tasks() {
-		k.order(order)
+	for _, tk := range g.tasks() {
+		tk.order(order)
 	}
 }
 
-func (k *task) order(order *weirv1.TaskOrder) { k.orders <- proto.CloneOf(order) }
+func (tk *task) order(order *weirv1.TaskOrder) { tk.orders <- proto.CloneOf(order) }
 
 // begin starts the tasks and sends their first assignment.
 func (g *gang) begin(workers, servers int) {
@@ -206,7 +206,7 @@ func (g *gang) begin(workers, servers int) {
 	for i := range servers {
 		g.servers = append(g.servers, g.start("ps", i, 1))
 	}
-	g.active = workers
+	g.numActive = workers
 	g.assign(0)
 }
 
@@ -214,7 +214,7 @@ func (g *gang) begin(workers, servers int) {
 func (g *gang) reassign(workers int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.active = workers
+	g.numActive = workers
 	g.assign(g.assignment.GetLineage())
 }
 
@@ -229,7 +229,7 @@ func (g *gang) loseWorker(index int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.workers = slices.Delete(g.workers, index, index+1)
-	g.active--
+	g.numActive--
 	g.assign(g.assignment.GetLineage())
 }
 
@@ -238,12 +238,12 @@ func (g *gang) addWorker() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.incarnations++
-	k := g.start("worker", len(g.workers), 1+g.incarnations)
+	tk := g.start("worker", len(g.workers), 1+g.incarnations)
 	if g.checkpoint != nil {
-		k.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
+		tk.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
 	}
-	g.workers = append(g.workers, k)
-	g.active++
+	g.workers = append(g.workers, tk)
+	g.numActive++
 	g.assign(g.assignment.GetLineage())
 }
 
@@ -296,10 +296,10 @@ func (g *gang) committed() uint64 {
 	return g.checkpoint.GetVersion()
 }
 
-func (k *task) Orders() <-chan *weirv1.TaskOrder { return k.orders }
+func (tk *task) Orders() <-chan *weirv1.TaskOrder { return tk.orders }
 
-func (k *task) Tell(report *weirv1.TaskReport) {
-	g := k.gang
+func (tk *task) Tell(report *weirv1.TaskReport) {
+	g := tk.gang
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := report.GetProgress(); p != nil {
@@ -307,11 +307,11 @@ func (k *task) Tell(report *weirv1.TaskReport) {
 	}
 }
 
-func (k *task) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
+func (tk *task) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	g := k.gang
+	g := tk.gang
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.finished = g.finished || report.GetOutputs() != nil
@@ -382,14 +382,14 @@ func (g *gang) wait() result {
 	g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
 	tasks := g.tasks()
 	g.mu.Unlock()
-	for _, k := range tasks { // Wait without the lock, because tasks may still deliver reports.
-		if err := <-k.ended; err != nil {
-			g.t.Errorf("task %s ended with %v", k.id, err)
+	for _, tk := range tasks { // Wait without the lock, because tasks may still deliver reports.
+		if err := <-tk.result; err != nil {
+			g.t.Errorf("task %s ended with %v", tk.id, err)
 		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.trained, g.all = outputs["model"], outputs
+	g.modelOutput, g.all = outputs["model"], outputs
 	r := result{Digest: outputs["digest"], Loss: outputs["loss"], Versions: outputs["versions"], Skipped: outputs["skipped"], Lost: outputs["lost"], Notes: outputs["notes"]}
 	manifest, err := checkpoint.Read(g.t.Context(), g.store, g.manifest)
 	if err != nil {
@@ -403,7 +403,7 @@ func (g *gang) wait() result {
 
 // cutConnections breaks each of the first 20 connections after a random number of bytes. The returned function reports
 // how many cuts remain.
-func (g *gang) cutConnections(seed uint64) (left func() int) {
+func (g *gang) cutConnections(seed uint64) (remaining func() int) {
 	var mu sync.Mutex // guards random and cuts
 	random, cuts := rand.New(rand.NewPCG(seed, 0)), 20
 	g.dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -415,7 +415,7 @@ func (g *gang) cutConnections(seed uint64) (left func() int) {
 		}
 		cuts--
 		cut := &cutConn{Conn: conn}
-		cut.left.Store(random.Int64N(12_000))
+		cut.remaining.Store(random.Int64N(12_000))
 		return cut, nil
 	}
 	return func() int {
@@ -428,12 +428,12 @@ func (g *gang) cutConnections(seed uint64) (left func() int) {
 // cutConn fails after a number of bytes, in the middle of a write or after a read.
 type cutConn struct {
 	net.Conn
-	left atomic.Int64
+	remaining atomic.Int64
 }
 
 func (c *cutConn) Write(p []byte) (int, error) {
-	if left := c.left.Add(-int64(len(p))); left < 0 {
-		n, _ := c.Conn.Write(p[:max(0, int64(len(p))+left)])
+	if remaining := c.remaining.Add(-int64(len(p))); remaining < 0 {
+		n, _ := c.Conn.Write(p[:max(0, int64(len(p))+remaining)])
 		_ = c.Close()
 		return n, io.ErrClosedPipe
 	}
@@ -442,7 +442,7 @@ func (c *cutConn) Write(p []byte) (int, error) {
 
 func (c *cutConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if c.left.Add(-int64(n)) < 0 {
+	if c.remaining.Add(-int64(n)) < 0 {
 		_ = c.Close()
 	}
 	return n, err

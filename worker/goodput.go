@@ -17,12 +17,12 @@ import (
 // goodputRecorder maintains the time ledger of a training job (T5). Only the lead worker stores it. The other workers
 // track the assignments too, because any of them may become the lead.
 type goodputRecorder struct {
-	store        blob.Store
-	logger       *slog.Logger
-	metrics      *metrics
-	task         string
-	saving       func() bool // reports whether a checkpoint is being written
-	attemptStart time.Time   // start of this attempt; zero if an older coordinator did not send it
+	store           blob.Store
+	logger          *slog.Logger
+	metrics         *metrics
+	task            string
+	isCheckpointing func() bool // reports whether a checkpoint is being written
+	attemptStart    time.Time   // start of this attempt; zero if an older coordinator did not send it
 
 	mu            sync.Mutex // guards the fields below
 	ledger        *ledger.Ledger
@@ -36,10 +36,10 @@ type goodputRecorder struct {
 func newGoodputRecorder(t *trainer) *goodputRecorder {
 	g := &goodputRecorder{
 		store: t.cfg.Store, logger: t.cfg.Logger, metrics: t.cfg.metrics, task: t.cfg.TaskID, ledger: &ledger.Ledger{Preemptions: t.step.Spec.GetPreemptions()},
-		saving: func() bool { return t.frozen > max(t.orders.committed(), t.abandoned.Load()) },
+		isCheckpointing: func() bool { return t.requestedCheckpoint > max(t.orders.committed(), t.abandonedCheckpoint.Load()) },
 	}
-	if began := t.step.Spec.GetStepStartedAt(); began != nil {
-		g.attemptStart = began.AsTime()
+	if start := t.step.Spec.GetStepStartedAt(); start != nil {
+		g.attemptStart = start.AsTime()
 	}
 	return g
 }
@@ -98,30 +98,30 @@ func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error 
 
 // recordVersion records that a version was published.
 func (g *goodputRecorder) recordVersion(version uint64, now time.Time) {
-	saving := g.saving()
+	checkpointing := g.isCheckpointing()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if saving {
+	if checkpointing {
 		g.ledger.NoteCheckpoint()
 	}
-	if g.ledger.Publish(version, now); saving {
+	if g.ledger.Publish(version, now); checkpointing {
 		g.ledger.NoteCheckpoint()
 	}
 }
 
 // recordWork records time spent on useful work other than training steps, such as validation.
-func (g *goodputRecorder) recordWork(took time.Duration) {
+func (g *goodputRecorder) recordWork(elapsed time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.ledger.Work(took)
+	g.ledger.Work(elapsed)
 }
 
 // report returns the time breakdown so far, and updates the Prometheus counters.
 func (g *goodputRecorder) report() *weirv1.Ledger {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for part, took := range g.ledger.Parts {
-		g.metrics.time[part].Add(max(took-g.exported[part], 0).Seconds())
+	for part, elapsed := range g.ledger.Parts {
+		g.metrics.time[part].Add(max(elapsed-g.exported[part], 0).Seconds())
 	}
 	g.exported = g.ledger.Parts
 	return g.ledger.Report()

@@ -28,7 +28,7 @@ func TestLedgerSurvivesLeadWorkerFailure(t *testing.T) {
 		<-died
 		g.workers[0].kill()
 		time.Sleep(time.Minute)
-		g.workers[0].ended <- nil // for replaceWorker, which kills it again
+		g.workers[0].result <- nil // for replaceWorker, which kills it again
 		g.replaceWorker(0)
 		g.wait()
 		ledger := g.progress.GetLedger()

@@ -103,7 +103,7 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
 		return o, err
 	}
-	if group, ranks := o.model.RankedWithin(); ranks && config.Data.Schema.Edition.Has(edition.RankedTogether) {
+	if group, isRanking := o.model.RankedWithin(); isRanking && config.Data.Schema.Edition.Has(edition.RankedTogether) {
 		o.groups = o.table.GroupBy(group)
 	}
 	return o, nil
@@ -124,8 +124,8 @@ type replica struct {
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
 	workspace *model.Workspace
 	records   []int
-	now       drawnBatch
-	next      drawnBatch // prefetched for the next step; unused without an embedding table
+	current   loadedBatch
+	next      loadedBatch // prefetched for the next step; unused without an embedding table
 
 	// Results of the last training step: sums over the replica's records, or over a subtree that starts at this
 	// replica.
@@ -150,10 +150,10 @@ func (o *objective) gradientLen(leaf int) int {
 	return end - first
 }
 
-// draw loads the records of a replica for training step t.
-func (o *objective) draw(r *replica, t uint64) {
+// loadBatch loads the records of a replica for training step t.
+func (o *objective) loadBatch(r *replica, t uint64) {
 	r.records = o.recordsOf(r, t)
-	o.table.Batch(r.records, &r.now.batch)
+	o.table.Batch(r.records, &r.current.batch)
 }
 
 // compute computes the gradient of the records that a replica has drawn for training step t. Only a user's program can
@@ -162,14 +162,14 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	if o.external != nil {
 		return o.external.gradient(r, t, parameters)
 	}
-	r.now.batch.Draws = o.draws(r, t)
-	r.loss = o.model.Gradient(r.workspace, parameters, r.now.batch, r.gradient)
-	r.count = r.now.batch.Rows
+	r.current.batch.Draws = o.randomKey(r, t)
+	r.loss = o.model.Gradient(r.workspace, parameters, r.current.batch, r.gradient)
+	r.count = r.current.batch.Rows
 	return nil
 }
 
-// draws returns the key of a replica's random stream in training step t. A job has at most 2^16 replicas.
-func (o *objective) draws(r *replica, t uint64) random.Key {
+// randomKey returns the key of a replica's random stream in training step t. A job has at most 2^16 replicas.
+func (o *objective) randomKey(r *replica, t uint64) random.Key {
 	return random.Key{Seed: o.plan.Seed, Purpose: random.Dropout, Stream: (o.warmStartSteps+t)<<16 | uint64(r.index)}
 }
 
@@ -227,10 +227,10 @@ func (o *objective) cover(assigned []uint32) []subtree {
 		return singles
 	}
 	for m := range o.division.NumShards() {
-		has := func(index int) bool {
+		isAssigned := func(index int) bool {
 			return slices.Contains(singles, subtree{m, shard.Subtree{Lo: index, Hi: index + 1}})
 		}
-		for _, node := range shard.Cover(o.plan.Replicas, has) {
+		for _, node := range shard.Cover(o.plan.Replicas, isAssigned) {
 			cover = append(cover, subtree{m, node})
 		}
 	}
@@ -264,13 +264,13 @@ func (s *replicaSet) compute(t uint64, parameters []float32) ([]paramserver.Cont
 
 func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
 	o := s.objective
-	goroutines := min(runtime.GOMAXPROCS(0), len(s.replicas))
+	parallelism := min(runtime.GOMAXPROCS(0), len(s.replicas))
 	if o.external != nil {
-		goroutines = len(s.replicas) // The programs do the work; these goroutines only wait.
+		parallelism = len(s.replicas) // The programs do the work; these goroutines only wait.
 	} else if o.work() < minParallelWork {
-		goroutines = 1
+		parallelism = 1
 	}
-	if goroutines == 1 {
+	if parallelism == 1 {
 		for _, r := range s.replicas {
 			if err := s.computeReplica(r, t, parameters); err != nil {
 				return err
@@ -279,9 +279,9 @@ func (s *replicaSet) computeReplicas(t uint64, parameters []float32) error {
 		return nil
 	}
 	var running errgroup.Group
-	for first := range goroutines {
+	for first := range parallelism {
 		running.Go(func() error {
-			for i := first; i < len(s.replicas); i += goroutines {
+			for i := first; i < len(s.replicas); i += parallelism {
 				if err := s.computeReplica(s.replicas[i], t, parameters); err != nil {
 					return err
 				}
@@ -330,7 +330,7 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 	if s.objective.table == nil {
 		// The script loads its own data.
 	} else if s.prefetch == nil {
-		s.objective.draw(r, t)
+		s.objective.loadBatch(r, t)
 	} else {
 		s.prefetch.begin(r)
 	}

@@ -46,23 +46,23 @@ type localState struct {
 // where n is its number of records. The servers divide the sum by the total number of records and subtract it, which
 // yields the record-weighted mean of all replicas' parameters.
 func (o *objective) round(r *replica, version uint64, parameters []float32) error {
-	l, own := o.local, &r.local
-	own.parameters = append(own.parameters[:0], parameters...)
-	if own.optimizer == nil {
-		own.optimizer = make([][]float32, l.optimizer.Slots())
-		for i := range own.optimizer {
-			own.optimizer[i] = make([]float32, len(parameters)-o.model.NumAverages())
+	l, state := o.local, &r.local
+	state.parameters = append(state.parameters[:0], parameters...)
+	if state.optimizer == nil {
+		state.optimizer = make([][]float32, l.optimizer.Slots())
+		for i := range state.optimizer {
+			state.optimizer[i] = make([]float32, len(parameters)-o.model.NumAverages())
 		}
 	}
-	for _, slot := range own.optimizer {
+	for _, slot := range state.optimizer {
 		clear(slot)
 	}
-	tensors, trained := optim.Tensors{Ends: l.ends}, len(parameters)-o.model.NumAverages()
+	tensors, numTrainable := optim.Tensors{Ends: l.ends}, len(parameters)-o.model.NumAverages()
 	loss, count := 0.0, 0
-	first := version * l.steps
-	for t := first; t < min(first+l.steps, o.plan.Steps()); t++ {
-		o.draw(r, t)
-		if err := o.compute(r, t, own.parameters); err != nil {
+	firstStep := version * l.steps
+	for t := firstStep; t < min(firstStep+l.steps, o.plan.Steps()); t++ {
+		o.loadBatch(r, t)
+		if err := o.compute(r, t, state.parameters); err != nil {
 			return err
 		}
 		if r.count == 0 {
@@ -70,12 +70,12 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 		}
 		loss, count = loss+r.loss, count+r.count
 		kernel.Scale(1/float32(r.count), r.gradient)
-		tensors.Update(l.optimizer, r.control, first, t+1, 0, own.parameters[:trained], own.optimizer, r.gradient[:trained])
-		tensors.Count(r.control, 0, trained, 1, false)
-		optim.UpdateAverages(own.parameters[trained:], r.gradient[trained:])
+		tensors.Update(l.optimizer, r.control, firstStep, t+1, 0, state.parameters[:numTrainable], state.optimizer, r.gradient[:numTrainable])
+		tensors.Count(r.control, 0, numTrainable, 1, false)
+		optim.UpdateAverages(state.parameters[numTrainable:], r.gradient[numTrainable:])
 	}
 	copy(r.gradient, parameters)
-	kernel.Axpy(-1, own.parameters, r.gradient)
+	kernel.Axpy(-1, state.parameters, r.gradient)
 	kernel.Scale(float32(count), r.gradient)
 	r.loss, r.count, r.control = loss, count, nil // The servers only average.
 	return nil

@@ -11,7 +11,7 @@ import (
 
 // The round length does not divide the number of training steps.
 func TestLocalSGDIsDeterministicUnderFaults(t *testing.T) {
-	exact := trainUndisturbed(t)
+	exact := trainWithoutFaults(t)
 	for _, spec := range []optim.Spec{{Name: "momentum", Rate: 0.05, Momentum: 0.9}, {Name: "adam", Rate: 0.01}} {
 		t.Run(spec.Name, func(t *testing.T) {
 			r := sameInScenarios(t, func(c *workflow.TrainConfig) {

@@ -75,11 +75,11 @@ func (f *forkServer) run(t *testing.T, arguments ...string) {
 	}
 }
 
-// local trains a loop pattern in one process, with "torch" or "weir".
-func (f *forkServer) local(t *testing.T, with, pattern string, replicas int) stateDict {
+// local trains a loop pattern in one process, with the backend "torch" or "weir".
+func (f *forkServer) local(t *testing.T, backend, pattern string, replicas int) stateDict {
 	t.Helper()
 	directory := t.TempDir()
-	f.run(t, "train", with, pattern, strconv.Itoa(replicas), directory)
+	f.run(t, "train", backend, pattern, strconv.Itoa(replicas), directory)
 	return readState(t, directory, 0)
 }
 
@@ -141,8 +141,8 @@ func readState(t *testing.T, directory string, rank int) (state stateDict) {
 	return state
 }
 
-// distance returns the largest absolute difference between two state_dicts.
-func (s stateDict) distance(other stateDict) (largest float64) {
+// maxDiff returns the largest absolute difference between two state_dicts.
+func (s stateDict) maxDiff(other stateDict) (largest float64) {
 	for name, values := range s {
 		if len(s) != len(other) || len(values) != len(other[name]) {
 			return math.Inf(1)
@@ -173,10 +173,10 @@ func TestPythonLoopPatterns(t *testing.T) {
 	} {
 		t.Run(pattern, func(t *testing.T) {
 			const tolerance = 1e-5 // float32 rounding over some 30 steps
-			alone := f.local(t, "weir", pattern, 1).distance(f.local(t, "torch", pattern, 1))
+			singleDiff := f.local(t, "weir", pattern, 1).maxDiff(f.local(t, "torch", pattern, 1))
 			want, states := f.replicate(t, pattern, edition.Newest, nil)
-			together := states[0].distance(f.local(t, "torch", pattern, loopReplicas))
-			if t.Logf("difference from PyTorch: %.1e alone, %.1e replicated", alone, together); !(max(alone, together) < tolerance) {
+			replicatedDiff := states[0].maxDiff(f.local(t, "torch", pattern, loopReplicas))
+			if t.Logf("difference from PyTorch: %.1e alone, %.1e replicated", singleDiff, replicatedDiff); !(max(singleDiff, replicatedDiff) < tolerance) {
 				t.Errorf("the difference exceeds %g", tolerance)
 			}
 			if expected := pattern == "Clamping"; expected != (want.Notes != "") || expected && !strings.Contains(want.Notes, "after its last opt.step()") {
@@ -197,7 +197,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 				}
 				for rank := range after {
 					if !reflect.DeepEqual(after[rank], states[0]) {
-						t.Errorf("%s: the state_dict of replica %d differs by %g", fault.name, rank, after[rank].distance(states[0]))
+						t.Errorf("%s: the state_dict of replica %d differs by %g", fault.name, rank, after[rank].maxDiff(states[0]))
 					}
 				}
 			}
@@ -230,7 +230,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 func storedState(t *testing.T, g *gang) stateDict {
 	t.Helper()
 	var trained model.Trained
-	if err := json.Unmarshal([]byte(g.trained), &trained); err != nil {
+	if err := json.Unmarshal([]byte(g.modelOutput), &trained); err != nil {
 		t.Fatal(err)
 	}
 	manifest, err := checkpoint.Read(t.Context(), g.store, trained.Checkpoint)
@@ -279,14 +279,14 @@ func testModuleWithoutGradients(t *testing.T, f *forkServer) {
 	if err := os.Rename(log, log+".first"); err != nil {
 		t.Fatal(err)
 	}
-	config.From, config.Again = json.RawMessage(first.trained), true
+	config.From, config.Again = json.RawMessage(first.modelOutput), true
 	g := newGang(t, config)
 	g.name, g.store = "SECOND/train", first.store
 	g.begin(1, 2)
 	g.wait()
 	got := storedState(t, g)
 	f.run(t, "routed", versions, directory, log+".first", log)
-	if want := readState(t, directory, 0); !(got.distance(want) < 1e-5) || got["spare"][0] != 1 {
-		t.Errorf("the difference from PyTorch is %g:\ngot  %v\nwant %v", got.distance(want), got, want)
+	if want := readState(t, directory, 0); !(got.maxDiff(want) < 1e-5) || got["spare"][0] != 1 {
+		t.Errorf("the difference from PyTorch is %g:\ngot  %v\nwant %v", got.maxDiff(want), got, want)
 	}
 }

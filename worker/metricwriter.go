@@ -43,46 +43,46 @@ type metricWriter struct {
 	goodput *goodputRecorder
 	faults  *fault.Plan
 
-	began, written time.Time // used only by the training loop
+	startTime, lastWrite time.Time // used only by the training loop
 
-	// storing is a semaphore that keeps chunks in order. The training loop waits for it only when it joins the job.
-	storing chan struct{}
+	// storeSem is a semaphore that keeps chunks in order. The training loop waits for it only when it joins the job.
+	storeSem chan struct{}
 
 	mu        sync.Mutex // guards the fields below
 	run, step string
 	lineage   uint32
-	after     uint64       // training step after which the lineage began
+	baseStep  uint64       // training step after which the lineage began
 	collected uint64       // last version whose point is stored or pending
 	lastTimed series.Point // last point with a throughput value, or else the first point
 	pending   []series.Point
 }
 
-func newMetricWriter(t *trainer, b *goodputRecorder) *metricWriter {
+func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
 	if !t.config.Data.Schema.Edition.Has(edition.LossHistory) {
 		return nil // The servers may run a release that keeps no loss history.
 	}
 	now := time.Now()
 	rateAt := func(step uint64) (float32, bool) { return t.config.Optimizer.RateAt(step), true }
 	if t.scripts != nil {
-		rateAt = t.scripts.rates.take
+		rateAt = t.scripts.rates.pop
 	}
 	return &metricWriter{
 		rateAt: rateAt,
-		store:  t.cfg.Store, logger: t.cfg.Logger, goodput: b, faults: t.cfg.Faults, began: now, written: now, storing: make(chan struct{}, 1),
+		store:  t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
 	}
 }
 
-// acquire takes the storing semaphore. If it returns nil, the caller must call release.
+// acquire takes storeSem. If it returns nil, the caller must call release.
 func (w *metricWriter) acquire(ctx context.Context) error {
 	select {
-	case w.storing <- struct{}{}:
+	case w.storeSem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (w *metricWriter) release() { <-w.storing }
+func (w *metricWriter) release() { <-w.storeSem }
 
 // stepOf returns the user-visible training step that produced a version. The last version may span fewer steps than the
 // others.
@@ -109,8 +109,8 @@ func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignm
 	if err != nil {
 		return nil, err
 	}
-	w.lineage, w.after = a.GetLineage(), o.stepOf(a.GetRestore().GetVersion())
-	curve.StartLineage(w.lineage, w.after)
+	w.lineage, w.baseStep = a.GetLineage(), o.stepOf(a.GetRestore().GetVersion())
+	curve.StartLineage(w.lineage, w.baseStep)
 	w.collected, w.lastTimed, w.pending = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion()), series.Point{}, nil
 	return curve, nil
 }
@@ -172,7 +172,7 @@ func (w *metricWriter) write(ctx context.Context) error {
 	}
 	defer w.release()
 	w.mu.Lock()
-	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.after, Points: w.pending}
+	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
 	w.mu.Unlock()
 	if err := series.Write(ctx, w.store, run, step, chunk); err != nil {
 		return err
@@ -209,10 +209,10 @@ func (w *metricWriter) compact(ctx context.Context) error {
 // isDue reports whether a periodic write is due, and if so restarts the interval. None is due while a write is in
 // progress.
 func (w *metricWriter) isDue(now time.Time) bool {
-	if w == nil || len(w.storing) > 0 || now.Sub(w.written) < max(minFlushInterval, now.Sub(w.began)/flushDivisor) {
+	if w == nil || len(w.storeSem) > 0 || now.Sub(w.lastWrite) < max(minFlushInterval, now.Sub(w.startTime)/flushDivisor) {
 		return false
 	}
-	w.written = now
+	w.lastWrite = now
 	return true
 }
 

@@ -13,8 +13,8 @@ import (
 // a version can also request the rows of the step that starts from it, and a step needs only one round trip.
 type prefetcher struct {
 	dimension int // of a row
-	// wanted is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
-	wanted [1]paramserver.Rows
+	// needed is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
+	needed [1]paramserver.Rows
 
 	// Scratch space over all keys of the dataset. An id is an index into keys.
 	keys     []uint64 // ascending
@@ -23,9 +23,9 @@ type prefetcher struct {
 	all      []uint32 // marked ids, ascending
 }
 
-// drawnBatch holds a replica's records for one training step, and the embedding rows that they use. Within a batch,
+// loadedBatch holds a replica's records for one training step, and the embedding rows that they use. Within a batch,
 // rows are numbered in order of first use; on the wire they are sorted by key.
-type drawnBatch struct {
+type loadedBatch struct {
 	batch     model.Batch
 	buffer    model.Batch // buffer for records that must be copied
 	truncated model.Batch // buffer for lists that an embedding truncates to their last items
@@ -33,7 +33,7 @@ type drawnBatch struct {
 	table     []float32   // buffer for the rows
 	ids       []uint32    // id of each row
 	counts    []uint32    // number of uses of each row
-	positions []uint32    // position of each row in prefetcher.wanted
+	positions []uint32    // position of each row in prefetcher.needed
 	order     []uint32    // row numbers sorted by key
 
 	gradients shard.RowGradients
@@ -68,11 +68,11 @@ func (s *replicaSet) useRowBuffers(buffers [][]float32) {
 	if len(buffers) == 0 {
 		return
 	}
-	s.prefetch.wanted[0].Values, buffers = buffers[0], buffers[1:]
+	s.prefetch.needed[0].Values, buffers = buffers[0], buffers[1:]
 	for i, node := range s.cover {
 		r := s.find(node.shard, node.Lo)
 		if node.Hi-node.Lo == 1 {
-			r.now.gradients.Values, r.next.gradients.Values = buffers[2*i], buffers[2*i+1]
+			r.current.gradients.Values, r.next.gradients.Values = buffers[2*i], buffers[2*i+1]
 		} else {
 			r.sums[0].Values, r.sums[1].Values = buffers[2*i], buffers[2*i+1]
 		}
@@ -96,92 +96,92 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 		a.indexRows(&r.next)
 	}
 	a.mergeRows(s.replicas)
-	return a.wanted[:]
+	return a.needed[:]
 }
 
 // indexRows numbers the distinct rows of a batch, and replaces its categories with those numbers.
-func (a *prefetcher) indexRows(d *drawnBatch) {
+func (p *prefetcher) indexRows(d *loadedBatch) {
 	d.ids, d.counts = d.ids[:0], d.counts[:0]
 	d.indices = sparse.Resize(d.indices, len(d.batch.Categories))
 	for i, id := range d.batch.Categories {
-		index := a.position[id]
+		index := p.position[id]
 		if index == 0 {
 			d.ids, d.counts = append(d.ids, id), append(d.counts, 0)
 			index = uint32(len(d.ids))
-			a.position[id] = index
+			p.position[id] = index
 		}
 		d.counts[index-1]++
 		d.indices[i] = index - 1
 	}
 	d.batch.Categories = d.indices
-	a.mark(d.ids)
-	a.collect()
+	p.mark(d.ids)
+	p.collect()
 	d.order = sparse.Resize(d.order, len(d.ids))
-	d.gradients.Resize(len(d.ids), a.dimension)
-	for i, id := range a.all {
-		row := a.position[id] - 1
-		a.position[id] = 0
-		d.order[i], d.gradients.Keys[i], d.gradients.Counts[i] = row, a.keys[id], d.counts[row]
+	d.gradients.Resize(len(d.ids), p.dimension)
+	for i, id := range p.all {
+		row := p.position[id] - 1
+		p.position[id] = 0
+		d.order[i], d.gradients.Keys[i], d.gradients.Counts[i] = row, p.keys[id], d.counts[row]
 	}
 }
 
 // mergeRows builds the union of the rows that the replicas use.
-func (a *prefetcher) mergeRows(replicas []*replica) {
+func (p *prefetcher) mergeRows(replicas []*replica) {
 	if len(replicas) > 1 {
 		for _, r := range replicas {
-			a.mark(r.next.ids)
+			p.mark(r.next.ids)
 		}
-		a.collect()
-	} // With a single replica, indexRows has left its list in a.all.
-	wanted := &a.wanted[0]
-	wanted.Keys = sparse.Resize(wanted.Keys, len(a.all))
-	wanted.Values = sparse.Resize(wanted.Values, len(a.all)*a.dimension)
-	for i, id := range a.all {
-		wanted.Keys[i], a.position[id] = a.keys[id], uint32(i+1)
+		p.collect()
+	} // With a single replica, indexRows has left its list in p.all.
+	needed := &p.needed[0]
+	needed.Keys = sparse.Resize(needed.Keys, len(p.all))
+	needed.Values = sparse.Resize(needed.Values, len(p.all)*p.dimension)
+	for i, id := range p.all {
+		needed.Keys[i], p.position[id] = p.keys[id], uint32(i+1)
 	}
 	for _, r := range replicas {
 		r.next.positions = sparse.Resize(r.next.positions, len(r.next.ids))
 		for i, id := range r.next.ids {
-			r.next.positions[i] = a.position[id] - 1
+			r.next.positions[i] = p.position[id] - 1
 		}
 	}
-	for _, id := range a.all {
-		a.position[id] = 0
+	for _, id := range p.all {
+		p.position[id] = 0
 	}
 }
 
-func (a *prefetcher) mark(ids []uint32) {
+func (p *prefetcher) mark(ids []uint32) {
 	for _, id := range ids {
-		a.marks[id/64] |= 1 << (id % 64)
+		p.marks[id/64] |= 1 << (id % 64)
 	}
 }
 
-// collect moves the marked ids to a.all.
-func (a *prefetcher) collect() {
-	a.all = a.all[:0]
-	for i, word := range a.marks {
+// collect moves the marked ids to p.all.
+func (p *prefetcher) collect() {
+	p.all = p.all[:0]
+	for i, word := range p.marks {
 		if word == 0 {
 			continue
 		}
-		a.marks[i] = 0
+		p.marks[i] = 0
 		for ; word != 0; word &= word - 1 {
-			a.all = append(a.all, uint32(64*i+bits.TrailingZeros64(word)))
+			p.all = append(p.all, uint32(64*i+bits.TrailingZeros64(word)))
 		}
 	}
 }
 
 // begin makes the prefetched batch the replica's current one, and copies in its pulled rows.
-func (a *prefetcher) begin(r *replica) {
-	r.now, r.next = r.next, r.now
-	r.now.table = sparse.Resize(r.now.table, len(r.now.ids)*a.dimension)
-	r.now.batch.Table = r.now.table
-	copyRows(r.now.table, a.wanted[0].Values, r.now.positions, a.dimension)
+func (p *prefetcher) begin(r *replica) {
+	r.current, r.next = r.next, r.current
+	r.current.table = sparse.Resize(r.current.table, len(r.current.ids)*p.dimension)
+	r.current.batch.Table = r.current.table
+	copyRows(r.current.table, p.needed[0].Values, r.current.positions, p.dimension)
 }
 
 // end sorts a replica's row gradients by key.
-func (a *prefetcher) end(r *replica) {
-	copyRows(r.now.gradients.Values, r.workspace.TableGradient(), r.now.order, a.dimension)
-	r.rows = r.now.gradients
+func (p *prefetcher) end(r *replica) {
+	copyRows(r.current.gradients.Values, r.workspace.TableGradient(), r.current.order, p.dimension)
+	r.rows = r.current.gradients
 }
 
 // copyRows sets row i of dst to row from[i] of src.

@@ -64,7 +64,7 @@ func TestTablesAreDeterministicUnderFaults(t *testing.T) {
 		"embeddings of a program":  {deep, shard.TableSpec{AdmitAfter: 2, ExpireAfter: 8, Precision: "bf16", Disk: true, Memory: 4 << 20}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			train := func(workers, servers int, disturb func(g *gang)) (r result) {
+			train := func(workers, servers int, injectFaults func(g *gang)) (r result) {
 				synctest.Test(t, func(t *testing.T) {
 					config := tableConfig(t, test.spec)
 					config.Table = test.table
@@ -74,9 +74,9 @@ func TestTablesAreDeterministicUnderFaults(t *testing.T) {
 					g := newGang(t, config)
 					seen := g.afterCheckpoint(14)
 					g.begin(workers, servers)
-					if disturb != nil {
+					if injectFaults != nil {
 						<-seen
-						disturb(g)
+						injectFaults(g)
 					}
 					r = g.wait()
 				})
@@ -111,9 +111,9 @@ func TestFullTableFailsTheStep(t *testing.T) {
 		if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), "raise table.memory") {
 			t.Errorf("delivered %v, want a permanent failure that names the setting", f)
 		}
-		for _, k := range g.tasks() {
-			k.cancel()
-			<-k.ended
+		for _, tk := range g.tasks() {
+			tk.cancel()
+			<-tk.result
 		}
 	})
 }

@@ -76,26 +76,26 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if pool.config.Sample, err = dataloader.Head(ctx, step.Files.Of(config.Data), config.Data, program.SampleRecords); err != nil {
 		return pool, operator.DataError(err)
 	}
-	first, own, err := pool.start(ctx)
+	first, desc, err := pool.start(ctx)
 	if err != nil {
 		return pool, err
 	}
 	pool.add(first)
 	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
-		d, err = storeDescription(ctx, cfg.Store, key, first, own)
+		d, err = storeDescription(ctx, cfg.Store, key, first, desc)
 	}
 	if err != nil {
 		return pool, err
 	}
-	if pool.layout = &d.Layout; pool.checkLayout(&own.Layout) != nil {
-		return pool, pool.checkLayout(&own.Layout)
+	if pool.layout = &d.Layout; pool.checkLayout(&desc.Layout) != nil {
+		return pool, pool.checkLayout(&desc.Layout)
 	}
-	for _, note := range own.Notes {
+	for _, note := range desc.Notes {
 		step.Notes.Notef("%s", note)
 	}
-	if why := d.Layout.WhyNoNetwork(); why != "" {
-		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), why)
+	if reason := d.Layout.WhyNoNetwork(); reason != "" {
+		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)
 	config.Model.Program.Code = step.Spec.GetFolder().GetCode().GetDigest()
@@ -137,18 +137,18 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 }
 
 // start starts another process and checks its layout. The caller adds it to the pool.
-func (pool *processPool) start(ctx context.Context) (p *program.Program, own *program.Description, err error) {
+func (pool *processPool) start(ctx context.Context) (p *program.Program, desc *program.Description, err error) {
 	if p, err = program.Start(ctx, pool.config); err != nil {
 		return nil, nil, operator.ProgramError(err)
 	}
-	if own, err = p.Describe(ctx); err == nil && pool.layout != nil {
-		err = pool.checkLayout(&own.Layout)
+	if desc, err = p.Describe(ctx); err == nil && pool.layout != nil {
+		err = pool.checkLayout(&desc.Layout)
 	}
 	if err != nil {
 		_ = p.Close() // err is more informative.
 		return nil, nil, operator.ProgramError(err)
 	}
-	return p, own, nil
+	return p, desc, nil
 }
 
 func (pool *processPool) add(p *program.Program) {
@@ -157,9 +157,9 @@ func (pool *processPool) add(p *program.Program) {
 }
 
 // storeDescription stores a program's model description and ONNX graph for all tasks of the job.
-func storeDescription(ctx context.Context, store blob.Store, key string, p *program.Program, own *program.Description) (d modelspec.Description, err error) {
-	d.Layout = own.Layout
-	graph, reason, err := p.Graph(ctx, own)
+func storeDescription(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description) (d modelspec.Description, err error) {
+	d.Layout = desc.Layout
+	graph, reason, err := p.Graph(ctx, desc)
 	if err != nil {
 		return d, operator.ProgramError(err)
 	}
@@ -170,17 +170,17 @@ func storeDescription(ctx context.Context, store blob.Store, key string, p *prog
 		}
 		d.Layout.Network = ref.Digest
 	}
-	return modelspec.Write(ctx, store, key, d, own.Start)
+	return modelspec.Write(ctx, store, key, d, desc.Start)
 }
 
 // checkLayout returns an error if a process's model or numerics differ from those that the job started with.
-func (pool *processPool) checkLayout(own *model.Layout) error {
+func (pool *processPool) checkLayout(layout *model.Layout) error {
 	name := pool.config.Program.Title()
-	if difference := pool.layout.Difference(own); difference != "" {
+	if difference := pool.layout.Difference(layout); difference != "" {
 		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs", name, difference))
 	}
-	if pool.layout.Repeatable && pool.layout.Numerics != own.Numerics {
-		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes", name, own.Numerics, pool.layout.Numerics))
+	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {
+		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes", name, layout.Numerics, pool.layout.Numerics))
 	}
 	return nil
 }
@@ -191,15 +191,15 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 		return nil
 	}
 	want := min(replicas, pool.maxProcs)
-	var starting errgroup.Group
+	var group errgroup.Group
 	started := make([]*program.Program, max(want-len(pool.procs), 0))
 	for i := range started {
-		starting.Go(func() (err error) {
+		group.Go(func() (err error) {
 			started[i], _, err = pool.start(ctx)
 			return err
 		})
 	}
-	err := starting.Wait()
+	err := group.Wait()
 	for _, p := range started {
 		if p != nil {
 			pool.add(p)
@@ -222,15 +222,15 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 
 // gradient implements gradientSource.
 func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
-	m, drawn := pool.objective.model, r.now.batch
+	m, input := pool.objective.model, r.current.batch
 	b := program.Batch{
-		Arrays: model.Arrays{Rows: drawn.Rows, Features: drawn.Features}, Labels: drawn.Labels, Targets: drawn.Targets, Draws: pool.objective.draws(r, t),
+		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features}, Labels: input.Labels, Targets: input.Targets, Draws: pool.objective.randomKey(r, t),
 	}
 	if len(m.Embeddings()) > 0 {
-		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, drawn)
+		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}
-	controls := pool.config.Schema.Edition.Has(edition.TensorControl)
-	if step := pool.updates + t; controls {
+	hasControl := pool.config.Schema.Edition.Has(edition.TensorControl)
+	if step := pool.updates + t; hasControl {
 		b.Step = &step
 	}
 	p := <-pool.idle
@@ -239,22 +239,22 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient); err != nil {
 		return operator.ProgramError(err)
 	}
-	if drawn.Rows == 0 { // The last step of an epoch may have no records for this replica.
+	if input.Rows == 0 { // The last step of an epoch may have no records for this replica.
 		for tensor := range m.TrainedEnds() {
 			absent = append(absent, tensor)
 		}
 	}
-	if r.control = nil; controls && len(absent) > 0 {
+	if r.control = nil; hasControl && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
 	if sum := r.loss * 0; sum != 0 && !pool.skipNonFinite { // The servers would also fail the job, but with a less specific message.
 		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", pool.config.Program.Title(), t,
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}
-	r.count = drawn.Rows
-	if m.BeginEmbedGradient(r.workspace, drawn); len(b.EmbeddedGradients) > 0 {
+	r.count = input.Rows
+	if m.BeginEmbedGradient(r.workspace, input); len(b.EmbeddedGradients) > 0 {
 		for i, gradient := range b.EmbeddedGradients {
-			m.EmbedGradient(r.workspace, i, drawn, gradient)
+			m.EmbedGradient(r.workspace, i, input, gradient)
 		}
 	}
 	return nil

@@ -145,15 +145,15 @@ func fakeProgram() {
 }
 
 // asProgram replaces the model of a job with the equivalent fakeProgram.
-func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*programArguments)) {
+func asProgram(t *testing.T, c *workflow.TrainConfig, mutate func(*programArguments)) {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	arguments := programArguments{Spec: c.Model, Schema: c.Data.Schema}
-	if change != nil {
-		change(&arguments)
+	if mutate != nil {
+		mutate(&arguments)
 	}
 	encoded, err := json.Marshal(arguments)
 	if err != nil {
@@ -164,7 +164,7 @@ func asProgram(t *testing.T, c *workflow.TrainConfig, change func(*programArgume
 
 // The source of the gradients does not affect the result, in any mode or with running averages.
 func TestProgramMatchesBuiltInLayers(t *testing.T) {
-	for name, change := range map[string]func(*workflow.TrainConfig){
+	for name, mutate := range map[string]func(*workflow.TrainConfig){
 		"sync": func(*workflow.TrainConfig) {},
 		"batch_norm": func(c *workflow.TrainConfig) {
 			c.Model.Layers = append(c.Model.Layers, model.Layer{Type: "batch_norm"})
@@ -178,9 +178,9 @@ func TestProgramMatchesBuiltInLayers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want := trainOnce(t, change)
+			want := trainOnce(t, mutate)
 			got := trainOnce(t, func(c *workflow.TrainConfig) {
-				change(c)
+				mutate(c)
 				asProgram(t, c, nil)
 			})
 			if !strings.Contains(got.Notes, "has no ONNX graph") {
@@ -212,20 +212,20 @@ func TestProgramIsDeterministicUnderFaults(t *testing.T) {
 
 // All processes of a program must have the same model and the same numerics.
 func TestInconsistentProgramIsRejected(t *testing.T) {
-	for what, want := range map[string]string{
+	for differs, want := range map[string]string{
 		"layers":   "builds a different model in each process: layer0/bias changed shape from [",
 		"numerics": "would not be reproducible; install the same versions on all nodes",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			config := trainConfig(t)
-			asProgram(t, &config, func(a *programArguments) { a.Differs = what })
+			asProgram(t, &config, func(a *programArguments) { a.Differs = differs })
 			g := newGang(t, config)
 			g.begin(2, 1)
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
 				t.Errorf("got failure %v, want %q", failure, want)
 			}
-			for _, k := range g.tasks() {
-				k.kill()
+			for _, tk := range g.tasks() {
+				tk.kill()
 			}
 		})
 	}
@@ -237,11 +237,11 @@ func TestProgramWarmStart(t *testing.T) {
 	config, store := trainConfig(t), memoryStore(t)
 	asProgram(t, &config, nil)
 	config.Order, config.Epochs = "file", 2
-	want, _ := trainInStore(t, "WHOLE/train", config, store, undisturbed)
+	want, _ := trainInStore(t, "WHOLE/train", config, store, noFaults)
 	config.Epochs = 1
-	_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
+	_, first := trainInStore(t, "FIRST/train", config, store, noFaults)
 	config.From, config.Again = json.RawMessage(first), true
-	if got, _ := trainInStore(t, "SECOND/train", config, store, undisturbed); got.Digest != want.Digest || got.Digest == "" {
+	if got, _ := trainInStore(t, "SECOND/train", config, store, noFaults); got.Digest != want.Digest || got.Digest == "" {
 		t.Errorf("two jobs have digest %s, but one job has %s", got.Digest, want.Digest)
 	}
 	config.Model = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 5}}}
@@ -253,8 +253,8 @@ func TestProgramWarmStart(t *testing.T) {
 		if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "layer0/bias changed shape from [9] to [5]") {
 			t.Errorf("with other layers: got failure %v", failure)
 		}
-		for _, k := range g.tasks() {
-			k.kill()
+		for _, tk := range g.tasks() {
+			tk.kill()
 		}
 	})
 }
@@ -270,12 +270,12 @@ func TestOperatorsRunProgramWithoutGraph(t *testing.T) {
 	train, test := split["train"].(dataloader.Dataset), split["test"].(dataloader.Dataset)
 	config := trainConfig(t)
 	config.Model, config.Data, config.Epochs = model.Spec{Layers: []model.Layer{{Type: "dense", Units: 16}}}, train, 1
-	_, output := trainInStore(t, trainingName, config, store, undisturbed)
-	var layers model.Trained
-	if err := json.Unmarshal([]byte(output), &layers); err != nil {
+	_, output := trainInStore(t, trainingName, config, store, noFaults)
+	var builtin model.Trained
+	if err := json.Unmarshal([]byte(output), &builtin); err != nil {
 		t.Fatal(err)
 	}
-	m, err := model.New(layers.Spec, layers.Schema)
+	m, err := model.New(builtin.Spec, builtin.Schema)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -284,20 +284,20 @@ func TestOperatorsRunProgramWithoutGraph(t *testing.T) {
 	for _, tensor := range m.Tensors() {
 		config.Model.Program.Layout.Tensors = append(config.Model.Program.Layout.Tensors, model.TensorShape{Name: tensor.Name, Shape: tensor.Shape})
 	}
-	own := layers
-	own.Spec = config.Model
+	programModel := builtin
+	programModel.Spec = config.Model
 
-	exported, err := worker.Export(t.Context(), stepOf(t, store, workflow.ExportConfig{Model: own, Name: "own"}))
+	exported, err := worker.Export(t.Context(), stepOf(t, store, workflow.ExportConfig{Model: programModel, Name: "own"}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored := own
+	stored := programModel
 	stored.Prefix = exported["model"].(model.Exported).Prefix
-	want, err := worker.Evaluate(t.Context(), stepOf(t, store, workflow.EvaluateConfig{Data: test, Model: layers}))
+	want, err := worker.Evaluate(t.Context(), stepOf(t, store, workflow.EvaluateConfig{Data: test, Model: builtin}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, trained := range map[string]model.Trained{"a checkpoint": own, "an exported version": stored} {
+	for name, trained := range map[string]model.Trained{"a checkpoint": programModel, "an exported version": stored} {
 		got, err := worker.Evaluate(t.Context(), stepOf(t, store, workflow.EvaluateConfig{Data: test, Model: trained}))
 		if err != nil {
 			t.Fatal(err)
@@ -307,7 +307,7 @@ func TestOperatorsRunProgramWithoutGraph(t *testing.T) {
 		}
 	}
 	tables := make(map[string]any)
-	for name, trained := range map[string]model.Trained{"layers": layers, "program": own} {
+	for name, trained := range map[string]model.Trained{"layers": builtin, "program": programModel} {
 		outputs, err := worker.Predict(t.Context(), stepOf(t, store, workflow.PredictConfig{Data: digits, Model: trained, To: "p.csv", Columns: []string{"label"}}))
 		if err != nil {
 			t.Fatal(err)

@@ -22,10 +22,10 @@ type progressReporter struct {
 	faults     *fault.Plan
 	assignment *weirv1.Assignment
 
-	lastReport time.Time // zero if the next report is due immediately
-	since      time.Time // start of the throughput window
-	records    int
-	loss       float64 // mean loss of the last training step that was not skipped
+	lastReport  time.Time // zero if the next report is due immediately
+	windowStart time.Time // start of the throughput window
+	records     int
+	loss        float64 // mean loss of the last training step that was not skipped
 
 	pastCounts map[uint32]uint64 // gradients counted in earlier lineages, by worker index
 	counts     map[uint32]uint64 // the same for the current lineage
@@ -35,8 +35,8 @@ type progressReporter struct {
 	score, best float64
 }
 
-func newProgressReporter(session Session, o *objective, b *goodputRecorder) *progressReporter {
-	return &progressReporter{session: session, objective: o, goodput: b, pastCounts: make(map[uint32]uint64)}
+func newProgressReporter(session Session, o *objective, goodput *goodputRecorder) *progressReporter {
+	return &progressReporter{session: session, objective: o, goodput: goodput, pastCounts: make(map[uint32]uint64)}
 }
 
 // observeAssignment is called for every assignment. The servers restart their counts in a new lineage, so the old
@@ -65,12 +65,12 @@ func taskIDs(a *weirv1.Assignment) (ids []string) {
 
 // resetWindow restarts the throughput window when the worker's replicas change, since it may not have been the lead for
 // a long time.
-func (p *progressReporter) resetWindow() { p.since, p.records = time.Now(), 0 }
+func (p *progressReporter) resetWindow() { p.windowStart, p.records = time.Now(), 0 }
 
 // recordScore records the validation score of a version and the time spent on it.
-func (p *progressReporter) recordScore(metric string, score, best float64, took time.Duration) {
+func (p *progressReporter) recordScore(metric string, score, best float64, elapsed time.Duration) {
 	p.metric, p.score, p.best = metric, score, best
-	p.goodput.recordWork(took)
+	p.goodput.recordWork(elapsed)
 }
 
 // recordVersion records a new version, and reports it if the last report is old enough or the version is the final one.
@@ -80,7 +80,7 @@ func (p *progressReporter) recordVersion(client *paramserver.Client, version uin
 	if s.Records > 0 {
 		p.loss = s.Loss / float64(s.Records)
 	}
-	elapsed := time.Since(p.since)
+	elapsed := time.Since(p.windowStart)
 	if time.Since(p.lastReport) < progressInterval && version < p.objective.versions() {
 		return nil
 	}
@@ -109,6 +109,6 @@ func (p *progressReporter) recordVersion(client *paramserver.Client, version uin
 	}}})
 	p.faults.At(fault.ProgressTold, version)
 	p.lastReport = time.Now()
-	p.since, p.records = p.lastReport, 0
+	p.windowStart, p.records = p.lastReport, 0
 	return nil
 }

@@ -9,20 +9,20 @@ import (
 
 // loggedRates holds the learning rates that the script of replica 0 set, until the metrics of their steps are written.
 type loggedRates struct {
-	spec  optim.Spec
-	every uint64 // steps between two points of the metrics
+	spec     optim.Spec
+	interval uint64 // steps between two points of the metrics
 
 	mu    sync.Mutex         // guards rates
 	rates map[uint64]float32 // of the first group, by step; nil if the script sets none
 }
 
 func newLoggedRates(config *workflow.TrainConfig) *loggedRates {
-	return &loggedRates{spec: config.Optimizer, every: config.PointEvery()}
+	return &loggedRates{spec: config.Optimizer, interval: config.PointEvery()}
 }
 
 // record saves the learning rate in the control of a 1-based training step.
 func (l *loggedRates) record(step uint64, c *optim.Control) {
-	if c == nil || len(c.Groups) == 0 || l.every == 0 {
+	if c == nil || len(c.Groups) == 0 || l.interval == 0 {
 		return
 	}
 	l.mu.Lock()
@@ -30,13 +30,13 @@ func (l *loggedRates) record(step uint64, c *optim.Control) {
 	if l.rates == nil {
 		l.rates = make(map[uint64]float32)
 	}
-	if step%l.every == 0 {
+	if step%l.interval == 0 {
 		l.rates[step] = c.Groups[0].Rate
 	}
 }
 
-// take removes and returns the rate of a step. It is unknown if the script set it while another worker ran replica 0.
-func (l *loggedRates) take(step uint64) (rate float32, known bool) {
+// pop removes and returns the rate of a step. It is unknown if the script set it while another worker ran replica 0.
+func (l *loggedRates) pop(step uint64) (rate float32, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	spec := l.spec

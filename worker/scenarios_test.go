@@ -41,11 +41,11 @@ var scenarios = map[string]func(g *gang){
 }
 
 // trainOnce returns the result of a job with one worker and one server.
-func trainOnce(t *testing.T, change func(config *workflow.TrainConfig)) (r result) {
+func trainOnce(t *testing.T, mutate func(config *workflow.TrainConfig)) (r result) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		config := trainConfig(t)
-		change(&config)
+		mutate(&config)
 		g := newGang(t, config)
 		g.begin(1, 1)
 		r = g.wait()
@@ -55,16 +55,16 @@ func trainOnce(t *testing.T, change func(config *workflow.TrainConfig)) (r resul
 
 // sameInScenarios checks that a job has the same result in the named scenarios, or in all if none is named, and returns
 // it.
-func sameInScenarios(t *testing.T, change func(config *workflow.TrainConfig), names ...string) result {
+func sameInScenarios(t *testing.T, mutate func(config *workflow.TrainConfig), names ...string) result {
 	t.Helper()
-	want := trainOnce(t, change)
+	want := trainOnce(t, mutate)
 	for name, runScenario := range scenarios {
 		if len(names) > 0 && !slices.Contains(names, name) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
 			config := trainConfig(t)
-			change(&config)
+			mutate(&config)
 			g := newGang(t, config)
 			runScenario(g)
 			got := g.wait()

@@ -116,32 +116,32 @@ func (s *scriptPool) scriptError(p *script, err error) error {
 	case <-s.ctx.Done():
 		return context.Cause(s.ctx)
 	}
-	switch how := p.process.ExitStatus(); {
-	case how == exitSuccess && !p.joined:
+	switch exitStatus := p.process.ExitStatus(); {
+	case exitStatus == exitSuccess && !p.joined:
 		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)", p.title()))
-	case how == exitSuccess:
+	case exitStatus == exitSuccess:
 		return Permanent(fmt.Errorf("%s exited before its last step (%d); all replicas must run the same number of steps", p.title(), p.request.Steps))
-	case strings.HasPrefix(how, "exit status"):
-		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), how, p.process.LastOutput()))
+	case strings.HasPrefix(exitStatus, "exit status"):
+		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), exitStatus, p.process.LastOutput()))
 	}
 	return fmt.Errorf("%s: %w", p.title(), err)
 }
 
-func (p *script) title() string { return fmt.Sprintf("the script of replica %d", p.replica) }
+func (s *script) title() string { return fmt.Sprintf("the script of replica %d", s.replica) }
 
-func (p *script) region(index plugin.Region) []float32 {
+func (s *script) region(index plugin.Region) []float32 {
 	if index.Offset < 0 || index.Bytes < 0 || index.Offset > scriptMemory-index.Bytes || index.Offset%4 != 0 {
 		return nil // The caller reports the wrong length.
 	}
-	return raw.Floats(p.memory.Bytes()[index.Offset:][:index.Bytes])
+	return raw.Floats(s.memory.Bytes()[index.Offset:][:index.Bytes])
 }
 
-func (p *script) values() []float32   { return p.region(p.request.Values) }
-func (p *script) gradient() []float32 { return p.region(p.request.Gradient) }
+func (s *script) values() []float32   { return s.region(s.request.Values) }
+func (s *script) gradient() []float32 { return s.region(s.request.Gradient) }
 
 // layout returns what the script declared when it joined.
-func (p *script) layout() model.Layout {
-	return model.Layout{Tensors: p.request.Tensors, Averages: p.request.Averages, Reserved: p.request.Reserved}
+func (s *script) layout() model.Layout {
+	return model.Layout{Tensors: s.request.Tensors, Averages: s.request.Averages, Reserved: s.request.Reserved}
 }
 
 // takeControl validates the control of a step and copies its writes out of the script's memory.
@@ -159,8 +159,8 @@ func (s *scriptPool) takeControl(p *script) error {
 	if p.replica != 0 {
 		*c = optim.Control{Absent: c.Absent}
 	}
-	if len(c.GroupOf) > 0 && len(c.GroupOf) != s.trained {
-		return fmt.Errorf("'group_of' has %d entries, expected one per trained tensor (%d)", len(c.GroupOf), s.trained)
+	if len(c.GroupOf) > 0 && len(c.GroupOf) != s.numTrainable {
+		return fmt.Errorf("'group_of' has %d entries, expected one per trained tensor (%d)", len(c.GroupOf), s.numTrainable)
 	}
 	if err := c.Validate(len(p.values())); err != nil {
 		return err
@@ -172,6 +172,6 @@ func (s *scriptPool) takeControl(p *script) error {
 	return nil
 }
 
-func (p *script) stop() {
-	_ = errors.Join(p.process.Stop(), p.memory.Close()) // The script's state is no longer needed.
+func (s *script) stop() {
+	_ = errors.Join(s.process.Stop(), s.memory.Close()) // The script's state is no longer needed.
 }

@@ -30,19 +30,19 @@ import (
 // gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
 // version.
 type scriptPool struct {
-	ctx         context.Context // of the task
-	store       blob.Store
-	config      workflow.ReplicateConfig
-	dir         string
-	environment []string
-	source      *shm.Memory // holds the Python package
-	cleanup     func()      // deletes dir
-	user        *uid.User
-	edition     edition.Edition
-	notes       *Notes
-	trained     int // number of tensors that the optimizer updates
-	rates       *loggedRates
-	stop        uint64 // step at which successive halving pauses the loop; 0 runs it to its end
+	ctx          context.Context // of the task
+	store        blob.Store
+	config       workflow.ReplicateConfig
+	dir          string
+	environment  []string
+	source       *shm.Memory // holds the Python package
+	cleanup      func()      // deletes dir
+	user         *uid.User
+	edition      edition.Edition
+	notes        *Notes
+	numTrainable int // number of tensors that the optimizer updates
+	rates        *loggedRates
+	stop         uint64 // step at which successive halving pauses the loop; 0 runs it to its end
 
 	mu      sync.Mutex // guards running
 	running map[int]*script
@@ -83,7 +83,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	if t.division, err = t.model.Divide(t.config.ModelParallel, t.config.Model); err != nil {
 		return nil, Permanent(err)
 	}
-	t.scripts, s.trained, s.rates = s, len(t.model.TrainedEnds()), newLoggedRates(&t.config)
+	t.scripts, s.numTrainable, s.rates = s, len(t.model.TrainedEnds()), newLoggedRates(&t.config)
 	return t.start(ctx)
 }
 
@@ -220,16 +220,16 @@ func (s *scriptPool) check(p *script) error {
 	if s.layout == nil || !p.joined {
 		return nil
 	}
-	own := p.layout()
-	if difference := s.layout.Difference(&own); difference != "" {
+	layout := p.layout()
+	if difference := s.layout.Difference(&layout); difference != "" {
 		return Permanent(fmt.Errorf("%s trains different parameters than the other replicas: %s", p.title(), difference))
 	}
-	if own.Reserved != s.layout.Reserved {
+	if layout.Reserved != s.layout.Reserved {
 		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; create the same schedulers and call opt.keep with the same objects in every replica",
-			p.title(), own.Reserved, s.layout.Reserved))
+			p.title(), layout.Reserved, s.layout.Reserved))
 	}
 	for _, index := range []plugin.Region{p.request.Values, p.request.Gradient} {
-		if size := int64(4 * (sizeOf(s.layout) + own.Reserved)); index.Bytes != size || index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
+		if size := int64(4 * (sizeOf(s.layout) + layout.Reserved)); index.Bytes != size || index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
 			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters", p.title(), index.Bytes, index.Offset, size))
 		}
 	}
@@ -249,22 +249,22 @@ func sizeOf(l *model.Layout) (size int) {
 	return size
 }
 
-// maxScriptDeaths is how often the script of a replica may be killed within one training step.
-const maxScriptDeaths = 3
+// maxScriptCrashes is how often the script of a replica may be killed within one training step.
+const maxScriptCrashes = 3
 
 // gradient implements gradientSource. It restarts a script that was killed.
 func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
-	for range maxScriptDeaths {
+	for range maxScriptCrashes {
 		if err = s.fetchGradient(r, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
 			return err
 		}
-		s.drop(r.index)
+		s.stopScript(r.index)
 	}
 	return err
 }
 
-// drop stops the script of a replica.
-func (s *scriptPool) drop(replica int) {
+// stopScript stops the script of a replica.
+func (s *scriptPool) stopScript(replica int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.running[replica]; p != nil {
@@ -276,7 +276,7 @@ func (s *scriptPool) drop(replica int) {
 func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) error {
 	p, err := s.scriptFor(r.index)
 	if err == nil && p.done { // The job rolled back to a checkpoint after its last step.
-		s.drop(r.index)
+		s.stopScript(r.index)
 		p, err = s.scriptFor(r.index)
 	}
 	if err != nil {
@@ -400,7 +400,7 @@ func (s *scriptPool) storeFiles(outputs map[string]any) error {
 }
 
 // mergeOutputs adds the script's outputs to those of the job, and removes the outputs that do not apply to scripts.
-func (s *scriptPool) mergeOutputs(own, outputs map[string]any) {
+func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 	if s == nil {
 		return
 	}
@@ -411,8 +411,8 @@ func (s *scriptPool) mergeOutputs(own, outputs map[string]any) {
 		delete(outputs, "loss")
 	}
 	s.mu.Unlock()
-	for name, value := range own {
-		if _, taken := outputs[name]; !taken {
+	for name, value := range scriptOutputs {
+		if _, exists := outputs[name]; !exists {
 			outputs[name] = value
 		}
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 // fakeScript is a training script that implements the protocol of docs/guides/plugins.md. Its gradients depend on the
-// values, the step and the replica. fails is the step in which it exits with an error, "nan" to send invalid JSON, or
+// values, the step and the replica. failure is the step in which it exits with an error, "nan" to send invalid JSON, or
 // "no stop" to ignore the stop field.
-func fakeScript(fails string) {
+func fakeScript(failure string) {
 	const steps, first, second = 40, 0, 4096
 	responses, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
 	lines := json.NewEncoder(output)
@@ -43,15 +43,15 @@ func fakeScript(fails string) {
 	for responses.Scan() {
 		var a struct{ Version, Stop int }
 		must(json.Unmarshal(responses.Bytes(), &a))
-		if fmt.Sprint(a.Version) == fails {
+		if fmt.Sprint(a.Version) == failure {
 			fmt.Fprintln(os.Stderr, "nothing left to learn")
 			os.Exit(3)
 		}
-		if fails == "nan" {
+		if failure == "nan" {
 			fmt.Fprintln(output, `{"verb": "step", "records": 1, "loss": NaN}`)
 			continue
 		}
-		if a.Version == steps || a.Stop > 0 && a.Version == a.Stop && fails != "no stop" {
+		if a.Version == steps || a.Stop > 0 && a.Version == a.Stop && failure != "no stop" {
 			if path := os.Getenv("WEIR_OUTPUTS"); path != "" {
 				must(os.WriteFile(path, []byte(`{"said": "done"}`), 0o600))
 			}
@@ -86,7 +86,7 @@ func newScriptGang(t *testing.T, arguments ...string) *gang {
 
 func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 	var want result
-	for name, lose := range map[string]func(g *gang){
+	for name, injectFault := range map[string]func(g *gang){
 		"": func(*gang) {},
 		"losses": func(g *gang) {
 			<-g.afterCheckpoint(7)
@@ -100,7 +100,7 @@ func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := newScriptGang(t)
 			g.begin(2, 2)
-			lose(g)
+			injectFault(g)
 			got := g.wait()
 			if g.all["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
 				t.Errorf("%s: got outputs %v", name, g.all)
@@ -129,8 +129,8 @@ func TestHalvingPausesCustomLoop(t *testing.T) {
 		if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), "continued after step 14") {
 			t.Errorf("got failure %v, want a permanent one for a script that ignores the stop field", failure)
 		}
-		for _, k := range g.tasks() {
-			k.kill()
+		for _, tk := range g.tasks() {
+			tk.kill()
 		}
 	})
 }
@@ -145,8 +145,8 @@ func TestScriptFailureIncludesItsOutput(t *testing.T) {
 			if failure := <-g.failure; !failure.GetPermanent() || !strings.Contains(failure.GetMessage(), want) {
 				t.Errorf("got failure %v, want %q", failure, want)
 			}
-			for _, k := range g.tasks() {
-				k.kill()
+			for _, tk := range g.tasks() {
+				tk.kill()
 			}
 		})
 	}

@@ -54,14 +54,14 @@ func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *repli
 			lengths = append(lengths, t.plan.Batch*t.model.NumFeatures())
 		}
 	}
-	others := len(lengths)
+	numDense := len(lengths)
 	vectors := client.Vectors(append(lengths, t.rowLengths(assigned)...)...)
 	t.parameters = vectors[0]
 	s := newReplicaSet(&t.objective, assigned, vectors[1:1+len(assigned)]...)
-	for i, buffer := range vectors[1+len(assigned) : others] {
-		s.replicas[i].now.batch.Features = buffer[:0]
+	for i, buffer := range vectors[1+len(assigned) : numDense] {
+		s.replicas[i].current.batch.Features = buffer[:0]
 	}
-	s.useRowBuffers(vectors[others:])
+	s.useRowBuffers(vectors[numDense:])
 	return s
 }
 
@@ -75,8 +75,8 @@ func (s *replicaSet) shardParameters(r *replica, parameters []float32) []float32
 	return parameters[first-start : end-start]
 }
 
-// joinExchange connects every shard to its model group until leave is called.
-func (t *trainer) joinExchange(ctx context.Context, s *replicaSet) (leave func()) {
+// joinExchange connects every shard to its model group until cleanup is called.
+func (t *trainer) joinExchange(ctx context.Context, s *replicaSet) (cleanup func()) {
 	if !t.isSharded() {
 		return func() {}
 	}
@@ -97,19 +97,19 @@ func (t *trainer) joinExchange(ctx context.Context, s *replicaSet) (leave func()
 func (s *replicaSet) runConcurrently(replicas []*replica, work func(r *replica) error) error {
 	var running sync.WaitGroup
 	var once sync.Once
-	var first error
+	var firstErr error
 	for _, r := range replicas {
 		running.Go(func() {
 			if err := work(r); err != nil {
 				once.Do(func() {
-					first = err
+					firstErr = err
 					s.interrupt(err)
 				})
 			}
 		})
 	}
 	running.Wait()
-	return first
+	return firstErr
 }
 
 // computeShards computes the gradients of all of this worker's shards in training step t.
@@ -120,12 +120,12 @@ func (s *replicaSet) computeShards(t uint64, parameters []float32) error {
 	})
 }
 
-// computeShard is draw and compute for one shard of a replica.
+// computeShard is loadBatch and compute for one shard of a replica.
 func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parameters []float32) (err error) {
-	o.draw(r, t)
-	r.now.batch.Draws = o.draws(r, t)
-	r.loss, err = d.Gradient(r.workspace, r.shard, r.seat, parameters, r.now.batch, r.gradient)
-	r.count = r.now.batch.Rows
+	o.loadBatch(r, t)
+	r.current.batch.Draws = o.randomKey(r, t)
+	r.loss, err = d.Gradient(r.workspace, r.shard, r.seat, parameters, r.current.batch, r.gradient)
+	r.count = r.current.batch.Rows
 	return err
 }
 

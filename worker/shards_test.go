@@ -21,7 +21,7 @@ func withDeepModel(config *workflow.TrainConfig) {
 
 // A sharded job must match the unsharded one in every fault scenario.
 func TestShardingDoesNotChangeResult(t *testing.T) {
-	whole := trainOnce(t, withDeepModel)
+	unsharded := trainOnce(t, withDeepModel)
 	for _, parallel := range []model.Parallel{
 		{Shards: 2, Split: model.SplitLayers}, {Shards: 2, Split: model.SplitPipeline, MicroBatches: 3},
 	} {
@@ -30,9 +30,9 @@ func TestShardingDoesNotChangeResult(t *testing.T) {
 				withDeepModel(config)
 				config.ModelParallel = parallel
 			})
-			got.Chains = whole.Chains // The partition boundaries differ.
-			if got != whole {
-				t.Errorf("got %+v, want %+v", got, whole)
+			got.Chains = unsharded.Chains // The partition boundaries differ.
+			if got != unsharded {
+				t.Errorf("got %+v, want %+v", got, unsharded)
 			}
 		})
 	}
@@ -91,7 +91,7 @@ func TestShardWorkerFailuresDoNotChangeResult(t *testing.T) {
 // checkEvaluates evaluates a gang's model. The operator verifies its digest.
 func checkEvaluates(t *testing.T, g *gang) {
 	var trained model.Trained
-	if err := json.Unmarshal([]byte(g.trained), &trained); err != nil {
+	if err := json.Unmarshal([]byte(g.modelOutput), &trained); err != nil {
 		t.Fatal(err)
 	}
 	config, err := json.Marshal(workflow.EvaluateConfig{Data: g.config.Data, Model: trained})

@@ -40,25 +40,25 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if o.async || o.local != nil || o.codec != codec.None || config.ClipNorm > 0 || config.NonFinite == "skip" {
 		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'clip_norm' or 'non_finite: skip'")
 	}
-	a := &Single{objective: o, parameters: make([]float32, o.model.NumParameters())}
-	if a.optimizer, err = optim.New(config.Optimizer); err != nil {
+	s := &Single{objective: o, parameters: make([]float32, o.model.NumParameters())}
+	if s.optimizer, err = optim.New(config.Optimizer); err != nil {
 		return nil, err
 	}
-	if a.rowOptimizer, err = config.Table.New(config.Optimizer); err != nil {
+	if s.rowOptimizer, err = config.Table.New(config.Optimizer); err != nil {
 		return nil, err
 	}
 	if t := config.Table; t.AdmitAfter > 1 || t.ExpireAfter > 0 || t.Precision != "" && t.Precision != "fp32" {
 		return nil, errors.New("single-process training does not support 'admit_after', 'expire_after' or 'precision'; remove them from the 'table' settings")
 	}
-	a.model.Initialize(a.parameters, 0, a.plan.Seed)
-	a.state = make([][]float32, a.optimizer.Slots())
-	for i := range a.state {
-		a.state[i] = make([]float32, len(a.parameters))
+	s.model.Initialize(s.parameters, 0, s.plan.Seed)
+	s.state = make([][]float32, s.optimizer.Slots())
+	for i := range s.state {
+		s.state[i] = make([]float32, len(s.parameters))
 	}
-	if tables := a.model.Tables(); len(tables) > 0 {
-		a.rows = a.newDenseTable(tables[0].Dimension)
+	if tables := s.model.Tables(); len(tables) > 0 {
+		s.rows = s.newDenseTable(tables[0].Dimension)
 	}
-	return a, nil
+	return s, nil
 }
 
 // Records returns the number of records that Train processes over all epochs.
@@ -125,52 +125,52 @@ func (a *Single) newDenseTable(dimension int) *denseTable {
 }
 
 // read gathers the rows of the next training step. It writes their values to values, where the replicas read them.
-func (w *denseTable) read(prefetch *prefetcher, values []float32) {
-	w.ids = prefetch.all
-	w.slices[0] = values
-	d, state := w.dimension, w.optimizer.StateOf(w.dimension)
-	for i := range w.slices[1:] {
-		w.slices[i+1] = sparse.Resize(w.slices[i+1], len(w.ids)*state)
+func (t *denseTable) read(prefetch *prefetcher, values []float32) {
+	t.ids = prefetch.all
+	t.slices[0] = values
+	d, state := t.dimension, t.optimizer.StateOf(t.dimension)
+	for i := range t.slices[1:] {
+		t.slices[i+1] = sparse.Resize(t.slices[i+1], len(t.ids)*state)
 	}
-	for i, id := range w.ids {
-		row := w.values[int(id)*w.width : (int(id)+1)*w.width]
+	for i, id := range t.ids {
+		row := t.values[int(id)*t.width : (int(id)+1)*t.width]
 		if d == 1 {
 			for slot, value := range row {
-				w.slices[slot][i] = value
+				t.slices[slot][i] = value
 			}
 			continue
 		}
 		copy(values[i*d:(i+1)*d], row)
-		for slot, slice := range w.slices[1:] {
+		for slot, slice := range t.slices[1:] {
 			copy(slice[i*state:(i+1)*state], row[d+slot*state:])
 		}
 	}
 }
 
 // update applies the mean gradient, which is in the same order, to the gathered rows and writes them back.
-func (w *denseTable) update(version uint64, gradient *shard.RowGradients) {
-	d, state := w.dimension, w.optimizer.StateOf(w.dimension)
-	step := w.optimizer.Step(0, version)
-	step.UpdateRows(d, w.slices[0], w.slices[1:], gradient.Values)
-	for i, id := range w.ids {
-		row := w.values[int(id)*w.width : (int(id)+1)*w.width]
+func (t *denseTable) update(version uint64, gradient *shard.RowGradients) {
+	d, state := t.dimension, t.optimizer.StateOf(t.dimension)
+	step := t.optimizer.Step(0, version)
+	step.UpdateRows(d, t.slices[0], t.slices[1:], gradient.Values)
+	for i, id := range t.ids {
+		row := t.values[int(id)*t.width : (int(id)+1)*t.width]
 		if d == 1 {
 			for slot := range row {
-				row[slot] = w.slices[slot][i]
+				row[slot] = t.slices[slot][i]
 			}
 			continue
 		}
-		copy(row[:d], w.slices[0][i*d:])
-		for slot, slice := range w.slices[1:] {
+		copy(row[:d], t.slices[0][i*d:])
+		for slot, slice := range t.slices[1:] {
 			copy(row[d+slot*state:d+(slot+1)*state], slice[i*state:])
 		}
 	}
 }
 
-func (w *denseTable) digest() (sum sparse.Digest) {
+func (t *denseTable) digest() (sum sparse.Digest) {
 	var hasher sparse.Hasher
-	for i, key := range w.keys {
-		hasher.Add(&sum, key, w.values[i*w.width:i*w.width+w.dimension])
+	for i, key := range t.keys {
+		hasher.Add(&sum, key, t.values[i*t.width:i*t.width+t.dimension])
 	}
 	return sum
 }

@@ -67,11 +67,11 @@ func checkSingle(t *testing.T, config workflow.TrainConfig) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	alone, err := worker.OpenSingle(t.Context(), worker.Step{Spec: &weirv1.TaskSpec{Config: string(encoded), Seed: 11}})
+	single, err := worker.OpenSingle(t.Context(), worker.Step{Spec: &weirv1.TaskSpec{Config: string(encoded), Seed: 11}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	digest, err := alone.Train(t.Context())
+	digest, err := single.Train(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

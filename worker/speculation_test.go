@@ -18,7 +18,7 @@ func (c slowConn) Write(p []byte) (int, error) {
 
 // When a worker is very slow or hangs, the waiting workers compute its replicas, and the result is unchanged.
 func TestStragglersAreComputedSpeculatively(t *testing.T) {
-	want := trainUndisturbed(t)
+	want := trainWithoutFaults(t)
 	for name, runScenario := range map[string]func(g *gang){
 		"slow worker with replica 0": func(g *gang) {
 			g.dialAs = func(taskID string) func(ctx context.Context, address string) (net.Conn, error) {
@@ -37,7 +37,7 @@ func TestStragglersAreComputedSpeculatively(t *testing.T) {
 			g.begin(3, 2)
 			<-seen
 			g.workers[1].kill()
-			g.workers[1].ended <- nil // for wait
+			g.workers[1].result <- nil // for wait
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,15 +45,15 @@ func TestStragglersAreComputedSpeculatively(t *testing.T) {
 				config := trainConfig(t)
 				config.DoubleAfter = 3
 				g := newGang(t, config)
-				began := time.Now()
+				start := time.Now()
 				runScenario(g)
 				if got := g.wait(); got != want {
 					t.Errorf("got %+v, want %+v", got, want)
 				}
 				// 40 steps, each with one or two late replicas that others wait 200 ms for. The slow worker needs 300
 				// ms per write.
-				if took := time.Since(began); took > 30*time.Second {
-					t.Errorf("the job took %v, want at most 30s", took)
+				if elapsed := time.Since(start); elapsed > 30*time.Second {
+					t.Errorf("the job took %v, want at most 30s", elapsed)
 				}
 			})
 		})

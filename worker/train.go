@@ -36,21 +36,21 @@ type trainer struct {
 	scoreEvery uint64         // validation interval in versions; 0 means none
 	reports    sync.WaitGroup // background digest reports and metric writes
 
-	clients      clientSet
-	membership   *membership
-	assignment   *weirv1.Assignment  // under which the current training step began
-	parameters   []float32           // last pulled version; only this worker's shards if the model is sharded
-	summary      paramserver.Summary // of that version
-	last         uint64              // final version of the job, once known
-	frozen       uint64              // version of the last checkpoint that this worker requested in this lineage
-	abandoned    atomic.Uint64       // version of the last abandoned checkpoint
-	timer        checkpointTimer
-	digestBuffer atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
+	clients             clientSet
+	membership          *membership
+	assignment          *weirv1.Assignment  // under which the current training step began
+	parameters          []float32           // last pulled version; only this worker's shards if the model is sharded
+	summary             paramserver.Summary // of that version
+	last                uint64              // final version of the job, once known
+	requestedCheckpoint uint64              // version of the last checkpoint that this worker requested in this lineage
+	abandonedCheckpoint atomic.Uint64       // version of the last abandoned checkpoint
+	timer               checkpointTimer
+	digestBuffer        atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
 
 	// State of the ssp and async modes; see async.go.
 	prevReplicas []*replica // replicas under the previous assignment
 	prevLineage  uint32     // lineage of that assignment
-	lost         int        // updates of this worker's replicas that were lost in rollbacks
+	lostUpdates  int        // updates of this worker's replicas that were lost in rollbacks
 }
 
 // train implements the "train" operator. It computes the assigned replicas until the last version is in a committed
@@ -95,9 +95,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 
 func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer {
 	t := &trainer{cfg: cfg, step: step, session: session, orders: o}
-	t.timer.began = time.Now()
+	t.timer.startTime = time.Now()
 	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.
-		t.timer.began = started.AsTime()
+		t.timer.startTime = started.AsTime()
 	}
 	return t
 }
@@ -105,7 +105,7 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 // start runs the job once t.config and t.objective are set.
 func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	step := t.step
-	if end, ends := t.config.Optimizer.Schedule.End(); ends && end < t.plan.Steps() {
+	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
 		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job", end, t.plan.Steps())
 	}
 	if warmUp, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); warmUp > steps {
@@ -156,8 +156,8 @@ func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Cli
 		if err != nil {
 			return nil, err
 		}
-		own, err := t.scripts.finish(s.replicas, t.last, t.parameters)
-		t.scripts.mergeOutputs(own, outputs)
+		scriptOutputs, err := t.scripts.finish(s.replicas, t.last, t.parameters)
+		t.scripts.mergeOutputs(scriptOutputs, outputs)
 		return outputs, err
 	}
 	if t.scripts != nil {
@@ -209,7 +209,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	}
 	t.cfg.Faults.At(fault.Published, version)
 	isLeadWorker, moves, joined := s.isLead(), client.Moves(), version
-	began := time.Now()
+	start := time.Now()
 	for t.last = t.versions(); version < t.last; version++ {
 		if err := t.membership.beginStep(); err != nil {
 			return err
@@ -221,14 +221,14 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			}
 		}
 		if isLeadWorker && t.isScored(version) {
-			if over, err := t.scoreVersion(ctx, client, version); err != nil || over {
+			if stop, err := t.scoreVersion(ctx, client, version); err != nil || stop {
 				t.last = version
 				return err
 			}
-			began = time.Now()
+			start = time.Now()
 		}
 		if t.orders.preempted.Load() {
-			if err := t.yield(ctx, taskCtx, client, s, version, t.frozen == version && version > joined); err != nil {
+			if err := t.yield(ctx, taskCtx, client, s, version, t.requestedCheckpoint == version && version > joined); err != nil {
 				return err
 			}
 		}
@@ -237,8 +237,8 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			return err
 		}
 		t.cfg.Faults.At(fault.Computed, version)
-		computed := time.Now()
-		wanted, err := t.wantsCheckpoint(s, version+1, computed)
+		computeEnd := time.Now()
+		wanted, err := t.wantsCheckpoint(s, version+1, computeEnd)
 		if err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if len(contributions) > 0 {
 			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
 		}
-		computeTime := computed.Sub(began)
+		computeTime := computeEnd.Sub(start)
 		if t.isScored(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
 			computeTime = noSpeculation
 		}
@@ -260,18 +260,18 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			return err
 		}
 		t.summary = summary
-		exchanged := time.Now()
+		exchangeEnd := time.Now()
 		isLead := spec.endWait(version+1) || isLeadWorker
-		t.cfg.metrics.observeStep(contributions, computed.Sub(began), exchanged.Sub(computed))
-		began = exchanged
+		t.cfg.metrics.observeStep(contributions, computeEnd.Sub(start), exchangeEnd.Sub(computeEnd))
+		start = exchangeEnd
 		t.cfg.Faults.At(fault.StepEnded, version+1)
 		t.cfg.Faults.At(fault.Published, version+1)
 		if t.async {
 			s.advanceClocks(version + 1)
 		}
 		if summary.Frozen || t.async && freeze {
-			t.frozen = version + 1
-			t.timer.recordRequest(computed)
+			t.requestedCheckpoint = version + 1
+			t.timer.recordRequest(computeEnd)
 			if isLead && !t.isScored(version+1) {
 				if err := t.digestCheckpoint(taskCtx, client, version+1, isLeadWorker); err != nil {
 					return err
@@ -282,7 +282,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			if err := t.progress.recordVersion(client, version+1, summary); err != nil {
 				return err
 			}
-			if t.series.isDue(exchanged) {
+			if t.series.isDue(exchangeEnd) {
 				if err := t.series.collect(&t.objective, client); err != nil {
 					return err
 				}
@@ -347,13 +347,13 @@ func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) 
 	if t.isScored(version) {
 		return true, nil // It may be the best one.
 	}
-	every := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
-	wanted := (version%every == 0 && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.due(now)) && t.mayFreeze()
+	interval := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
+	wanted := (version%interval == 0 && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
 	wanted = wanted || t.orders.preempted.Load() && !t.async
 	if !t.isSharded() {
 		return wanted, nil
 	}
-	if version%every != 0 && version%t.agreeEvery() != 0 {
+	if version%interval != 0 && version%t.agreeEvery() != 0 {
 		return false, nil // All workers with shards of replica 0 must reach agreeOnCheckpoint at the same versions.
 	}
 	return s.agreeOnCheckpoint(version-1, wanted)
@@ -363,8 +363,8 @@ func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) 
 // For a large model it is 1: its steps are long enough to hide the exchange, and a preemption must not wait for many of
 // them. Workers of earlier releases, whose assignments list no copies, always use 16.
 func (t *trainer) agreeEvery() uint64 {
-	const large = 1 << 22
-	if t.model.NumParameters() >= large && len(t.assignment.GetCopies()) > 0 {
+	const largeModel = 1 << 22
+	if t.model.NumParameters() >= largeModel && len(t.assignment.GetCopies()) > 0 {
 		return 1
 	}
 	return 16
@@ -373,8 +373,8 @@ func (t *trainer) agreeEvery() uint64 {
 // mayFreeze reports whether no checkpoint is in progress.
 func (t *trainer) mayFreeze() bool {
 	committed, at := t.orders.committedAt()
-	if t.frozen != 0 && t.frozen == committed {
+	if t.requestedCheckpoint != 0 && t.requestedCheckpoint == committed {
 		t.timer.recordCommit(at)
 	}
-	return t.frozen <= max(committed, t.abandoned.Load())
+	return t.requestedCheckpoint <= max(committed, t.abandonedCheckpoint.Load())
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trainUndisturbed returns the reference result, without faults.
-func trainUndisturbed(t *testing.T) result {
+// trainWithoutFaults returns the reference result, without faults.
+func trainWithoutFaults(t *testing.T) result {
 	t.Helper()
 	return trainOnce(t, func(*workflow.TrainConfig) {})
 }
 
 func TestResultIsIndependentOfTaskCount(t *testing.T) {
-	want := trainUndisturbed(t)
+	want := trainWithoutFaults(t)
 	if want.Digest == "" || want.Chains[5] == "" {
 		t.Fatalf("no digest: %+v", want)
 	}
@@ -57,8 +57,8 @@ func TestResultIsIndependentOfCPUCount(t *testing.T) {
 
 // Tasks fail early, in the middle and late in the job.
 func TestTaskFailuresDoNotChangeResult(t *testing.T) {
-	want := trainUndisturbed(t)
-	for name, lose := range map[string]func(g *gang){
+	want := trainWithoutFaults(t)
+	for name, injectFault := range map[string]func(g *gang){
 		"worker with replica 0": func(g *gang) { g.replaceWorker(0) },
 		"other worker":          func(g *gang) { g.replaceWorker(1) },
 		"server":                func(g *gang) { g.replaceServer(1) },
@@ -72,7 +72,7 @@ func TestTaskFailuresDoNotChangeResult(t *testing.T) {
 					seen := g.afterCheckpoint(version)
 					g.begin(2, 2)
 					<-seen
-					lose(g)
+					injectFault(g)
 					if got := g.wait(); got != want {
 						t.Errorf("got %+v, want %+v", got, want)
 					}
@@ -114,17 +114,17 @@ func TestRollbackRestoresOptimizerState(t *testing.T) {
 }
 
 func TestBrokenConnectionsDoNotChangeResult(t *testing.T) {
-	want := trainUndisturbed(t)
+	want := trainWithoutFaults(t)
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGang(t, trainConfig(t))
-				left := g.cutConnections(seed)
+				remaining := g.cutConnections(seed)
 				g.begin(3, 2)
 				if got := g.wait(); got != want {
 					t.Errorf("got %+v, want %+v", got, want)
 				}
-				if n := left(); n != 0 {
+				if n := remaining(); n != 0 {
 					t.Errorf("%d connections were not cut", n)
 				}
 			})
@@ -134,7 +134,7 @@ func TestBrokenConnectionsDoNotChangeResult(t *testing.T) {
 
 // Replicas are moved to fewer and to more workers during training.
 func TestReassignmentDoesNotChangeResult(t *testing.T) {
-	want := trainUndisturbed(t)
+	want := trainWithoutFaults(t)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, trainConfig(t))
 		for _, workers := range []int{1, 3, 2, 4} {
@@ -154,7 +154,7 @@ func TestReassignmentDoesNotChangeResult(t *testing.T) {
 // The failed worker is not replaced for a while. The others compute its part of the current step, and then take over
 // its replicas.
 func TestWorkersAdoptReplicasOfFailedWorker(t *testing.T) {
-	want := trainUndisturbed(t)
+	want := trainWithoutFaults(t)
 	for _, lost := range []int{0, 2} {
 		for _, version := range []uint64{7, 21} {
 			t.Run(fmt.Sprintf("worker %d at version %d", lost, version), func(t *testing.T) {
@@ -195,8 +195,8 @@ func TestProgressIsReportedImmediatelyAfterFailure(t *testing.T) {
 
 func TestInvalidSpecFailsPermanently(t *testing.T) {
 	for name, test := range map[string]struct {
-		spoil func(spec *weirv1.TaskSpec, config *workflow.TrainConfig)
-		want  string
+		mutate func(spec *weirv1.TaskSpec, config *workflow.TrainConfig)
+		want   string
 	}{
 		"other numerics":   {func(s *weirv1.TaskSpec, _ *workflow.TrainConfig) { s.Numerics = "f64" }, "numerics class f64"},
 		"unknown operator": {func(s *weirv1.TaskSpec, _ *workflow.TrainConfig) { s.Operator = "tarin" }, `unknown operator "tarin"`},
@@ -207,17 +207,17 @@ func TestInvalidSpecFailsPermanently(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGang(t, trainConfig(t))
-				test.spoil(g.spec, &g.config)
+				test.mutate(g.spec, &g.config)
 				encoded, err := json.Marshal(g.config)
 				if err != nil {
 					t.Fatal(err)
 				}
 				g.spec.Config = string(encoded)
-				k := g.start("worker", 0, 1)
+				tk := g.start("worker", 0, 1)
 				if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), test.want) {
 					t.Errorf("delivered %v, want a permanent failure with %q", f, test.want)
 				}
-				if err := <-k.ended; err == nil {
+				if err := <-tk.result; err == nil {
 					t.Error("the task ended without an error")
 				}
 			})

@@ -104,7 +104,7 @@ func (v *validator) pull(client *paramserver.Client, version uint64, parameters 
 
 // scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
 func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, version uint64) (stop bool, err error) {
-	v, began := t.validator, time.Now()
+	v, start := t.validator, time.Now()
 	if err := v.pull(client, version, t.parameters); err != nil {
 		return false, err
 	}
@@ -127,7 +127,7 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	}
 	t.cfg.Faults.At(fault.VersionScored, version)
 	isBest := v.observe(version, score)
-	t.progress.recordScore(v.metric, score, v.score, time.Since(began))
+	t.progress.recordScore(v.metric, score, v.score, time.Since(start))
 	values := make(map[string]float64)
 	for name, value := range metrics {
 		values[scorePrefix+name] = value

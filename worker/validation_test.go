@@ -132,7 +132,7 @@ func TestValidationSelectsBestVersion(t *testing.T) {
 func evaluateTrained(t *testing.T, g *gang, data dataloader.Dataset) map[string]any {
 	t.Helper()
 	var trained model.Trained
-	if err := json.Unmarshal([]byte(g.trained), &trained); err != nil {
+	if err := json.Unmarshal([]byte(g.modelOutput), &trained); err != nil {
 		t.Fatal(err)
 	}
 	config, err := json.Marshal(workflow.EvaluateConfig{Data: data, Model: trained})
@@ -201,7 +201,7 @@ func TestValidationScoresMatchEvaluate(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		config func(t *testing.T) workflow.TrainConfig
-		change func(c *workflow.TrainConfig)
+		mutate func(c *workflow.TrainConfig)
 		metric string
 	}{
 		"rounds":        {overfittingConfig, func(c *workflow.TrainConfig) { c.Mode, c.AverageEvery, c.ValidateEvery = workflow.ModeLocal, 5, 11 }, "log_loss"},
@@ -214,7 +214,7 @@ func TestValidationScoresMatchEvaluate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				config := test.config(t)
-				test.change(&config)
+				test.mutate(&config)
 				g := newGang(t, config)
 				g.begin(3, 2)
 				got := g.waitValidated(t)

@@ -33,7 +33,7 @@ func fileWith(t *testing.T, name, content string) dataloader.File {
 }
 
 // clickFiles writes files in which ads come and go: some are rare, and some return after a long time.
-func clickFiles(t *testing.T, random *rand.Rand, files, records int) (written []dataloader.File) {
+func clickFiles(t *testing.T, random *rand.Rand, files, records int) (result []dataloader.File) {
 	t.Helper()
 	directory := t.TempDir()
 	for file := range files {
@@ -45,20 +45,20 @@ func clickFiles(t *testing.T, random *rand.Rand, files, records int) (written []
 			}
 			text += fmt.Sprintf("a%d,%.3f,%d\n", ad, random.Float64(), (ad+random.IntN(4)/3)%2)
 		}
-		written = append(written, dataloader.File{Path: filepath.Join(directory, fmt.Sprintf("%d.csv", file))})
-		if err := os.WriteFile(written[file].Path, []byte(text), 0o600); err != nil {
+		result = append(result, dataloader.File{Path: filepath.Join(directory, fmt.Sprintf("%d.csv", file))})
+		if err := os.WriteFile(result[file].Path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return written
+	return result
 }
 
 // splitClicks returns the training set of files from clickFiles. By default nothing is held out.
 func splitClicks(t *testing.T, files []dataloader.File, changes ...func(*dataloader.Description)) dataloader.Dataset {
 	t.Helper()
 	d := dataloader.Description{Edition: edition.Newest, Files: files, Label: "click", Categories: []string{"ad"}}
-	for _, change := range changes {
-		change(&d)
+	for _, mutate := range changes {
+		mutate(&d)
 	}
 	data, _, err := dataloader.Describe(t.Context(), worker.OpenFile, d)
 	if err != nil {
@@ -124,8 +124,8 @@ func (c *chain) failure(config workflow.TrainConfig, data dataloader.Dataset) (m
 			}
 		case <-g.outputs:
 		}
-		for _, k := range g.tasks() {
-			k.kill()
+		for _, tk := range g.tasks() {
+			tk.kill()
 		}
 	})
 	return message
@@ -184,17 +184,17 @@ func TestChainedJobsEqualOneJob(t *testing.T) {
 			config, jobs := randomSettings(random), 2+random.IntN(3)
 			files := clickFiles(t, random, jobs, 8*(5+random.IntN(9)))
 			first := splitClicks(t, files[:1])
-			whole, all := config, splitClicks(t, files)
+			singleJob, all := config, splitClicks(t, files)
 			all.Schema = first.Schema // The first job of a chain fixes the normalization.
 			dataOf := func(job int) dataloader.Dataset { return splitClicks(t, files[job:job+1]) }
 			switch seed % 3 {
 			case 1:
 				dataOf = func(job int) dataloader.Dataset { return splitClicks(t, files[:job+1]) }
 			case 2:
-				config.Order, config.Again, whole.Order, whole.Epochs, all = "shuffled", true, "shuffled", jobs, first
+				config.Order, config.Again, singleJob.Order, singleJob.Epochs, all = "shuffled", true, "shuffled", jobs, first
 				dataOf = func(int) dataloader.Dataset { return first }
 			}
-			want := newChain(t).train(whole, all)
+			want := newChain(t).train(singleJob, all)
 			var got result
 			c := newChain(t)
 			for job := range jobs {
@@ -249,8 +249,8 @@ func TestGrownDirectoryIsReadOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			steps := c.train(config, data).Versions
-			if scenario := c.last.History; scenario.Steps != uint64(data.Records) || !strings.Contains(scenario.Schedule, `"steps":`+steps+"}") {
-				t.Errorf("%d steps for %d records; the last %s have the schedule %s", scenario.Steps, data.Records, steps, scenario.Schedule)
+			if history := c.last.History; history.Steps != uint64(data.Records) || !strings.Contains(history.Schedule, `"steps":`+steps+"}") {
+				t.Errorf("%d steps for %d records; the last %s have the schedule %s", history.Steps, data.Records, steps, history.Schedule)
 			}
 		})
 	}
@@ -268,7 +268,7 @@ func TestChangedScheduleRestarts(t *testing.T) {
 }
 
 func TestLabelWithOneValue(t *testing.T) {
-	quiet := []dataloader.File{fileWith(t, "quiet.csv", "ad,price,click\na1,1,0\na2,2,0\n")}
+	noClicks := []dataloader.File{fileWith(t, "quiet.csv", "ad,price,click\na1,1,0\na2,2,0\n")}
 	for name, split := range map[string]func(*dataloader.Description){
 		"classes given": func(d *dataloader.Description) { d.Classes = []string{"0", "1"} },
 		"classes found": func(*dataloader.Description) {},
@@ -279,12 +279,12 @@ func TestLabelWithOneValue(t *testing.T) {
 			c := newChain(t)
 			before := c.train(clicksConfig(), splitClicks(t, clickFiles(t, rand.New(rand.NewPCG(4, 0)), 1, 40), split))
 			classes := c.last.Schema.Classes
-			if after := c.train(clicksConfig(), splitClicks(t, quiet, split)); after.Digest == before.Digest || !slices.Equal(c.last.Schema.Classes, classes) {
+			if after := c.train(clicksConfig(), splitClicks(t, noClicks, split)); after.Digest == before.Digest || !slices.Equal(c.last.Schema.Classes, classes) {
 				t.Errorf("digest %s after %s, classes %q after %q", after.Digest, before.Digest, c.last.Schema.Classes, classes)
 			}
 		})
 	}
-	wantText(t, newChain(t).failure(clicksConfig(), splitClicks(t, quiet)), `column "click"`, "nothing to learn")
+	wantText(t, newChain(t).failure(clicksConfig(), splitClicks(t, noClicks)), `column "click"`, "nothing to learn")
 }
 
 // A chain that began under edition 2 continues after an upgrade.
@@ -358,7 +358,7 @@ func TestTrainWarnsOfSkippedStepsAndUnusedGPUs(t *testing.T) {
 
 // Chains of edition 2 restart their counts, streams and schedules. The digest is from before edition 3.
 func TestChainOfEditionTwoKeepsItsDigest(t *testing.T) {
-	const released = "c9d5dde9731b32558130bdda20fc823b7233e9f1d78f22bb5d2dff38b669494f"
+	const wantDigest = "c9d5dde9731b32558130bdda20fc823b7233e9f1d78f22bb5d2dff38b669494f"
 	files, config, c := clickFiles(t, rand.New(rand.NewPCG(7, 0)), 2, 80), clicksConfig(), newChain(t)
 	config.Table = shard.TableSpec{AdmitAfter: 3, ExpireAfter: 4, Precision: "fp16"}
 	config.Model.Layers = []model.Layer{{Type: "dense", Units: 4}, {Type: "dropout", Rate: 0.3}}
@@ -366,7 +366,7 @@ func TestChainOfEditionTwoKeepsItsDigest(t *testing.T) {
 	for day := range files {
 		c.train(config, splitClicks(t, files[day:day+1], func(d *dataloader.Description) { d.Edition, d.Holdout = 2, 0.1 }))
 	}
-	if c.last.Digest != released {
-		t.Errorf("digest %s, want %s", c.last.Digest, released)
+	if c.last.Digest != wantDigest {
+		t.Errorf("digest %s, want %s", c.last.Digest, wantDigest)
 	}
 }

@@ -23,14 +23,14 @@ import (
 )
 
 // trainInStore runs a training job in a store that may hold the output of earlier jobs.
-func trainInStore(t *testing.T, name string, config workflow.TrainConfig, store blob.Store, disturb func(g *gang)) (r result, trained string) {
+func trainInStore(t *testing.T, name string, config workflow.TrainConfig, store blob.Store, injectFaults func(g *gang)) (r result, trained string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
 		g.name, g.store = name, store
-		disturb(g)
+		injectFaults(g)
 		r = g.wait()
-		trained = g.trained
+		trained = g.modelOutput
 	})
 	return r, trained
 }
@@ -44,7 +44,7 @@ func memoryStore(t *testing.T) blob.Store {
 	return store
 }
 
-func undisturbed(g *gang) { g.begin(2, 2) }
+func noFaults(g *gang) { g.begin(2, 2) }
 
 // Two chained jobs of one epoch equal one job of two epochs bit for bit, because the optimizer state carries over.
 func TestWarmStartEqualsLongerJob(t *testing.T) {
@@ -55,17 +55,17 @@ func TestWarmStartEqualsLongerJob(t *testing.T) {
 		{Name: "adam", Rate: 0.01},
 		{Name: "ftrl", Rate: 0.1, L1: 0.01},
 	} {
-		for name, make := range map[string]func(t *testing.T) workflow.TrainConfig{
+		for name, newConfig := range map[string]func(t *testing.T) workflow.TrainConfig{
 			"dense": trainConfig,
 			"table": func(t *testing.T) workflow.TrainConfig { return tableConfig(t, model.Spec{Factors: 4}) },
 		} {
 			t.Run(spec.Name+", "+name, func(t *testing.T) {
-				config, store := make(t), memoryStore(t)
+				config, store := newConfig(t), memoryStore(t)
 				config.Data.Schema.Edition = edition.Newest
 				config.Optimizer, config.Order, config.Epochs = spec, "file", 2
-				want, _ := trainInStore(t, "WHOLE/train", config, store, undisturbed)
+				want, _ := trainInStore(t, "WHOLE/train", config, store, noFaults)
 				config.Epochs = 1
-				_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
+				_, first := trainInStore(t, "FIRST/train", config, store, noFaults)
 				// The second job has a different number of partitions, and loses a server.
 				config.From, config.Again, config.Partitions = json.RawMessage(first), true, 5
 				got, trained := trainInStore(t, "SECOND/train", config, store, func(g *gang) {
@@ -91,16 +91,16 @@ func TestWarmStartEqualsLongerJob(t *testing.T) {
 func TestWarmStartRejectsRepeatedData(t *testing.T) {
 	config, store := trainConfig(t), memoryStore(t)
 	config.Epochs = 1
-	_, first := trainInStore(t, "FIRST/train", config, store, undisturbed)
+	_, first := trainInStore(t, "FIRST/train", config, store, noFaults)
 	config.From = json.RawMessage(first)
 	synctest.Test(t, func(t *testing.T) {
 		g := newGang(t, config)
 		g.store = store
-		k := g.start("worker", 0, 1)
+		tk := g.start("worker", 0, 1)
 		if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), "already trained on this data: data.csv") {
 			t.Errorf("delivered %v", f)
 		}
-		if err := <-k.ended; err == nil {
+		if err := <-tk.result; err == nil {
 			t.Error("the task ended without an error")
 		}
 	})
@@ -137,7 +137,7 @@ func TestDailyWarmStartsMatchFullTraining(t *testing.T) {
 			g.name, g.store = name+"/train", store
 			g.begin(2, 2)
 			g.wait()
-			config.From, auc = json.RawMessage(g.trained), evaluateTrained(t, g, testSet)["auc"].(float64)
+			config.From, auc = json.RawMessage(g.modelOutput), evaluateTrained(t, g, testSet)["auc"].(float64)
 		})
 		return auc
 	}
@@ -155,15 +155,15 @@ func TestDailyWarmStartsMatchFullTraining(t *testing.T) {
 
 // A warm start from an exported model must work after the checkpoints of its run are deleted.
 func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
-	for name, first := range map[string]func(t *testing.T) workflow.TrainConfig{
+	for name, newConfig := range map[string]func(t *testing.T) workflow.TrainConfig{
 		"dense": trainConfig,
 		"table": func(t *testing.T) workflow.TrainConfig { return tableConfig(t, model.Spec{Factors: 4}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			config, store := first(t), memoryStore(t)
+			config, store := newConfig(t), memoryStore(t)
 			config.Data.Schema.Edition, config.Epochs = edition.Newest, 2
 			config.Optimizer = optim.Spec{Name: "sgd", Rate: 0.1} // SGD has no state that the export could lack.
-			_, trained := trainInStore(t, "FIRST/train", config, store, undisturbed)
+			_, trained := trainInStore(t, "FIRST/train", config, store, noFaults)
 			var m model.Trained
 			if err := json.Unmarshal([]byte(trained), &m); err != nil {
 				t.Fatal(err)
@@ -180,10 +180,10 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			no := false
-			config.Again, config.OptimizerState = true, &no
+			disabled := false
+			config.Again, config.OptimizerState = true, &disabled
 			config.From = json.RawMessage(trained)
-			want, _ := trainInStore(t, "SECOND/train", config, store, undisturbed)
+			want, _ := trainInStore(t, "SECOND/train", config, store, noFaults)
 			objects, err := store.List(t.Context(), "checkpoints/FIRST/")
 			if err != nil || len(objects) == 0 {
 				t.Fatal(objects, err)
@@ -194,7 +194,7 @@ func TestExportedModelsOutliveTheirCheckpoint(t *testing.T) {
 				}
 			}
 			config.From = exported
-			got, _ := trainInStore(t, "THIRD/train", config, store, undisturbed)
+			got, _ := trainInStore(t, "THIRD/train", config, store, noFaults)
 			if got.Digest != want.Digest || got.Digest == "" {
 				t.Errorf("got digest %s from the exported files, want %s as from the checkpoint", got.Digest, want.Digest)
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A preempted job yields (PR2): the lead worker requests a checkpoint of the next version and starts no further step,
+// A preempted job yields (rule PR2 in coordinator/schedule/DESIGN.md): the lead worker requests a checkpoint of the next version and starts no further step,
 // so no other worker can pass that version either. Once the checkpoint is committed, the lead worker reports it, and
 // the coordinator stops all tasks.
 
@@ -19,16 +19,16 @@ import (
 const marksPollInterval = 10 * time.Millisecond
 
 // yield is called between two training steps of a preempted job. It returns nil if the worker must run another step,
-// and otherwise blocks until the worker is stopped or reassigned. frozen reports that this worker has started a
+// and otherwise blocks until the worker is stopped or reassigned. checkpointStarted reports that this worker has started a
 // checkpoint of the version.
-func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64, frozen bool) error {
+func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64, checkpointStarted bool) error {
 	if t.async {
 		return t.yieldAsync(ctx, taskCtx, client, s, version)
 	}
-	if !s.isLead() || t.orders.committed() < version && (!frozen || t.abandoned.Load() == version) {
+	if !s.isLead() || t.orders.committed() < version && (!checkpointStarted || t.abandonedCheckpoint.Load() == version) {
 		return nil
 	}
-	if err := t.awaitOrReassign(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+	if err := t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
 		return err
 	}
 	return t.reportYielded(ctx, version)
@@ -37,9 +37,9 @@ func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client
 // yieldAsync is yield for the ssp and async modes. All replicas continue until they catch up with the fastest, so that
 // the checkpoint includes every update that a server has accepted.
 func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
-	var frozenUnder *weirv1.Assignment // A new primary needs the request again.
+	var requestedFor *weirv1.Assignment // A new primary needs the request again.
 	for {
-		marks, err := client.Marks(t.lost)
+		marks, err := client.Marks(t.lostUpdates)
 		if err != nil || version < slices.Max(marks.Highest) {
 			return err
 		}
@@ -47,14 +47,14 @@ func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.C
 		case !s.isLead() || slices.Min(marks.Lowest) < version:
 		case t.orders.committed() >= version:
 			return t.reportYielded(ctx, version)
-		case latest != frozenUnder:
+		case latest != requestedFor:
 			if _, err := client.Last(version, t.parameters, s.prepare(version)...); err != nil {
 				return err
 			}
 			if err := t.digestCheckpoint(taskCtx, client, version, true); err != nil {
 				return err
 			}
-			frozenUnder = latest
+			requestedFor = latest
 		}
 		if !wait.Sleep(ctx, marksPollInterval) {
 			return context.Cause(ctx)
@@ -71,12 +71,12 @@ func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 	if err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Yielded{Yielded: version}}); err != nil {
 		return err
 	}
-	return t.awaitOrReassign(ctx, func(*orderState) bool { return false })
+	return t.awaitUnlessReassigned(ctx, func(*orderState) bool { return false })
 }
 
-// awaitOrReassign waits until done returns true. It returns errReassigned if a new assignment arrives first, since that
+// awaitUnlessReassigned waits until done returns true. It returns errReassigned if a new assignment arrives first, since that
 // may have invalidated the checkpoint.
-func (t *trainer) awaitOrReassign(ctx context.Context, done func(*orderState) bool) error {
+func (t *trainer) awaitUnlessReassigned(ctx context.Context, done func(*orderState) bool) error {
 	outcome, err := await(ctx, t.orders, func(o *orderState) *error {
 		switch {
 		case done(o):

@@ -22,7 +22,7 @@ func (g *gang) preempt() uint64 {
 	yielded := make(chan uint64, 16)
 	g.mu.Lock()
 	g.onReport = func(report *weirv1.TaskReport) {
-		if message, is := report.GetReport().(*weirv1.TaskReport_Yielded); is {
+		if message, ok := report.GetReport().(*weirv1.TaskReport_Yielded); ok {
 			yielded <- message.Yielded
 		} else if report.GetOutputs() != nil { // The job finished before the order arrived.
 			yielded <- g.checkpoint.GetVersion()
@@ -31,8 +31,8 @@ func (g *gang) preempt() uint64 {
 	if g.finished {
 		yielded <- g.checkpoint.GetVersion()
 	}
-	for _, k := range g.workers {
-		k.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: new(weirv1.Yield)}})
+	for _, tk := range g.workers {
+		tk.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: new(weirv1.Yield)}})
 	}
 	g.mu.Unlock()
 	select {
@@ -46,14 +46,14 @@ func (g *gang) preempt() uint64 {
 
 // restart kills all tasks and resumes from the checkpoint with new ones.
 func (g *gang) restart(workers, servers int) {
-	for _, k := range g.tasks() {
-		k.kill()
+	for _, tk := range g.tasks() {
+		tk.kill()
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.incarnations++
 	g.spec.Preemptions++
-	g.workers, g.servers, g.active = nil, nil, workers
+	g.workers, g.servers, g.numActive = nil, nil, workers
 	for i := range workers {
 		g.workers = append(g.workers, g.start("worker", i, 1+g.incarnations))
 	}
@@ -119,7 +119,7 @@ func yieldTwice(g *gang) {
 }
 
 func TestPreemptedJobStopsAtCheckpoint(t *testing.T) {
-	for name, change := range map[string]func(c *workflow.TrainConfig){
+	for name, mutate := range map[string]func(c *workflow.TrainConfig){
 		"sync":         func(*workflow.TrainConfig) {},
 		"double_after": func(c *workflow.TrainConfig) { c.DoubleAfter = 2 },
 		"local":        func(c *workflow.TrainConfig) { c.Mode, c.AverageEvery, c.Epochs = workflow.ModeLocal, 2, 16 },
@@ -131,10 +131,10 @@ func TestPreemptedJobStopsAtCheckpoint(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want := trainOnce(t, change)
+			want := trainOnce(t, mutate)
 			synctest.Test(t, func(t *testing.T) {
 				config := trainConfig(t)
-				change(&config)
+				mutate(&config)
 				g := newGang(t, config)
 				yieldTwice(g)
 				got := g.wait()

@@ -53,7 +53,7 @@ func (c Codec) Bytes(n int) int {
 	case Float16, BFloat16:
 		return 2 * n
 	case Int8:
-		return n + 4*blocks(n)
+		return n + 4*numBlocks(n)
 	case TopK:
 		return 8 * topKCount(n)
 	}
@@ -68,7 +68,7 @@ func (c Codec) ForRows() Codec {
 	return c
 }
 
-func blocks(n int) int { return (n + blockValues - 1) / blockValues }
+func numBlocks(n int) int { return (n + blockValues - 1) / blockValues }
 
 // Encoded holds values in a codec other than None. On the wire the fields are concatenated, little-endian; each codec
 // leaves some of them empty. The buffers are reused between calls.
@@ -88,7 +88,7 @@ func (e *Encoded) Resize(c Codec, n int) {
 	case Float16, BFloat16:
 		e.Halves = sparse.Resize(e.Halves, n)
 	case Int8:
-		e.Scales, e.Steps = sparse.Resize(e.Scales, blocks(n)), sparse.Resize(e.Steps, n)
+		e.Scales, e.Steps = sparse.Resize(e.Scales, numBlocks(n)), sparse.Resize(e.Steps, n)
 	case TopK:
 		e.Scales, e.Indices = sparse.Resize(e.Scales, topKCount(n)), sparse.Resize(e.Indices, topKCount(n))
 	}

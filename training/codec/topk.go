@@ -20,18 +20,18 @@ type Sparsifier struct{ histogram []uint32 }
 // Sparsify adds residual to values, keeps as many of the largest magnitudes as TopK sends, and moves the rest to
 // residual. The slices have equal length. Magnitudes are compared by their upper 16 bits, and the first value wins a
 // tie.
-func (t *Sparsifier) Sparsify(values, residual []float32) {
+func (s *Sparsifier) Sparsify(values, residual []float32) {
 	const buckets = 1 << 15
-	t.histogram = sparse.Resize(t.histogram, buckets)
-	clear(t.histogram)
+	s.histogram = sparse.Resize(s.histogram, buckets)
+	clear(s.histogram)
 	for i := range values {
 		values[i] += residual[i]
-		t.histogram[magnitude(values[i])]++
+		s.histogram[magnitude(values[i])]++
 	}
-	left := uint32(topKCount(len(values)))
+	remaining := uint32(topKCount(len(values)))
 	threshold := buckets - 1
-	for ; threshold > 0 && t.histogram[threshold] <= left; threshold-- {
-		left -= t.histogram[threshold]
+	for ; threshold > 0 && s.histogram[threshold] <= remaining; threshold-- {
+		remaining -= s.histogram[threshold]
 	}
 	for i, x := range values {
 		m := magnitude(x)
@@ -39,8 +39,8 @@ func (t *Sparsifier) Sparsify(values, residual []float32) {
 			residual[i] = 0
 			continue
 		}
-		if m == threshold && left > 0 {
-			left--
+		if m == threshold && remaining > 0 {
+			remaining--
 			residual[i] = 0
 			continue
 		}

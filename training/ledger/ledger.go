@@ -1,5 +1,5 @@
 // Package ledger measures goodput by dividing a training job's wall time into productive time and kinds of overhead. It
-// is pure. Start with Ledger.
+// does no I/O. Start with Ledger.
 //
 // The worker with replica 0 records new versions (Publish), assignments (Assign) and other activity. Each training step
 // is compared with its neighbors: their median duration counts as productive, and any excess is attributed to the cause
@@ -69,7 +69,7 @@ type Ledger struct {
 	Lineage uint32
 	// Next is the interval in progress.
 	Next Interval
-	// Preemptions is the step's preemption count when its current processes started.
+	// Preemptions is the workflow step's preemption count when its current processes started.
 	Preemptions uint32 `json:",omitempty"`
 }
 
@@ -96,7 +96,7 @@ type Cause struct {
 	Times int
 }
 
-// Begin starts the clock. It is called at the first assignment, and again in each later attempt of the step.
+// Begin starts the clock. It is called at the first assignment, and again in each later attempt of the workflow step.
 func (l *Ledger) Begin(now time.Time) {
 	l.At = now
 	l.Next = Interval{Part: Waiting, Reason: "training started"}
@@ -142,8 +142,8 @@ func activeTasks(a *weirv1.Assignment) (tasks []string) {
 		}
 	}
 	for i, member := range a.GetServers() {
-		has := func(c *weirv1.Copies) bool { return slices.Contains(c.GetListed(), uint32(i)) }
-		if len(member.GetIndices()) > 0 || slices.ContainsFunc(a.GetCopies(), has) {
+		hasCopy := func(c *weirv1.Copies) bool { return slices.Contains(c.GetListed(), uint32(i)) }
+		if len(member.GetIndices()) > 0 || slices.ContainsFunc(a.GetCopies(), hasCopy) {
 			tasks = append(tasks, member.GetTaskId())
 		}
 	}
@@ -158,7 +158,7 @@ func (l *Ledger) NoteCheckpoint() {
 }
 
 // Work records useful time outside training steps, such as an evaluation.
-func (l *Ledger) Work(took time.Duration) { l.Next.Work += max(took, 0) }
+func (l *Ledger) Work(elapsed time.Duration) { l.Next.Work += max(elapsed, 0) }
 
 func (l *Ledger) setCause(part Part, reason, task string) {
 	l.Next.Part, l.Next.Reason, l.Next.Task = part, reason, task
@@ -190,8 +190,8 @@ func (l *Ledger) extend(i Interval) bool {
 	if i.Part != Productive && i.Part != Checkpoint {
 		return false
 	}
-	for at := range l.Open {
-		if o := &l.Open[at]; o.Part == i.Part && o.Took-o.Work < minInterval {
+	for index := range l.Open {
+		if o := &l.Open[index]; o.Part == i.Part && o.Took-o.Work < minInterval {
 			o.Took, o.Work, o.Versions, o.Again = o.Took+i.Took, o.Work+i.Work, o.Versions+i.Versions, o.Again+i.Again
 			return true
 		}
@@ -202,31 +202,31 @@ func (l *Ledger) extend(i Interval) bool {
 // closeOldest classifies the oldest open interval.
 func (l *Ledger) closeOldest() {
 	i := l.Open[0]
-	l.classify(i, l.typicalPace())
+	l.classify(i, l.typicalTimePerVersion())
 	if l.Open = slices.Delete(l.Open, 0, 1); i.Part == Productive {
-		if l.Paces = append(l.Paces, i.pace()); len(l.Paces) > window {
+		if l.Paces = append(l.Paces, i.timePerVersion()); len(l.Paces) > window {
 			l.Paces = slices.Delete(l.Paces, 0, 1)
 		}
 	}
 }
 
-// pace returns the time per version.
-func (i *Interval) pace() time.Duration {
+// timePerVersion returns the time per version.
+func (i *Interval) timePerVersion() time.Duration {
 	return max(i.Took-i.Work, 0) / time.Duration(i.Versions)
 }
 
-// typicalPace returns the median pace around the oldest open interval. It uses only undisturbed intervals, if there are
+// typicalTimePerVersion returns the median pace around the oldest open interval. It uses only undisturbed intervals, if there are
 // any.
-func (l *Ledger) typicalPace() time.Duration {
+func (l *Ledger) typicalTimePerVersion() time.Duration {
 	paces := slices.Clone(l.Paces)
 	for i := range l.Open {
 		if l.Open[i].Part == Productive {
-			paces = append(paces, l.Open[i].pace())
+			paces = append(paces, l.Open[i].timePerVersion())
 		}
 	}
 	if len(paces) == 0 {
 		for i := range l.Open {
-			paces = append(paces, l.Open[i].pace())
+			paces = append(paces, l.Open[i].timePerVersion())
 		}
 	}
 	slices.Sort(paces)
@@ -238,14 +238,14 @@ func (l *Ledger) classify(i Interval, typical time.Duration) {
 	work := min(i.Work, i.Took)
 	steps := i.Took - work
 	useful := steps
-	if i.Part != Productive || typical*slowFactor < i.pace() {
+	if i.Part != Productive || typical*slowFactor < i.timePerVersion() {
 		if expected := float64(typical) * float64(i.Versions); expected < float64(steps) {
 			useful = time.Duration(expected)
 		}
 	}
-	again := time.Duration(float64(useful) * (float64(i.Again) / float64(i.Versions)))
-	l.Parts[Repeated] += again
-	l.Parts[Productive] += work + useful - again
+	repeated := time.Duration(float64(useful) * (float64(i.Again) / float64(i.Versions)))
+	l.Parts[Repeated] += repeated
+	l.Parts[Productive] += work + useful - repeated
 	if lost := steps - useful; lost > 0 {
 		if i.Part == Productive {
 			i.Part, i.Reason = Waiting, "steps took much longer than usual"
@@ -266,10 +266,10 @@ func (l *Ledger) addCause(i Interval, lost time.Duration) {
 		c.Times++
 	}
 	if len(l.Causes) > maxCauses {
-		least := slices.IndexFunc(l.Causes, func(c Cause) bool {
+		shortest := slices.IndexFunc(l.Causes, func(c Cause) bool {
 			return c.Took == slices.MinFunc(l.Causes, func(a, b Cause) int { return cmp.Compare(a.Took, b.Took) }).Took
 		})
-		l.Causes = slices.Delete(l.Causes, least, least+1)
+		l.Causes = slices.Delete(l.Causes, shortest, shortest+1)
 	}
 }
 
@@ -291,8 +291,8 @@ func (l *Ledger) clone() *Ledger {
 
 // Total returns the accounted time.
 func (l *Ledger) Total() (sum time.Duration) {
-	for _, took := range l.Parts {
-		sum += took
+	for _, elapsed := range l.Parts {
+		sum += elapsed
 	}
 	for i := range l.Open {
 		sum += l.Open[i].Took
@@ -300,18 +300,18 @@ func (l *Ledger) Total() (sum time.Duration) {
 	return sum
 }
 
-// stored is the JSON format of a ledger in the blob store.
-type stored struct {
+// storedLedger is the JSON format of a ledger in the blob store.
+type storedLedger struct {
 	Format int     `json:"format"`
 	Ledger *Ledger `json:"ledger"`
 }
 
 // Encode serializes the ledger so that another worker can continue it.
-func (l *Ledger) Encode() ([]byte, error) { return json.Marshal(stored{format, l}) }
+func (l *Ledger) Encode() ([]byte, error) { return json.Marshal(storedLedger{format, l}) }
 
 // Decode parses the output of Encode.
 func Decode(content []byte) (*Ledger, error) {
-	var s stored
+	var s storedLedger
 	if err := json.Unmarshal(content, &s); err != nil {
 		return nil, fmt.Errorf("ledger: %w", err)
 	}

@@ -19,13 +19,13 @@ type fakeJob struct {
 	now time.Time
 }
 
-const pace = 100 * time.Millisecond
+const stepTime = 100 * time.Millisecond
 
 func startJob() *fakeJob {
-	t := &fakeJob{Ledger: new(Ledger), now: noon}
-	t.Begin(noon)
-	t.Assign(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1"))
-	return t
+	j := &fakeJob{Ledger: new(Ledger), now: noon}
+	j.Begin(noon)
+	j.Assign(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1"))
+	return j
 }
 
 // assignment returns an assignment of tasks whose lineage starts at version restore.
@@ -43,21 +43,21 @@ func assignment(lineage uint32, restore uint64, tasks ...string) *weirv1.Assignm
 }
 
 // step publishes the next version after the given time.
-func (t *fakeJob) step(took time.Duration) {
-	t.now = t.now.Add(took)
-	t.Publish(t.Version+1, t.now)
+func (j *fakeJob) step(elapsed time.Duration) {
+	j.now = j.now.Add(elapsed)
+	j.Publish(j.Version+1, j.now)
 }
 
-func (t *fakeJob) steps(n int) {
+func (j *fakeJob) steps(n int) {
 	for range n {
-		t.step(pace)
+		j.step(stepTime)
 	}
 }
 
-func (t *fakeJob) want(test *testing.T, productive, repeated, waiting, checkpoint, recovery time.Duration) {
+func (j *fakeJob) checkParts(test *testing.T, productive, repeated, waiting, checkpoint, recovery time.Duration) {
 	test.Helper()
 	want := [NumParts]time.Duration{productive, repeated, waiting, checkpoint, recovery}
-	if got := t.Finalized().Parts; got != want {
+	if got := j.Finalized().Parts; got != want {
 		test.Errorf("parts are %v, want %v", got, want)
 	}
 }
@@ -65,8 +65,8 @@ func (t *fakeJob) want(test *testing.T, productive, repeated, waiting, checkpoin
 func TestStepsAreProductive(t *testing.T) {
 	run := startJob()
 	run.steps(30)
-	run.step(pace * 3 / 2) // normal jitter
-	run.want(t, 30*pace+pace*3/2, 0, 0, 0, 0)
+	run.step(stepTime * 3 / 2) // normal jitter
+	run.checkParts(t, 30*stepTime+stepTime*3/2, 0, 0, 0, 0)
 }
 
 // Jitter in millisecond steps must not count as waiting.
@@ -91,7 +91,7 @@ func TestStartupAndSlowStepsAreWaiting(t *testing.T) {
 	run.steps(30)
 	run.step(time.Second)
 	run.steps(3)
-	run.want(t, 35*pace, 0, 3*time.Second+time.Second-2*pace, 0, 0)
+	run.checkParts(t, 35*stepTime, 0, 3*time.Second+time.Second-2*stepTime, 0, 0)
 	if causes := run.Finalized().Causes; len(causes) != 2 || causes[0].Reason != "training started" {
 		t.Errorf("causes are %+v", causes)
 	}
@@ -101,10 +101,10 @@ func TestLostServerIsRecovery(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
-	run.step(pace + 250*time.Millisecond)
+	run.step(stepTime + 250*time.Millisecond)
 	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/2")) // The replacement causes no delay.
 	run.steps(20)
-	run.want(t, 41*pace, 0, 0, 0, 250*time.Millisecond)
+	run.checkParts(t, 41*stepTime, 0, 0, 0, 250*time.Millisecond)
 	causes := run.Finalized().Causes
 	if len(causes) != 1 || causes[0].Reason != "server 1 dropped out" || causes[0].Task != "R/train/1/ps/1/1" {
 		t.Errorf("causes are %+v", causes)
@@ -117,22 +117,22 @@ func TestScaleDownIsNotRecovery(t *testing.T) {
 	fewer := assignment(0, 0, "worker/0/1", "ps/0/1")
 	fewer.Copies = []*weirv1.Copies{{Listed: []uint32{0}}}
 	run.Assign(fewer)
-	run.step(2 * pace)
+	run.step(2 * stepTime)
 	run.steps(5)
-	run.want(t, 26*pace, 0, pace, 0, 0)
+	run.checkParts(t, 26*stepTime, 0, stepTime, 0, 0)
 }
 
 // Losing a backup delays steps too, because the primary waits for its acknowledgment.
 func TestLostBackupIsRecovery(t *testing.T) {
 	run := startJob()
-	with := assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1")
-	with.Servers[1].Indices, with.Copies = nil, []*weirv1.Copies{{Listed: []uint32{0, 1}}}
-	run.Assign(with)
+	withBackup := assignment(0, 0, "worker/0/1", "ps/0/1", "ps/1/1")
+	withBackup.Servers[1].Indices, withBackup.Copies = nil, []*weirv1.Copies{{Listed: []uint32{0, 1}}}
+	run.Assign(withBackup)
 	run.steps(20)
 	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
-	run.step(2 * pace)
+	run.step(2 * stepTime)
 	run.steps(5)
-	run.want(t, 26*pace, 0, 0, 0, pace)
+	run.checkParts(t, 26*stepTime, 0, 0, 0, stepTime)
 }
 
 // The worker may learn of a loss only after the version that it delayed.
@@ -141,9 +141,9 @@ func TestLateAssignmentExplainsPreviousInterval(t *testing.T) {
 	run.steps(20)
 	run.step(time.Second)
 	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
-	run.step(2 * pace)
+	run.step(2 * stepTime)
 	run.steps(19)
-	run.want(t, 41*pace, 0, 0, 0, time.Second)
+	run.checkParts(t, 41*stepTime, 0, 0, 0, time.Second)
 	if causes := run.Finalized().Causes; len(causes) != 1 || causes[0].Times != 1 {
 		t.Errorf("causes are %+v", causes)
 	}
@@ -153,9 +153,9 @@ func TestStepsAfterRollbackAreRepeated(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	run.Assign(assignment(1, 15, "worker/0/1"))
-	run.step(time.Second + pace)
+	run.step(time.Second + stepTime)
 	run.steps(14)
-	run.want(t, 30*pace, 5*pace, 0, 0, time.Second)
+	run.checkParts(t, 30*stepTime, 5*stepTime, 0, 0, time.Second)
 }
 
 func TestCheckpointsSlowStepsDown(t *testing.T) {
@@ -163,19 +163,19 @@ func TestCheckpointsSlowStepsDown(t *testing.T) {
 	run.steps(20)
 	for range 4 {
 		run.NoteCheckpoint()
-		run.step(pace + 20*time.Millisecond)
+		run.step(stepTime + 20*time.Millisecond)
 	}
 	run.steps(10)
-	run.want(t, 34*pace, 0, 0, 80*time.Millisecond, 0)
+	run.checkParts(t, 34*stepTime, 0, 0, 80*time.Millisecond, 0)
 }
 
 func TestEvaluationIsProductive(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	run.Work(5 * time.Second)
-	run.step(5*time.Second + pace)
+	run.step(5*time.Second + stepTime)
 	run.steps(10)
-	run.want(t, 31*pace+5*time.Second, 0, 0, 0, 0)
+	run.checkParts(t, 31*stepTime+5*time.Second, 0, 0, 0, 0)
 }
 
 // A replacement worker resumes from the last stored ledger. Versions published since then are still productive.
@@ -186,15 +186,15 @@ func TestReplacementWorkerResumesLedger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run.now = run.now.Add(30*pace + 700*time.Millisecond)
+	run.now = run.now.Add(30*stepTime + 700*time.Millisecond)
 	if run.Ledger, err = Decode(content); err != nil {
 		t.Fatal(err)
 	}
 	run.Assign(assignment(0, 0, "worker/0/2", "ps/0/1", "ps/1/1"))
-	run.Publish(81, run.now.Add(pace))
-	run.now = run.now.Add(pace)
+	run.Publish(81, run.now.Add(stepTime))
+	run.now = run.now.Add(stepTime)
 	run.steps(10)
-	run.want(t, 91*pace, 0, 0, 0, 700*time.Millisecond)
+	run.checkParts(t, 91*stepTime, 0, 0, 0, 700*time.Millisecond)
 }
 
 func TestTimeBetweenAttemptsIsExcluded(t *testing.T) {
@@ -202,9 +202,9 @@ func TestTimeBetweenAttemptsIsExcluded(t *testing.T) {
 	run.steps(20)
 	run.now = run.now.Add(48 * time.Hour)
 	run.Begin(run.now)
-	run.step(pace + time.Second)
+	run.step(stepTime + time.Second)
 	run.steps(10)
-	run.want(t, 31*pace, 0, 0, 0, time.Second)
+	run.checkParts(t, 31*stepTime, 0, 0, 0, time.Second)
 }
 
 // Every moment between the first assignment and the latest version belongs to exactly one category.
@@ -214,7 +214,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 		run := startJob()
 		wall, since := time.Duration(0), run.now
 		for range 200 {
-			run.now = run.now.Add(time.Duration(random.ExpFloat64() * float64(pace)))
+			run.now = run.now.Add(time.Duration(random.ExpFloat64() * float64(stepTime)))
 			if random.IntN(50) == 0 {
 				run.now = run.now.Add(-time.Second) // The clock jumps backward.
 			}
@@ -232,11 +232,11 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				again, err := Decode(content)
-				if err != nil || !reflect.DeepEqual(again.Finalized(), run.Finalized()) {
-					t.Fatalf("seed %d: %+v was written, %+v read: %v", seed, run.Ledger, again, err)
+				decoded, err := Decode(content)
+				if err != nil || !reflect.DeepEqual(decoded.Finalized(), run.Finalized()) {
+					t.Fatalf("seed %d: %+v was written, %+v read: %v", seed, run.Ledger, decoded, err)
 				}
-				run.Ledger = again
+				run.Ledger = decoded
 			default:
 				wall += max(run.now.Sub(since), 0)
 				since = since.Add(max(run.now.Sub(since), 0))
@@ -244,11 +244,11 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 			}
 			sum, lost := time.Duration(0), time.Duration(0)
 			finalized := run.Finalized()
-			for part, took := range finalized.Parts {
-				if took < 0 {
-					t.Fatalf("seed %d: %v of %v", seed, took, Part(part))
+			for part, elapsed := range finalized.Parts {
+				if elapsed < 0 {
+					t.Fatalf("seed %d: %v of %v", seed, elapsed, Part(part))
 				}
-				sum += took
+				sum += elapsed
 			}
 			for _, c := range finalized.Causes {
 				lost += c.Took
@@ -267,7 +267,7 @@ func TestReport(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	run.Assign(assignment(0, 0, "worker/0/1", "ps/0/1"))
-	run.step(pace + 400*time.Millisecond)
+	run.step(stepTime + 400*time.Millisecond)
 	run.steps(75)
 	r := run.Report()
 	late := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, TaskId: "R/train/1/ps/1/1", Message: "server 1 on n2 is not responding: others do its work"}

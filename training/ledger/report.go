@@ -33,13 +33,13 @@ func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
 	var causes []*weirv1.LedgerCause
 	for _, c := range r.GetCauses() {
 		c.Text = cmp.Or(taskOutcome(c.TaskId, events), c.Text)
-		at := slices.IndexFunc(causes, func(other *weirv1.LedgerCause) bool { return other.Part == c.Part && other.Text == c.Text })
-		if at < 0 {
+		index := slices.IndexFunc(causes, func(other *weirv1.LedgerCause) bool { return other.Part == c.Part && other.Text == c.Text })
+		if index < 0 {
 			causes = append(causes, c)
 			continue
 		}
-		causes[at].Seconds += c.Seconds
-		causes[at].Times += c.Times
+		causes[index].Seconds += c.Seconds
+		causes[index].Times += c.Times
 	}
 	slices.SortStableFunc(causes, func(a, b *weirv1.LedgerCause) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	r.Causes = causes
@@ -49,14 +49,14 @@ func Explain(r *weirv1.Ledger, events []*weirv1.Event) {
 // taskOutcome describes what happened to a process, or returns "" if no event mentions it. A process may be
 // unresponsive first and lost later.
 func taskOutcome(task string, events []*weirv1.Event) string {
-	first := func(kind weirv1.EventKind) string {
+	firstMessage := func(kind weirv1.EventKind) string {
 		at := slices.IndexFunc(events, func(e *weirv1.Event) bool { return task != "" && e.GetKind() == kind && e.GetTaskId() == task })
 		if at < 0 {
 			return ""
 		}
 		return events[at].GetMessage()
 	}
-	late, end := first(weirv1.EventKind_EVENT_KIND_TASK_LATE), cmp.Or(first(weirv1.EventKind_EVENT_KIND_TASK_LOST), first(weirv1.EventKind_EVENT_KIND_PREEMPTED))
+	late, end := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE), cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
 	if late != "" && end != "" {
 		return late + "; later " + end
 	}

@@ -10,16 +10,16 @@ const averageRate = 0.1
 func UpdateAverages(averages, distances []float32) { kernel.SGD(averages, distances, averageRate) }
 
 // UpdateModel is like Update for a vector that ends with the given number of running averages.
-func (u *Step) UpdateModel(averages int, values []float32, state [][]float32, gradient []float32) {
-	if averages > 0 {
-		trained := len(values) - averages
-		UpdateAverages(values[trained:], gradient[trained:])
-		values, gradient = values[:trained], gradient[:trained]
-		whole := state
-		state = make([][]float32, len(whole))
+func (st *Step) UpdateModel(numAverages int, values []float32, state [][]float32, gradient []float32) {
+	if numAverages > 0 {
+		numTrainable := len(values) - numAverages
+		UpdateAverages(values[numTrainable:], gradient[numTrainable:])
+		values, gradient = values[:numTrainable], gradient[:numTrainable]
+		fullState := state
+		state = make([][]float32, len(fullState))
 		for i := range state {
-			state[i] = whole[i][:trained]
+			state[i] = fullState[i][:numTrainable]
 		}
 	}
-	u.Update(values, state, gradient)
+	st.Update(values, state, gradient)
 }

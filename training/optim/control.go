@@ -93,11 +93,11 @@ func (c *Control) Encode(first, end int) []byte {
 			part.Writes = append(part.Writes, Write{First: from - first, Count: to - from, Values: w.Values[from-w.First : to-w.First]})
 		}
 	}
-	head, err := json.Marshal(&part)
+	header, err := json.Marshal(&part)
 	if err != nil {
 		panic(fmt.Sprintf("optim: encode control: %v", err)) // Its numbers were read from JSON, so they are finite.
 	}
-	b := append(binary.LittleEndian.AppendUint32(nil, uint32(len(head))), head...)
+	b := append(binary.LittleEndian.AppendUint32(nil, uint32(len(header))), header...)
 	for _, w := range part.Writes {
 		b = append(b, raw.Bytes(w.Values)...)
 	}

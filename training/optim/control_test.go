@@ -89,8 +89,8 @@ func TestControlIsCutToAPartition(t *testing.T) {
 }
 
 func FuzzDecodeControl(f *testing.F) {
-	whole := exampleControl().Encode(0, 8)
-	for _, b := range [][]byte{whole, whole[:len(whole)-1], whole[:9], nil} {
+	encoded := exampleControl().Encode(0, 8)
+	for _, b := range [][]byte{encoded, encoded[:len(encoded)-1], encoded[:9], nil} {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -13,10 +13,10 @@ import (
 // Optimizer is a validated Spec with defaults applied. It is stateless and safe for concurrent use.
 type Optimizer struct {
 	spec Spec
-	// A training step consists of parts gradients, and one update applies several of them. 0 means 1.
-	parts, several uint64
-	// earlier counts the updates before version 0, see After.
-	earlier uint64
+	// A training step consists of partsPerStep gradients, and one update applies partsPerUpdate of them. 0 means 1.
+	partsPerStep, partsPerUpdate uint64
+	// priorUpdates counts the updates before version 0, see After.
+	priorUpdates uint64
 }
 
 // New validates a spec and fills in its defaults.
@@ -61,19 +61,19 @@ func (o Optimizer) StateOf(dimension int) int {
 // Async returns an optimizer that applies each replica's gradient as a separate update. Together the updates move the
 // parameters about as far as one update with their mean. Schedules still count training steps.
 func (o Optimizer) Async(replicas int) Optimizer {
-	o.parts = uint64(replicas)
+	o.partsPerStep = uint64(replicas)
 	return o
 }
 
 // Several returns an Async optimizer for the mean gradient of the given number of replicas.
 func (o Optimizer) Several(replicas int) Optimizer {
-	o.several = uint64(replicas)
+	o.partsPerUpdate = uint64(replicas)
 	return o
 }
 
 // After returns an optimizer for a warm start from state that has seen the given number of updates. Schedules restart.
 func (o Optimizer) After(updates uint64) Optimizer {
-	o.earlier = updates
+	o.priorUpdates = updates
 	return o
 }
 
@@ -102,21 +102,21 @@ func (o Optimizer) Update(version uint64, values []float32, state [][]float32, g
 // Step is an optimizer prepared for one version. Reuse it to update many rows.
 type Step struct {
 	spec *Spec
-	// rate is the scheduled learning rate. keep is the weight decay factor, 1 without decay.
-	rate, keep float32
-	count      int // updates so far
+	// rate is the scheduled learning rate. decayFactor is the weight decay factor, 1 without decay.
+	rate, decayFactor float32
+	count             int // updates so far
 	// l1 is premultiplied by the rate. Both are 0 for ftrl, whose kernel applies them.
 	l1, l2 float32
 }
 
-// Step prepares the update that produces version, for state that was 0 at version zero. The learning rate schedule
+// Step prepares the update that produces version, for state that was 0 at baseVersion. The learning rate schedule
 // always counts from version 0.
-func (o *Optimizer) Step(zero, version uint64) Step {
+func (o *Optimizer) Step(baseVersion, version uint64) Step {
 	s := &o.spec
-	parts, several := max(o.parts, 1), max(o.several, 1)
+	parts, partsPerUpdate := max(o.partsPerStep, 1), max(o.partsPerUpdate, 1)
 	rate := float32(float64(s.Rate) * s.Schedule.multiplier((version+parts-1)/parts))
-	part := rate * float32(several) / float32(parts)
-	step := Step{spec: s, rate: part, keep: 1 - float32(part*s.WeightDecay), count: int(o.earlier + (version-zero+several-1)/several)}
+	part := rate * float32(partsPerUpdate) / float32(parts)
+	step := Step{spec: s, rate: part, decayFactor: 1 - float32(part*s.WeightDecay), count: int(o.priorUpdates + (version-baseVersion+partsPerUpdate-1)/partsPerUpdate)}
 	if s.Name == "adagrad" || s.Name == rowwiseAdagrad || s.Name == "ftrl" {
 		step.rate = rate // Their effective rate already decays with the number of updates.
 	}
@@ -127,20 +127,20 @@ func (o *Optimizer) Step(zero, version uint64) Step {
 }
 
 // Update is like Optimizer.Update at the step's version.
-func (u *Step) Update(values []float32, state [][]float32, gradient []float32) {
-	s := u.spec
-	if u.l2 != 0 || s.WeightDecay != 0 {
-		u.applyDecay(values, gradient)
+func (st *Step) Update(values []float32, state [][]float32, gradient []float32) {
+	s := st.spec
+	if st.l2 != 0 || s.WeightDecay != 0 {
+		st.applyDecay(values, gradient)
 	}
 	switch s.Name {
 	case "sgd":
-		kernel.SGD(values, gradient, u.rate)
+		kernel.SGD(values, gradient, st.rate)
 	case "momentum":
-		kernel.Momentum(values, state[0], gradient, u.rate, s.Momentum)
+		kernel.Momentum(values, state[0], gradient, st.rate, s.Momentum)
 	case "adagrad":
-		kernel.Adagrad(values, state[0], gradient, u.rate, s.Epsilon)
+		kernel.Adagrad(values, state[0], gradient, st.rate, s.Epsilon)
 	case "adam":
-		kernel.Adam(values, state[0], state[1], gradient, u.rate, s.Beta1, s.Beta2, s.Epsilon, u.count)
+		kernel.Adam(values, state[0], state[1], gradient, st.rate, s.Beta1, s.Beta2, s.Epsilon, st.count)
 	case replace:
 		for i, g := range gradient {
 			if math.Float32bits(g) != negativeZero {
@@ -148,58 +148,58 @@ func (u *Step) Update(values []float32, state [][]float32, gradient []float32) {
 			}
 		}
 	case "ftrl":
-		kernel.FTRL(values, state[0], state[1], gradient, u.rate, s.Beta, s.L1, s.L2)
+		kernel.FTRL(values, state[0], state[1], gradient, st.rate, s.Beta, s.L1, s.L2)
 	default:
 		if !s.IsTorch() { // Torch optimizers do nothing without a Group.
 			panic(fmt.Sprintf("optim: unknown optimizer %q", s.Name)) // New rejects other names.
 		}
 	}
-	if u.l1 != 0 {
-		u.applyL1(values, state)
+	if st.l1 != 0 {
+		st.applyL1(values, state)
 	}
 }
 
 // applyDecay applies l2 and weight decay, before the gradient update.
-func (u *Step) applyDecay(values, gradient []float32) {
-	if u.l2 != 0 {
-		kernel.Axpy(u.l2, values, gradient)
+func (st *Step) applyDecay(values, gradient []float32) {
+	if st.l2 != 0 {
+		kernel.Axpy(st.l2, values, gradient)
 	}
-	if u.spec.WeightDecay != 0 {
-		kernel.Scale(u.keep, values)
+	if st.spec.WeightDecay != 0 {
+		kernel.Scale(st.decayFactor, values)
 	}
 }
 
 // applyL1 applies the proximal step for l1, after the gradient update.
-func (u *Step) applyL1(values []float32, state [][]float32) {
-	s := u.spec
+func (st *Step) applyL1(values []float32, state [][]float32) {
+	s := st.spec
 	switch s.Name {
 	case "adagrad":
-		kernel.SoftThresholdAdagrad(values, state[0], u.l1, s.Epsilon)
+		kernel.SoftThresholdAdagrad(values, state[0], st.l1, s.Epsilon)
 	case "adam":
-		kernel.SoftThresholdAdam(values, state[1], u.l1, s.Beta2, s.Epsilon, u.count)
+		kernel.SoftThresholdAdam(values, state[1], st.l1, s.Beta2, s.Epsilon, st.count)
 	default:
-		kernel.SoftThreshold(values, u.l1)
+		kernel.SoftThreshold(values, st.l1)
 	}
 }
 
 // UpdateRows is like Update for consecutive embedding rows. Each slot of state has StateOf(dimension) values per row.
-func (u *Step) UpdateRows(dimension int, values []float32, state [][]float32, gradient []float32) {
-	s := u.spec
+func (st *Step) UpdateRows(dimension int, values []float32, state [][]float32, gradient []float32) {
+	s := st.spec
 	if s.Name != rowwiseAdagrad {
-		u.Update(values, state, gradient)
+		st.Update(values, state, gradient)
 		return
 	}
-	if u.l2 != 0 || s.WeightDecay != 0 {
-		u.applyDecay(values, gradient)
+	if st.l2 != 0 || s.WeightDecay != 0 {
+		st.applyDecay(values, gradient)
 	}
 	for i := range state[0] {
 		row, g := values[i*dimension:(i+1)*dimension], gradient[i*dimension:(i+1)*dimension]
 		sum := state[0][i] + float32(kernel.Dot(g, g)/float32(dimension))
 		state[0][i] = sum
 		root := float32(math.Sqrt(float64(sum))) + s.Epsilon
-		kernel.Axpy(-u.rate/root, g, row)
-		if u.l1 != 0 && sum != 0 {
-			kernel.SoftThreshold(row, u.l1/root)
+		kernel.Axpy(-st.rate/root, g, row)
+		if st.l1 != 0 && sum != 0 {
+			kernel.SoftThreshold(row, st.l1/root)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func TestRowwiseAdagradUsesOneRatePerRow(t *testing.T) {
 	w, s := []float32{1, 2, 3, 4}, make([]float32, 2*o.StateOf(2))
 	step := o.Step(0, 1)
 	step.UpdateRows(2, w, [][]float32{s}, []float32{1, 7, 0, -2})
-	if want := []float32{1 - 0.1, 2 - 0.7, 3, 4 + float32(math.Sqrt2)/2}; s[0] != 25 || s[1] != 2 || !near(w, want) {
+	if want := []float32{1 - 0.1, 2 - 0.7, 3, 4 + float32(math.Sqrt2)/2}; s[0] != 25 || s[1] != 2 || !approxEqual(w, want) {
 		t.Errorf("rows %v with state %v, want %v with 25 and 2", w, s, want)
 	}
 }
@@ -145,12 +145,12 @@ func TestRowwiseAdagradRegularization(t *testing.T) {
 	step := o.Step(0, 1)
 	step.UpdateRows(2, w, [][]float32{s}, []float32{2, 2, 0, 0})
 	rate := 0.5 / float32(math.Sqrt(12.5))
-	if want := []float32{1 - float32(rate*5), 2 - float32(rate*6), 0, 0}; s[0] != 12.5 || !near(w, want) {
+	if want := []float32{1 - float32(rate*5), 2 - float32(rate*6), 0, 0}; s[0] != 12.5 || !approxEqual(w, want) {
 		t.Errorf("rows %v with state %v, want %v with 12.5", w, s, want)
 	}
 }
 
-func near(got, want []float32) bool {
+func approxEqual(got, want []float32) bool {
 	for i := range want {
 		if math.Abs(float64(got[i]-want[i])) > 1e-6 {
 			return false
@@ -165,11 +165,11 @@ func TestCosineScheduleSpansWholeJob(t *testing.T) {
 	if _, err := New(Spec{Name: "sgd", Rate: 0.1, Schedule: open}); err == nil {
 		t.Error("New accepted a cosine schedule without steps")
 	}
-	whole := open.Over(110)
-	if end, ends := whole.End(); end != 110 || !ends {
-		t.Errorf("%+v ends at %d", whole, end)
+	bounded := open.Over(110)
+	if end, ok := bounded.End(); end != 110 || !ok {
+		t.Errorf("%+v ends at %d", bounded, end)
 	}
-	if first, last := whole.multiplier(11), whole.multiplier(110); first != 1 || last <= 0 || last > 0.001 {
+	if first, last := bounded.multiplier(11), bounded.multiplier(110); first != 1 || last <= 0 || last > 0.001 {
 		t.Errorf("the rate falls from %v to %v", first, last)
 	}
 	for _, s := range []Schedule{{Name: "cosine", Steps: 40}, {Name: "step", Steps: 40}, {}} {
@@ -193,12 +193,12 @@ func TestSchedules(t *testing.T) {
 	} {
 		s := Schedule{Name: name, WarmUp: warmUp, Steps: steps}
 		for version := uint64(1); version < 100; version++ {
-			share := want(float64(version) - warmUp - 1)
+			fraction := want(float64(version) - warmUp - 1)
 			if version <= warmUp {
-				share = float64(version) / warmUp
+				fraction = float64(version) / warmUp
 			}
-			if got := s.multiplier(version); math.Abs(got-share) > 1e-9 {
-				t.Errorf("%s: version %d has %v of the rate, want %v", name, version, got, share)
+			if got := s.multiplier(version); math.Abs(got-fraction) > 1e-9 {
+				t.Errorf("%s: version %d has %v of the rate, want %v", name, version, got, fraction)
 			}
 		}
 	}

@@ -55,7 +55,7 @@ func (s Schedule) Over(steps uint64) Schedule {
 }
 
 // End returns the training step at which the rate reaches 0, if it does.
-func (s Schedule) End() (step uint64, ends bool) {
+func (s Schedule) End() (step uint64, ok bool) {
 	return uint64(s.WarmUp) + uint64(s.Steps), s.Name == "cosine" && s.Steps > 0
 }
 

@@ -94,19 +94,19 @@ func (s Spec) Validate() error {
 	if !(s.Rate > 0) || math.IsInf(float64(s.Rate), 0) {
 		return fmt.Errorf("optimizer: learning_rate must be a number greater than 0, got %g", s.Rate)
 	}
-	completed := s.withDefaults()
-	fields := completed.specificFields()
+	full := s.withDefaults()
+	fields := full.specificFields()
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		value := fields[name]
-		_, accepts := known[name]
+		_, accepted := known[name]
 		switch {
-		case !accepts && *value != 0:
+		case !accepted && *value != 0:
 			return fmt.Errorf("optimizer: %s is %g, but %s", name, *value, UnsupportedSetting(s.Name, name))
 		case name == "beta":
-			if accepts && (!(*value > 0) || math.IsInf(float64(*value), 0)) {
+			if accepted && (!(*value > 0) || math.IsInf(float64(*value), 0)) {
 				return fmt.Errorf("optimizer: beta must be a number greater than 0, got %g", *value)
 			}
-		case accepts && !(*value > 0 && *value < 1):
+		case accepted && !(*value > 0 && *value < 1):
 			return fmt.Errorf("optimizer: %s must be greater than 0 and less than 1, got %g", name, *value)
 		}
 	}

@@ -11,22 +11,22 @@ type Tensors struct {
 	Missed map[int]uint64
 }
 
-// Update applies an optimizer to the values at position first of the flat vector. zero and version are those of
+// Update applies an optimizer to the values at position first of the flat vector. baseVersion and version are those of
 // Optimizer.Step; the slices are those of Optimizer.Update.
-func (t *Tensors) Update(o Optimizer, c *Control, zero, version uint64, first int, values []float32, state [][]float32, gradient []float32) {
+func (t *Tensors) Update(o Optimizer, c *Control, baseVersion, version uint64, first int, values []float32, state [][]float32, gradient []float32) {
 	if len(t.Ends) == 0 || c == nil && len(t.Missed) == 0 {
-		step := o.Step(zero, version)
+		step := o.Step(baseVersion, version)
 		step.Update(values, state, gradient)
 		return
 	}
 	var part [maxSlots][]float32
-	for tensor, from := t.at(first), 0; from < len(values); tensor++ {
+	for tensor, from := t.tensorAt(first), 0; from < len(values); tensor++ {
 		to := min(t.Ends[tensor]-first, len(values))
 		if !c.isAbsent(tensor) {
 			for i := range state {
 				part[i] = state[i][from:to]
 			}
-			o.updateTensor(c.group(tensor), zero+t.Missed[tensor], version, values[from:to], part[:len(state)], gradient[from:to])
+			o.updateTensor(c.group(tensor), baseVersion+t.Missed[tensor], version, values[from:to], part[:len(state)], gradient[from:to])
 		}
 		from = to
 	}
@@ -40,7 +40,7 @@ func (t *Tensors) Count(c *Control, first, end int, updates uint64, skipped bool
 	}
 	// Without groups, the count of updates follows the version through skipped steps, as it does without a control.
 	all := skipped && len(c.Groups) > 0
-	for tensor, last := t.at(first), min(t.at(end-1), len(t.Ends)-1); tensor <= last; tensor++ {
+	for tensor, last := t.tensorAt(first), min(t.tensorAt(end-1), len(t.Ends)-1); tensor <= last; tensor++ {
 		if all || c.isAbsent(tensor) {
 			if t.Missed == nil {
 				t.Missed = make(map[int]uint64)
@@ -50,15 +50,15 @@ func (t *Tensors) Count(c *Control, first, end int, updates uint64, skipped bool
 	}
 }
 
-// at returns the tensor that contains a position of the flat vector.
-func (t *Tensors) at(position int) int { return sort.SearchInts(t.Ends, position+1) }
+// tensorAt returns the tensor that contains a position of the flat vector.
+func (t *Tensors) tensorAt(position int) int { return sort.SearchInts(t.Ends, position+1) }
 
 // updateTensor updates a part of one tensor. g is nil if the Spec alone applies.
-func (o Optimizer) updateTensor(g *Group, zero, version uint64, values []float32, state [][]float32, gradient []float32) {
+func (o Optimizer) updateTensor(g *Group, baseVersion, version uint64, values []float32, state [][]float32, gradient []float32) {
 	if g != nil {
 		o.spec.Rate = g.Rate
 	}
-	step := o.Step(zero, version)
+	step := o.Step(baseVersion, version)
 	if o.spec.IsTorch() && g != nil {
 		g.update(o.spec.Name, step.count, values, state, gradient)
 		return

@@ -123,12 +123,12 @@ func (g *Group) rmsprop(values []float32, state [][]float32, gradient []float32)
 			mean[i] += float32(g.Gain * (x - mean[i]))
 			variance = max(variance-float32(mean[i]*mean[i]), 0)
 		}
-		change := x / (root(variance) + g.Epsilon)
+		delta := x / (root(variance) + g.Epsilon)
 		if g.Momentum > 0 && full {
-			change += float32(g.Momentum * state[1][i])
-			state[1][i] = change
+			delta += float32(g.Momentum * state[1][i])
+			state[1][i] = delta
 		}
-		values[i] -= float32(g.Rate * change)
+		values[i] -= float32(g.Rate * delta)
 	}
 }
 

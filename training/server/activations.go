@@ -135,12 +135,12 @@ func (r *request) replyPart(p *part, out *Out) {
 	r.reply(out, wire.Header{Type: training.FrameFetched, Digest: p.digest}, p.values)
 }
 
-// dropWaiting removes the waiting requests for which unwanted returns true.
-func (a *Activations) dropWaiting(unwanted func(r *request) bool) {
+// dropWaiting removes the waiting requests for which shouldDrop returns true.
+func (a *Activations) dropWaiting(shouldDrop func(r *request) bool) {
 	for _, p := range a.parts {
 		kept := p.waiting[:0]
 		for i := range p.waiting {
-			if !unwanted(&p.waiting[i]) {
+			if !shouldDrop(&p.waiting[i]) {
 				kept = append(kept, p.waiting[i])
 			}
 		}

@@ -13,7 +13,7 @@ func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 		_, _, err := p.state.Push(c) // The push is a duplicate or invalid; Push determines which.
 		return err
 	}
-	work := p.countWork([]shard.Name{c.Name})
+	workCounts := p.countWork([]shard.Name{c.Name})
 	if len(p.followers) > 0 {
 		h := wire.Header{
 			Version: p.state.Updates() + uint64(c.Hi-c.Lo), Request: c.Step, Lo: uint32(c.Lo), Hi: uint32(c.Hi), Records: uint32(c.Records), Loss: c.Loss,
@@ -25,9 +25,9 @@ func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
 		p.broadcastRows(h.Version, c.Tables, out)
 		p.broadcastSum(h.Version, 0, c.Gradient, out)
 		p.frame = h
-		p.broadcastUpdate(0, 0, work, out)
+		p.broadcastUpdate(0, 0, workCounts, out)
 	}
-	p.origin = p.copies.Fence.Index
+	p.originFence = p.copies.Fence.Index
 	return p.applyAsync(c, out)
 }
 

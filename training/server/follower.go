@@ -16,13 +16,13 @@ import (
 
 // update is an entry of the replication stream, as a follower buffers it.
 type update struct {
-	header  wire.Header // of its last frame
-	dense   []float32
-	rows    []shard.RowGradients
-	norm    norm
-	total   float64
-	work    []byte
-	control *optim.Control
+	header     wire.Header // of its last frame
+	dense      []float32
+	rows       []shard.RowGradients
+	norm       norm
+	total      float64
+	workCounts []byte
+	control    *optim.Control
 }
 
 const normsBytes = 16
@@ -85,7 +85,7 @@ func (p *Partition) incomingUpdate(version uint64) *update {
 func (p *Partition) Follow(f *Frame, out *Out) error {
 	h := &f.Header
 	if h.Type == training.FrameHandOver {
-		if f.Task != p.draining {
+		if f.Task != p.drainingFrom {
 			return nil
 		}
 		return p.finishHandOver(out)
@@ -118,7 +118,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			return fmt.Errorf("%w: received an update without gradient norms", errProtocol)
 		}
 		u := p.incomingUpdate(h.Version)
-		u.header, u.work = *h, f.Payload.Bytes[normsBytes:]
+		u.header, u.workCounts = *h, f.Payload.Bytes[normsBytes:]
 		u.norm = norm{version: h.Version, part: math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes))}
 		u.total = math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes[8:]))
 		p.incoming = nil
@@ -126,7 +126,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			p.free = append(p.free, u)
 			return nil // The primary has been sent FrameNeedSnapshot.
 		}
-		p.held = append(p.held, u)
+		p.unapplied = append(p.unapplied, u)
 		if p.snapshot == nil && p.state != nil {
 			p.sendAck(f, true, out)
 			out.Behind = true
@@ -144,7 +144,7 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 func (p *Partition) acceptsStream(f *Frame) bool {
 	h := &f.Header
 	switch {
-	case f.Task != cmp.Or(p.draining, p.copies.Primary()) || !p.copies.Has(p.cfg.Task):
+	case f.Task != cmp.Or(p.drainingFrom, p.copies.Primary()) || !p.copies.Has(p.cfg.Task):
 		return false
 	case h.Type == training.FrameFollow || h.Type == training.FrameSnapshot:
 		return !h.Fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves)
@@ -158,14 +158,14 @@ func (p *Partition) acceptsStream(f *Frame) bool {
 // Otherwise equal positions are not enough, since the copies may have reached them under different primaries. They also
 // compare the origin of their latest update: the index of the fence under which it was made. A fence has one primary,
 // so equal origins imply equal histories, as in Raft's log matching (B6).
-func (p *Partition) canFollow(position, origin uint64) bool {
+func (p *Partition) canFollow(position, originFence uint64) bool {
 	switch {
 	case p.state == nil:
 		return false
 	case p.deterministic() || planted.Is(planted.KeepsTail):
 		return p.position() >= position
 	}
-	return p.position() == position && p.origin == origin
+	return p.position() == position && p.originFence == originFence
 }
 
 // deterministic reports whether recomputing an update yields the same bits.
@@ -175,9 +175,9 @@ func (p *Partition) deterministic() bool { return !p.async() && !p.cfg.Shard.Non
 func (p *Partition) sendAck(f *Frame, ok bool, out *Out) {
 	h := wire.Header{Type: training.FrameNeedSnapshot, Request: p.session, Partition: p.index(), Fence: p.copies.Fence}
 	if ok {
-		h.Type, h.Version, h.Digest = training.FrameAck, p.position(), p.since
-		if n := len(p.held); n > 0 {
-			h.Version = max(h.Version, p.held[n-1].header.Version)
+		h.Type, h.Version, h.Digest = training.FrameAck, p.position(), p.oldestVersion
+		if n := len(p.unapplied); n > 0 {
+			h.Version = max(h.Version, p.unapplied[n-1].header.Version)
 		}
 	}
 	out.Responses = append(out.Responses, Response{To: f.From, Header: h})
@@ -211,15 +211,15 @@ var errGap = errors.New("an update is missing")
 
 // CatchUp applies the updates that this copy has received.
 func (p *Partition) CatchUp(out *Out) error {
-	if p.state == nil || p.snapshot != nil || len(p.held) == 0 {
+	if p.state == nil || p.snapshot != nil || len(p.unapplied) == 0 {
 		return nil
 	}
 	defer func() {
-		p.free = append(p.free, p.held[:min(len(p.held), max(p.maxInFlight()-len(p.free), 0))]...)
-		clear(p.held)
-		p.held = p.held[:0]
+		p.free = append(p.free, p.unapplied[:min(len(p.unapplied), max(p.maxInFlight()-len(p.free), 0))]...)
+		clear(p.unapplied)
+		p.unapplied = p.unapplied[:0]
 	}()
-	for _, u := range p.held {
+	for _, u := range p.unapplied {
 		h := &u.header
 		switch {
 		case h.Version <= p.position():
@@ -246,8 +246,8 @@ func (p *Partition) CatchUp(out *Out) error {
 			}
 			p.recordPoint()
 		}
-		p.counts.add(u.work)
-		p.norm, p.origin = u.norm, h.Fence.Index
+		p.counts.add(u.workCounts)
+		p.norm, p.originFence = u.norm, h.Fence.Index
 	}
 	return nil
 }

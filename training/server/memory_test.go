@@ -31,9 +31,9 @@ func withRows(t *testing.T, guard shard.Guard, keys ...uint64) *Partition {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := New(Config{Task: me, Shard: cfg, Now: time.Now}, state)
+	p := New(Config{Task: self, Shard: cfg, Now: time.Now}, state)
 	t.Cleanup(p.Close)
-	assign(t, p, 5, false, me)
+	assign(t, p, 5, false, self)
 	return p
 }
 
@@ -80,7 +80,7 @@ func TestSnapshotInvalidatesCachedRowLocations(t *testing.T) {
 	pulled := pull(t, p, 7)
 	assign(t, p, 6, false, other)
 	p.state = withRows(t, shard.Guard{}, 8, 7).state
-	assign(t, p, 7, false, me)
+	assign(t, p, 7, false, self)
 
 	payload := p.PushBuffer(true)
 	payload.Pulled = pulled
@@ -94,7 +94,7 @@ func TestSnapshotInvalidatesCachedRowLocations(t *testing.T) {
 }
 
 func TestDroppedCopyReleasesGradients(t *testing.T) {
-	p, borrowed := primary(t, false, false), true
+	p, borrowed := newPrimary(t, false, false), true
 	handle(t, p, firstPush, Payload{Dense: make([]float32, values), Borrowed: true, Release: func() { borrowed = false }})
 	if !borrowed {
 		t.Fatal("gradient was released before the training step was complete")
@@ -116,10 +116,10 @@ func TestDroppedCopyIgnoresALateNorm(t *testing.T) {
 
 // Any number of updates can queue behind a snapshot, each as large as the partition.
 func TestBackupFreesQueuedUpdateBuffers(t *testing.T) {
-	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
+	c := pair{first: newPrimary(t, false, false), second: newPrimary(t, false, false)}
 	c.second.cfg.Task = other
-	c.assign(t, c.first, c.out(), 6, me, other)
-	c.assign(t, c.second, new(Out), 6, me, other)
+	c.assign(t, c.first, c.out(), 6, self, other)
+	c.assign(t, c.second, new(Out), 6, self, other)
 	const steps = 50
 	for step := range uint64(steps) {
 		f := Frame{From: 1, Header: wire.Header{Type: training.FramePush, Version: step, Hi: 2, Records: 2}, Payload: c.first.PushBuffer(true)}
@@ -131,7 +131,7 @@ func TestBackupFreesQueuedUpdateBuffers(t *testing.T) {
 	if err := c.second.CatchUp(new(Out)); err != nil {
 		t.Fatal(err)
 	}
-	if version, kept := c.second.State().Version(), len(c.second.free); version != steps || kept > 4 {
-		t.Errorf("the backup has version %d, and keeps the memory of %d updates", version, kept)
+	if version, numFree := c.second.State().Version(), len(c.second.free); version != steps || numFree > 4 {
+		t.Errorf("the backup has version %d, and keeps the memory of %d updates", version, numFree)
 	}
 }

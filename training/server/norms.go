@@ -12,31 +12,31 @@ import (
 // partitions to the server with partition 0, which responds with the total. Only then is the update applied. Partial
 // norms are keyed by version and partition, so resending one is idempotent.
 type Norms struct {
-	wanted  []bool // partitions to collect: this server's, or all if it has partition 0
-	version uint64 // version being produced; 0 before the first
-	parts   []float64
-	known   []bool
-	settled bool
-	total   float64
-	waiting []request // requests of other servers
+	expected []bool // partitions to collect: this server's, or all if it has partition 0
+	version  uint64 // version being produced; 0 before the first
+	parts    []float64
+	known    []bool
+	settled  bool
+	total    float64
+	waiting  []request // requests of other servers
 }
 
 // NewNorms returns an empty collector.
 func NewNorms(partitions int) *Norms {
-	return &Norms{wanted: make([]bool, partitions), parts: make([]float64, partitions), known: make([]bool, partitions)}
+	return &Norms{expected: make([]bool, partitions), parts: make([]float64, partitions), known: make([]bool, partitions)}
 }
 
 // Assign sets the partitions that this server leads. The caller must Add their partial norms again, because the
 // previous collector may have failed.
 func (n *Norms) Assign(leads []uint32) {
-	clear(n.wanted)
+	clear(n.expected)
 	all := false
 	for _, p := range leads {
-		n.wanted[p] = true
+		n.expected[p] = true
 		all = all || p == 0
 	}
-	for i := range n.wanted {
-		n.wanted[i] = n.wanted[i] || all
+	for i := range n.expected {
+		n.expected[i] = n.expected[i] || all
 	}
 }
 
@@ -68,8 +68,8 @@ func (n *Norms) Complete() (version uint64, parts []float64, ok bool) {
 	if n.version == 0 || n.settled {
 		return 0, nil, false
 	}
-	for i, wanted := range n.wanted {
-		if wanted && !n.known[i] {
+	for i, expected := range n.expected {
+		if expected && !n.known[i] {
 			return 0, nil, false
 		}
 	}

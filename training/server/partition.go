@@ -46,13 +46,13 @@ type Partition struct {
 	copies training.Copies
 	strict bool
 
-	state   *shard.Partition // nil while a snapshot is being received, or if this server has no copy
-	layout  *layout          // identifies the row layout of state
-	origin  uint64           // fence index of the latest update, see canFollow
-	waiting []request
-	frozen  *Frozen
-	counts  Counts
-	points  []Point
+	state       *shard.Partition // nil while a snapshot is being received, or if this server has no copy
+	layout      *layout          // identifies the row layout of state
+	originFence uint64           // fence index of the latest update, see canFollow
+	waiting     []request
+	frozen      *Frozen
+	counts      Counts
+	points      []Point
 
 	// Primary state.
 	reduced       shard.Update // update that waits for the global norm
@@ -72,19 +72,19 @@ type Partition struct {
 
 	// Follower state.
 	source        training.Peer // connection from the primary, or 0
-	draining      string        // former primary whose stream this copy drains before it leads; see mustDrain
+	drainingFrom  string        // former primary whose stream this copy drains before it leads; see mustDrain
 	incoming      *update       // partially received
-	held          []*update     // complete but not yet applied
+	unapplied     []*update     // complete but not yet applied
 	free          []*update
 	snapshot      *incomingSnapshot // snapshot being received, or nil
-	since         uint64            // oldest version that can be served after a snapshot
+	oldestVersion uint64            // oldest version that can be served after a snapshot
 	needsSnapshot bool              // this copy cannot continue from its state
 	session       uint64            // current session, see follower.session
 	inSyncFence   wire.Fence        // fence under which the primary reported this copy in sync (B9)
 
 	// State for ssp and async.
 	checkpointAt uint64            // version to checkpoint, or 0
-	lost         map[string]uint64 // rolled-back updates, as counted by each worker
+	lostUpdates  map[string]uint64 // rolled-back updates, as counted by each worker
 }
 
 // Frame is a received frame whose payload has been read.
@@ -203,7 +203,7 @@ type request struct {
 
 // New returns a partition with the given state, which is nil for a copy that will receive a snapshot.
 func New(cfg Config, state *shard.Partition) *Partition {
-	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lost: make(map[string]uint64)}
+	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lostUpdates: make(map[string]uint64)}
 	p.blocks.send = func(first int, sum []float32) { p.broadcastSum(p.blocks.version, first, sum, p.blocks.out) }
 	return p
 }
@@ -212,7 +212,7 @@ func (p *Partition) index() uint32 { return uint32(p.cfg.Shard.Partition) }
 func (p *Partition) async() bool   { return p.cfg.Shard.Async }
 
 // Leads reports whether this copy is the acting primary.
-func (p *Partition) Leads() bool { return p.isFirst() && p.draining == "" }
+func (p *Partition) Leads() bool { return p.isFirst() && p.drainingFrom == "" }
 
 func (p *Partition) isFirst() bool { return p.copies.Primary() == p.cfg.Task }
 
@@ -281,7 +281,7 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 			if !p.async() {
 				return fmt.Errorf("%w: per-replica step counters were requested in a synchronous training job", errProtocol)
 			}
-			p.lost[f.Task] = uint64(h.Records)
+			p.lostUpdates[f.Task] = uint64(h.Records)
 		}
 		r := request{from: f.From, header: *h, lookup: f.Payload.Lookup, position: p.position()}
 		if !p.respond(&r, out) {
@@ -435,8 +435,8 @@ func (p *Partition) Settle(version uint64, total float64, out *Out) error {
 
 // apply produces the next version and replicates the update.
 func (p *Partition) apply(u *shard.Update, out *Out) error {
-	work, follows := p.countWork(u.Contributions), len(p.followers) > 0
-	if follows {
+	workCounts, hasFollowers := p.countWork(u.Contributions), len(p.followers) > 0
+	if hasFollowers {
 		p.broadcastControl(u.Version, u.Control, out)
 		p.broadcastRows(u.Version, u.Tables, out)
 		p.blocks.version, p.blocks.out, u.OnBlock = u.Version, out, p.blocks.send
@@ -444,13 +444,13 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
-	if p.origin = p.copies.Fence.Index; follows {
+	if p.originFence = p.copies.Fence.Index; hasFollowers {
 		u.OnBlock, p.blocks.out = nil, nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {
 			p.frame.Flags = training.FlagFreeze
 		}
-		p.broadcastUpdate(p.norm.part, u.Norm, work, out)
+		p.broadcastUpdate(p.norm.part, u.Norm, workCounts, out)
 	}
 	p.recordPoint()
 	if p.state.CheckpointDue() {
@@ -465,7 +465,7 @@ func (p *Partition) flushWaiting(out *Out) {
 	if p.state == nil || !p.Leads() {
 		return
 	}
-	if version, ok := p.published(); ok && version >= p.nextPublished {
+	if version, ok := p.publishedVersion(); ok && version >= p.nextPublished {
 		p.nextPublished = version + 1
 		out.Events = append(out.Events, Event{Kind: Published, Version: version})
 	}
@@ -480,11 +480,11 @@ func (p *Partition) flushWaiting(out *Out) {
 }
 
 // Done releases the memory of a response after it was sent or its connection closed.
-func (p *Partition) Done(a *Response) {
-	if a.Values != nil && p.state != nil {
-		p.state.Release(a.Values)
+func (p *Partition) Done(resp *Response) {
+	if resp.Values != nil && p.state != nil {
+		p.state.Release(resp.Values)
 	}
-	a.Lookup.free()
+	resp.Lookup.free()
 }
 
 // Disconnect drops the requests of a closed connection. If that was the former primary's stream, it finishes the

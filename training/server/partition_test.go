@@ -15,12 +15,12 @@ import (
 // These tests cover single frames. Package sim covers whole schedules.
 
 const (
-	me, other = "A/train/1/ps/0/1", "A/train/1/ps/1/1"
-	values    = 4
+	self, other = "A/train/1/ps/0/1", "A/train/1/ps/1/1"
+	values      = 4
 )
 
-// primary returns the only copy of a partition with two replicas, under fence 5.
-func primary(t *testing.T, async, strict bool) *Partition {
+// newPrimary returns the only copy of a partition with two replicas, under fence 5.
+func newPrimary(t *testing.T, async, strict bool) *Partition {
 	t.Helper()
 	optimizer, err := optim.New(optim.Spec{Name: "sgd", Rate: 1})
 	if err != nil {
@@ -31,16 +31,16 @@ func primary(t *testing.T, async, strict bool) *Partition {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := New(Config{Task: me, Shard: cfg, Now: time.Now}, state)
+	p := New(Config{Task: self, Shard: cfg, Now: time.Now}, state)
 	t.Cleanup(p.Close)
-	assign(t, p, 5, strict, me)
+	assign(t, p, 5, strict, self)
 	return p
 }
 
 func assign(t *testing.T, p *Partition, fence uint64, strict bool, listed ...string) {
 	t.Helper()
 	next := training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed, Promoted: p.copies.Promoted}
-	if led := p.copies.Primary(); led != "" && led != next.Primary() {
+	if oldPrimary := p.copies.Primary(); oldPrimary != "" && oldPrimary != next.Primary() {
 		next.Promoted = next.Fence
 	}
 	if err := p.Assign(next, strict, new(Out)); err != nil {
@@ -69,18 +69,18 @@ func TestPushFencing(t *testing.T) {
 		refused bool
 	}{
 		"current fence": {strict: true, fence: 5},
-		"older fence in a gang without replication": {strict: true, later: [][]string{{me}}, fence: 5, refused: true},
-		"older fence with the same primary":         {later: [][]string{{me}}, fence: 5},
-		"an older fence, after a move":              {later: [][]string{{other, me}}, fence: 5, refused: true},
-		"older fence after a move away and back":    {later: [][]string{{other, me}, {me}}, fence: 5, refused: true},
-		"current fence after a move away and back":  {later: [][]string{{other, me}, {me}}, fence: 7},
+		"older fence in a gang without replication": {strict: true, later: [][]string{{self}}, fence: 5, refused: true},
+		"older fence with the same primary":         {later: [][]string{{self}}, fence: 5},
+		"an older fence, after a move":              {later: [][]string{{other, self}}, fence: 5, refused: true},
+		"older fence after a move away and back":    {later: [][]string{{other, self}, {self}}, fence: 5, refused: true},
+		"current fence after a move away and back":  {later: [][]string{{other, self}, {self}}, fence: 7},
 	} {
-		p := primary(t, false, c.strict)
+		p := newPrimary(t, false, c.strict)
 		for i, listed := range c.later {
 			assign(t, p, 6+uint64(i), c.strict, listed...)
 		}
 		out := push(t, p, c.fence, 0, 2, 0)
-		refused := slices.ContainsFunc(out.Responses, func(a Response) bool { return a.Refused })
+		refused := slices.ContainsFunc(out.Responses, func(resp Response) bool { return resp.Refused })
 		if refused != c.refused || (p.State().Version() == 0) != c.refused {
 			t.Errorf("%s: refused is %v, and the partition has version %d", name, refused, p.State().Version())
 		}
@@ -90,7 +90,7 @@ func TestPushFencing(t *testing.T) {
 func TestOnlyReplica0RequestsCheckpoints(t *testing.T) {
 	for _, async := range []bool{false, true} {
 		for requester := range uint32(2) {
-			p := primary(t, async, false)
+			p := newPrimary(t, async, false)
 			push(t, p, 5, requester, requester+1, training.FlagFreeze)
 			push(t, p, 5, 1-requester, 2-requester, 0)
 			if frozen := p.Frozen() != nil; frozen != (requester == 0) {
@@ -103,7 +103,7 @@ func TestOnlyReplica0RequestsCheckpoints(t *testing.T) {
 // A delayed push from the previous owner of replica 1 was applied. The new owner must be notified, or it would resend
 // the sum forever.
 func TestPartlyAppliedSumGetsFrameGone(t *testing.T) {
-	p := primary(t, true, false)
+	p := newPrimary(t, true, false)
 	push(t, p, 5, 1, 2, 0)
 	out := push(t, p, 5, 0, 2, 0)
 	if len(out.Responses) != 1 || out.Responses[0].Header.Type != training.FrameGone || !slices.Equal(p.State().Marks(), []uint64{0, 1}) {
@@ -117,13 +117,13 @@ type pair struct {
 	stream        []Frame
 }
 
-func (c *pair) out() *Out {
+func (pr *pair) out() *Out {
 	return &Out{Send: func(_ string, h *wire.Header, parts ...[]byte) {
-		c.stream = append(c.stream, Frame{From: 2, Task: me, Header: *h, Payload: Payload{Bytes: slices.Concat(parts...)}})
+		pr.stream = append(pr.stream, Frame{From: 2, Task: self, Header: *h, Payload: Payload{Bytes: slices.Concat(parts...)}})
 	}}
 }
 
-func (c *pair) assign(t *testing.T, p *Partition, out *Out, fence uint64, listed ...string) {
+func (pr *pair) assign(t *testing.T, p *Partition, out *Out, fence uint64, listed ...string) {
 	t.Helper()
 	if err := p.Assign(training.Copies{Fence: wire.Fence{Index: fence}, Listed: listed}, false, out); err != nil {
 		t.Fatal(err)
@@ -131,26 +131,26 @@ func (c *pair) assign(t *testing.T, p *Partition, out *Out, fence uint64, listed
 }
 
 // deliver passes the frames in flight to the second copy, and returns the frames that it sends.
-func (c *pair) deliver(t *testing.T) (sent []wire.Header) {
+func (pr *pair) deliver(t *testing.T) (sent []wire.Header) {
 	t.Helper()
 	out := &Out{Send: func(_ string, h *wire.Header, _ ...[]byte) { sent = append(sent, *h) }}
-	for i := range c.stream {
-		if err := c.second.Follow(&c.stream[i], out); err != nil {
+	for i := range pr.stream {
+		if err := pr.second.Follow(&pr.stream[i], out); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.stream = nil
+	pr.stream = nil
 	return sent
 }
 
 func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
-	c := pair{first: primary(t, true, false), second: primary(t, true, false)}
+	c := pair{first: newPrimary(t, true, false), second: newPrimary(t, true, false)}
 	c.second.cfg.Task = other
-	c.assign(t, c.first, c.out(), 6, me, other)
-	c.assign(t, c.second, new(Out), 6, me, other)
+	c.assign(t, c.first, c.out(), 6, self, other)
+	c.assign(t, c.second, new(Out), 6, self, other)
 	c.deliver(t)
 
-	c.assign(t, c.second, new(Out), 7, other, me)
+	c.assign(t, c.second, new(Out), 7, other, self)
 	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 1, Records: 1}, Payload: c.first.PushBuffer(true)}
 	if err := c.first.Handle(&f, c.out()); err != nil { // The old primary has not learned of the move yet.
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 	if c.deliver(t); c.second.Leads() {
 		t.Fatal("the successor leads before the stream has ended")
 	}
-	c.assign(t, c.first, c.out(), 7, other, me)
+	c.assign(t, c.first, c.out(), 7, other, self)
 	sent := c.deliver(t)
 	if !c.second.Leads() || len(sent) != 1 || sent[0].Type != training.FrameFollow || !c.first.canFollow(sent[0].Version, sent[0].Request) {
 		t.Errorf("the successor sends %+v, and the former primary is at %d", sent, c.first.position())
@@ -167,14 +167,14 @@ func TestPlannedMoveInAsyncKeepsBothCopies(t *testing.T) {
 
 // Each copy was briefly the primary and applied a different replica's gradient.
 func TestDivergedCopyNeedsSnapshot(t *testing.T) {
-	c := pair{first: primary(t, true, false), second: primary(t, true, false)}
+	c := pair{first: newPrimary(t, true, false), second: newPrimary(t, true, false)}
 	c.second.cfg.Task = other
 	push(t, c.first, 5, 0, 1, 0)
 	assign(t, c.second, 6, false, other)
 	push(t, c.second, 6, 1, 2, 0)
 
-	c.assign(t, c.second, new(Out), 7, me, other)
-	c.assign(t, c.first, c.out(), 7, me, other)
+	c.assign(t, c.second, new(Out), 7, self, other)
+	c.assign(t, c.first, c.out(), 7, self, other)
 	if c.deliver(t); !c.second.needsSnapshot {
 		t.Errorf("a copy with the marks %v follows a primary with %v", c.second.State().Marks(), c.first.State().Marks())
 	}
@@ -183,10 +183,10 @@ func TestDivergedCopyNeedsSnapshot(t *testing.T) {
 // The backup is briefly promoted in the middle of an update and drops the partial sum. The primary misses that
 // assignment.
 func TestSessionEndsWhenPartitionMovesAwayAndBack(t *testing.T) {
-	c := pair{first: primary(t, false, false), second: primary(t, false, false)}
+	c := pair{first: newPrimary(t, false, false), second: newPrimary(t, false, false)}
 	c.second.cfg.Task = other
-	c.assign(t, c.first, c.out(), 6, me, other)
-	c.assign(t, c.second, new(Out), 6, me, other)
+	c.assign(t, c.first, c.out(), 6, self, other)
+	c.assign(t, c.second, new(Out), 6, self, other)
 	c.deliver(t)
 	f := Frame{From: 1, Task: "A/train/1/worker/0/1", Header: wire.Header{Type: training.FramePush, Hi: 2, Records: 2}, Payload: c.first.PushBuffer(true)}
 	if err := c.first.Handle(&f, c.out()); err != nil {
@@ -196,10 +196,10 @@ func TestSessionEndsWhenPartitionMovesAwayAndBack(t *testing.T) {
 	c.stream = c.stream[:len(c.stream)-1]
 	c.deliver(t)
 
-	c.assign(t, c.second, c.out(), 7, other, me)
-	back := training.Copies{Fence: wire.Fence{Index: 8}, Listed: []string{me, other}, Promoted: wire.Fence{Index: 8}}
+	c.assign(t, c.second, c.out(), 7, other, self)
+	movedBack := training.Copies{Fence: wire.Fence{Index: 8}, Listed: []string{self, other}, Promoted: wire.Fence{Index: 8}}
 	c.stream = []Frame{end}
-	if err := errors.Join(c.second.Assign(back, false, new(Out)), c.first.Assign(back, false, c.out())); err != nil {
+	if err := errors.Join(c.second.Assign(movedBack, false, new(Out)), c.first.Assign(movedBack, false, c.out())); err != nil {
 		t.Fatal(err)
 	}
 	c.deliver(t)

@@ -18,32 +18,32 @@ type follower struct {
 	session uint64
 	// inSync means that responses wait for this copy, because it is listed or has caught up (B4).
 	inSync bool
-	// caughtUp means that a joining copy came close enough to be waited for, at position from. It has joined once it
+	// caughtUp means that a joining copy came close enough to be waited for, at joinPosition. It has joined once it
 	// holds that position, which covers every response sent without it.
 	caughtUp, joined bool
-	from             uint64
-	// minLag is the smallest lag of a joining copy so far, and stuck counts its acknowledgments since then.
-	minLag, stuck uint64
-	// known means that the copy has reported its state: it holds all updates up to held, and can serve versions from
-	// since onward.
-	known              bool
-	held, since        uint64
-	streaming          bool   // receives the update stream
-	lost               string // why it can no longer follow, or empty
-	selfReported, full bool   // see Event
+	joinPosition     uint64
+	// minLag is the smallest lag of a joining copy so far, and stuckAcks counts its acknowledgments since then.
+	minLag, stuckAcks uint64
+	// known means that the copy has reported its state: it holds all updates up to position, and can serve versions from
+	// oldestVersion onward.
+	known                   bool
+	position, oldestVersion uint64
+	streaming               bool   // receives the update stream
+	lostReason              string // why it can no longer follow, or empty
+	selfReported, full      bool   // see Event
 }
 
-// replicated reports whether all in-sync copies hold a position.
-func (p *Partition) replicated(position uint64) bool {
+// isReplicated reports whether all in-sync copies hold a position.
+func (p *Partition) isReplicated(position uint64) bool {
 	for i := range p.followers {
 		f := &p.followers[i]
-		if f.lost != "" && planted.Is(planted.WaitsNoMore) {
+		if f.lostReason != "" && planted.Is(planted.WaitsNoMore) {
 			continue
 		}
 		if !f.known && planted.Is(planted.PromotedPublishes) {
 			continue
 		}
-		if f.inSync && (!f.known || f.held < position) {
+		if f.inSync && (!f.known || f.position < position) {
 			return false
 		}
 	}
@@ -53,36 +53,36 @@ func (p *Partition) replicated(position uint64) bool {
 // WaitsFor reports whether responses are blocked on an acknowledgment from task.
 func (p *Partition) WaitsFor(task string) bool {
 	f := p.followerOf(task)
-	return f.inSync && f.lost == "" && (!f.known || f.held < p.position())
+	return f.inSync && f.lostReason == "" && (!f.known || f.position < p.position())
 }
 
 // Assign adopts a new copy list. strict is set for gangs without replication, in which every assignment invalidates all
 // pending requests.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
-	led, changed, former := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
+	wasPrimary, changed, oldPrimary := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
 	moved := copies.Moved(&p.copies)
-	if p.draining != "" && !changed {
+	if p.drainingFrom != "" && !changed {
 		return nil
 	}
-	p.copies, p.strict, p.draining = copies, strict, ""
+	p.copies, p.strict, p.drainingFrom = copies, strict, ""
 	leads := p.Leads()
-	if led && !leads {
+	if wasPrimary && !leads {
 		p.handOver(out)
 	}
-	if leads && p.mustDrain(former) {
-		p.draining = former
+	if leads && p.mustDrain(oldPrimary) {
+		p.drainingFrom = oldPrimary
 		return nil
 	}
 	if moved { // A change of primary ends all sessions, even if it was reverted: a copy may have dropped frames in between.
 		p.source, p.session, p.followers = 0, 0, p.followers[:0]
 	}
-	if inherits := leads && !led && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited && !planted.Is(planted.AnyHeir) {
+	if inherits := leads && !wasPrimary && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited && !planted.Is(planted.AnyHeir) {
 		p.clear() // The old primary may have published updates that this copy lacks (B9).
 	}
-	if led && leads && !changed && !strict {
+	if wasPrimary && leads && !changed && !strict {
 		return nil // Only an entry that changes this list resolves a pending report or restarts a join.
 	}
-	if strict || led && !leads {
+	if strict || wasPrimary && !leads {
 		for _, r := range p.waiting {
 			p.refuse(r.from, &r.header, r.lookup, out)
 		}
@@ -94,14 +94,14 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 		p.clear()
 		return nil
 	case !leads:
-		if led {
+		if wasPrimary {
 			p.abandon()
 		}
 		return nil
 	case p.state == nil: // This copy was still joining, or was dropped to free memory.
 		out.Events = append(out.Events, Event{Kind: Lost, Task: p.cfg.Task, Reason: "it was promoted without the latest update"})
 		return nil
-	case !led:
+	case !wasPrimary:
 		if err := p.promote(out); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 // An incomplete update is discarded; the workers resend their contributions (C4).
 func (p *Partition) promote(out *Out) error {
 	if planted.Is(planted.DropsStaged) {
-		p.held = p.held[:0]
+		p.unapplied = p.unapplied[:0]
 	}
 	if err := p.CatchUp(out); err != nil {
 		return err
@@ -141,32 +141,32 @@ func (p *Partition) syncFollowers(out *Out) {
 	}
 	if task := p.copies.Joining; task != "" {
 		f := p.followerOf(task)
-		if f.lost != "" {
+		if f.lostReason != "" {
 			f = follower{task: task}
 		}
 		next = append(next, f)
 	}
-	before := p.followers
+	previous := p.followers
 	p.followers = next
 	for i := range p.followers {
 		f := &p.followers[i]
-		joins, isNew := f.task == p.copies.Joining, true
-		for j := range before {
-			isNew = isNew && (before[j].task != f.task || before[j].lost != "" && joins)
+		isJoining, isNew := f.task == p.copies.Joining, true
+		for j := range previous {
+			isNew = isNew && (previous[j].task != f.task || previous[j].lostReason != "" && isJoining)
 		}
 		if isNew {
 			f.session = p.copies.Fence.Index
 		}
 		switch {
-		case f.lost != "":
-			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lost, SelfReported: f.selfReported, Full: f.full})
-		case joins && isNew:
+		case f.lostReason != "":
+			out.Events = append(out.Events, Event{Kind: Lost, Task: f.task, Reason: f.lostReason, SelfReported: f.selfReported, Full: f.full})
+		case isJoining && isNew:
 			out.Events = append(out.Events, Event{Kind: SnapshotNeeded, Task: f.task})
-		case joins && f.joined: // The coordinators may have rejected the earlier report for its stale fence.
+		case isJoining && f.joined: // The coordinators may have rejected the earlier report for its stale fence.
 			p.reportInSync(f, out)
 		case isNew:
 			f.streaming = true
-			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position(), Request: p.origin}, out)
+			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position(), Request: p.originFence}, out)
 		}
 	}
 }
@@ -195,14 +195,14 @@ func (p *Partition) abandon() {
 func (p *Partition) clear() {
 	p.Close()
 	p.state, p.layout, p.snapshot, p.incoming = nil, new(layout), nil, nil
-	p.followers, p.held, p.free, p.inSyncFence = nil, nil, nil, wire.Fence{}
+	p.followers, p.unapplied, p.free, p.inSyncFence = nil, nil, nil, wire.Fence{}
 }
 
 // HandleAck processes a follower's FrameAck or FrameNeedSnapshot.
 func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 	for i := range p.followers {
 		f := &p.followers[i]
-		if f.task != task || f.session != h.Request && !planted.Is(planted.AnySession) || f.lost != "" || !p.Leads() {
+		if f.task != task || f.session != h.Request && !planted.Is(planted.AnySession) || f.lostReason != "" || !p.Leads() {
 			continue
 		}
 		if h.Type == training.FrameNeedSnapshot {
@@ -214,11 +214,11 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 			p.FailFollower(task, reason, out)
 			return
 		}
-		f.known, f.held, f.since = true, max(f.held, h.Version), h.Digest
+		f.known, f.position, f.oldestVersion = true, max(f.position, h.Version), h.Digest
 		if !f.inSync && !f.caughtUp && (p.mayJoin(f) || f.isStuck(p.position())) {
-			f.caughtUp, f.inSync, f.from = true, !planted.Is(planted.JoiningIgnored), p.position()
+			f.caughtUp, f.inSync, f.joinPosition = true, !planted.Is(planted.JoiningIgnored), p.position()
 		}
-		if f.caughtUp && !f.joined && f.held >= f.from {
+		if f.caughtUp && !f.joined && f.position >= f.joinPosition {
 			f.joined = true
 			p.reportInSync(f, out)
 		}
@@ -229,17 +229,17 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 // reportInSync reports to the coordinators that a copy has joined. It also notifies the copy, because this server may
 // fail before an entry lists it (B9).
 func (p *Partition) reportInSync(f *follower, out *Out) {
-	p.send(f.task, &wire.Header{Type: training.FrameInSync, Version: f.held}, out)
-	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.held})
+	p.send(f.task, &wire.Header{Type: training.FrameInSync, Version: f.position}, out)
+	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.position})
 }
 
 // mayJoin reports whether a copy could take over: it holds the latest position and every version that a worker may
 // still request. In ssp and async, where updates never pause, a small lag is allowed.
 func (p *Partition) mayJoin(f *follower) bool {
 	if p.async() {
-		return f.held+2*uint64(p.cfg.Shard.Replicas) >= p.position()
+		return f.position+2*uint64(p.cfg.Shard.Replicas) >= p.position()
 	}
-	return f.held >= p.position() && f.since <= p.state.Oldest()
+	return f.position >= p.position() && f.oldestVersion <= p.state.Oldest()
 }
 
 // maxStuckAcks is the number of acknowledgments without progress after which the primary starts to wait for a joining
@@ -250,23 +250,23 @@ const maxStuckAcks = 8
 // primary waits: it is slower than the job, or its round trip exceeds a step. A lagging copy has at least one update
 // left to apply, so it will then have both versions (P3).
 func (f *follower) isStuck(position uint64) bool {
-	if f.held >= position {
+	if f.position >= position {
 		return false
 	}
-	if lag := position - f.held; f.minLag == 0 || lag < f.minLag {
-		f.minLag, f.stuck = lag, 0
+	if lag := position - f.position; f.minLag == 0 || lag < f.minLag {
+		f.minLag, f.stuckAcks = lag, 0
 		return false
 	}
-	f.stuck++
-	return f.stuck >= maxStuckAcks
+	f.stuckAcks++
+	return f.stuckAcks >= maxStuckAcks
 }
 
 // FailFollower records that a follower no longer receives the stream. Responses stay blocked until an assignment
 // unlists it. Otherwise it could be promoted while it lacks published updates.
 func (p *Partition) FailFollower(task, reason string, out *Out) {
 	for i := range p.followers {
-		if f := &p.followers[i]; f.task == task && f.lost == "" {
-			f.lost, f.known = reason, false
+		if f := &p.followers[i]; f.task == task && f.lostReason == "" {
+			f.lostReason, f.known = reason, false
 			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, SelfReported: f.selfReported, Full: f.full})
 		}
 	}
@@ -281,7 +281,7 @@ func (p *Partition) send(task string, h *wire.Header, out *Out, parts ...[]byte)
 // broadcast sends p.frame and p.parts to all streaming followers.
 func (p *Partition) broadcast(out *Out) {
 	for i := range p.followers {
-		if f := &p.followers[i]; f.streaming && f.lost == "" {
+		if f := &p.followers[i]; f.streaming && f.lostReason == "" {
 			p.send(f.task, &p.frame, out, p.parts...)
 		}
 	}
@@ -319,9 +319,9 @@ func (p *Partition) broadcastRows(version uint64, tables []shard.RowGradients, o
 
 // broadcastUpdate ends the update that p.frame describes. It includes the norms, so that any copy can resend them after
 // a promotion (P4).
-func (p *Partition) broadcastUpdate(part, total float64, work []byte, out *Out) {
+func (p *Partition) broadcastUpdate(part, total float64, workCounts []byte, out *Out) {
 	p.norms = appendNorms(p.norms[:0], part, total)
-	p.frame.Type, p.parts = training.FrameUpdate, append(p.parts[:0], p.norms, work)
+	p.frame.Type, p.parts = training.FrameUpdate, append(p.parts[:0], p.norms, workCounts)
 	p.broadcast(out)
 }
 
@@ -330,9 +330,9 @@ func (p *Partition) broadcastUpdate(part, total float64, work []byte, out *Out) 
 // The successor therefore drains the old stream before it leads, and refuses workers meanwhile (B10).
 
 // mustDrain reports whether this copy, now first on the list, must wait for the end of the former primary's stream.
-func (p *Partition) mustDrain(former string) bool {
-	follows := p.source != 0 && p.state != nil && !p.needsSnapshot
-	return follows && !p.deterministic() && former != p.cfg.Task && slices.Contains(p.copies.Listed, former)
+func (p *Partition) mustDrain(oldPrimary string) bool {
+	isFollowing := p.source != 0 && p.state != nil && !p.needsSnapshot
+	return isFollowing && !p.deterministic() && oldPrimary != p.cfg.Task && slices.Contains(p.copies.Listed, oldPrimary)
 }
 
 // handOver ends the streams of a former primary. It notifies all followers, because any of them may have missed
@@ -349,10 +349,10 @@ func (p *Partition) handOver(out *Out) {
 // finishHandOver promotes this copy if it was draining the former primary's stream, which has now ended or
 // disconnected.
 func (p *Partition) finishHandOver(out *Out) error {
-	if p.draining == "" {
+	if p.drainingFrom == "" {
 		return nil
 	}
-	p.draining, p.source = "", 0
+	p.drainingFrom, p.source = "", 0
 	if err := p.promote(out); err != nil {
 		return err
 	}

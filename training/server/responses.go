@@ -11,13 +11,13 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// published returns the latest version that all in-sync copies hold. ok is false while that is unknown.
-func (p *Partition) published() (version uint64, ok bool) {
+// publishedVersion returns the latest version that all in-sync copies hold. ok is false while that is unknown.
+func (p *Partition) publishedVersion() (version uint64, ok bool) {
 	version = p.state.Version()
 	switch {
-	case p.replicated(p.position()):
+	case p.isReplicated(p.position()):
 		return version, true
-	case !p.async() && version > p.state.Oldest() && p.replicated(version-1):
+	case !p.async() && version > p.state.Oldest() && p.isReplicated(version-1):
 		return version - 1, true
 	}
 	return 0, false
@@ -28,14 +28,14 @@ func (p *Partition) respond(r *request, out *Out) bool {
 	h := &r.header
 	switch h.Type {
 	case training.FrameNewest:
-		version, ok := p.published()
+		version, ok := p.publishedVersion()
 		if !ok {
 			return false
 		}
 		r.reply(out, wire.Header{Type: training.FrameVersion, Version: version, Records: uint32(p.state.Skipped())}, nil)
 		return true
 	case training.FrameMarks:
-		if !p.replicated(r.position) {
+		if !p.isReplicated(r.position) {
 			return false
 		}
 		r.reply(out, wire.Header{Type: training.FrameMarksReply}, p.encodeMarks())
@@ -53,7 +53,7 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		}
 		return false
 	}
-	if !p.replicated(h.Version) && !planted.Is(planted.AnswersEarly) {
+	if !p.isReplicated(h.Version) && !planted.Is(planted.AnswersEarly) {
 		return false
 	}
 	values, err := p.state.Read(h.Version)
@@ -72,7 +72,7 @@ func (p *Partition) respondAsync(r *request, out *Out) bool {
 	if h.Flags&training.FlagLast != 0 {
 		staleness = 0
 	}
-	if h.Version > p.state.Version()+staleness || !p.replicated(r.position) {
+	if h.Version > p.state.Version()+staleness || !p.isReplicated(r.position) {
 		return false
 	}
 	p.respondValues(r, p.state.Newest(), out)
@@ -95,7 +95,7 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 			}
 		}
 	}
-	a := Response{
+	resp := Response{
 		To: r.from, Values: values, Lookup: r.lookup, Room: h.ResponseOffset,
 		Header: wire.Header{
 			Type: training.FrameValues, Request: h.Request, Version: values.Version, Partition: p.index(),
@@ -103,13 +103,13 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 		},
 	}
 	if values.Frozen {
-		a.Header.Flags = training.FlagFreeze
+		resp.Header.Flags = training.FlagFreeze
 	}
 	if h.Flags&training.FlagEmpty != 0 {
 		p.state.Release(values)
-		a.Values = nil
+		resp.Values = nil
 	}
-	out.Responses = append(out.Responses, a)
+	out.Responses = append(out.Responses, resp)
 }
 
 func (r *request) reply(out *Out, h wire.Header, payload []byte) {
@@ -156,7 +156,7 @@ func (p *Partition) encodeMarks() (b []byte) {
 		b = binary.LittleEndian.AppendUint64(b, mark)
 	}
 	total := uint64(0)
-	for _, n := range p.lost {
+	for _, n := range p.lostUpdates {
 		total += n
 	}
 	return binary.LittleEndian.AppendUint64(b, total)

@@ -20,16 +20,16 @@ type Snapshot struct {
 	frozen  *shard.Frozen
 	task    string
 	session uint64 // see follower.session
-	ended   bool
+	done    bool
 
-	slot, first int // next values to send
-	table, row  int // next rows to send
-	values      []float32
-	rows        sparse.Rows
+	slot, offset int // next values to send
+	table, row   int // next rows to send
+	values       []float32
+	rows         sparse.Rows
 }
 
-// snapshotHead is the metadata of a snapshot.
-type snapshotHead struct {
+// snapshotHeader is the metadata of a snapshot.
+type snapshotHeader struct {
 	Skipped       uint64   `json:"skipped,omitempty"`
 	Chain         [32]byte `json:"chain"`
 	Marks         []uint64 `json:"marks,omitempty"`
@@ -57,9 +57,9 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	}
 	f := p.state.Freeze()
 	s := &Snapshot{task: task, frozen: f}
-	head, err := json.Marshal(snapshotHead{
+	header, err := json.Marshal(snapshotHeader{
 		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Partial, Missed: f.Missed,
-		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.origin, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.originFence, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 			s.session = p.followers[i].session
 		}
 	}
-	p.send(task, &wire.Header{Type: training.FrameSnapshot, Version: f.Version, Records: uint32(f.Records), Loss: f.Loss}, out, head)
+	p.send(task, &wire.Header{Type: training.FrameSnapshot, Version: f.Version, Records: uint32(f.Records), Loss: f.Loss}, out, header)
 	return s, nil
 }
 
@@ -78,21 +78,21 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 	f := s.frozen
 	switch {
-	case s.ended:
+	case s.done:
 		return false, nil
-	case !p.Leads() || p.followerOf(s.task).lost != "" || p.followerOf(s.task).session != s.session || p.copies.Joining != s.task:
+	case !p.Leads() || p.followerOf(s.task).lostReason != "" || p.followerOf(s.task).session != s.session || p.copies.Joining != s.task:
 		s.end()
 		return false, nil
 	case s.slot < f.Slots():
-		n := min(snapshotValues, p.length()-s.first)
+		n := min(snapshotValues, p.length()-s.offset)
 		s.values = sparse.Resize(s.values, n)
-		if !f.Read(s.values, s.slot, s.first) {
+		if !f.Read(s.values, s.slot, s.offset) {
 			s.end()
 			return false, fmt.Errorf("partition %d: the snapshot was aborted", p.index())
 		}
-		h := wire.Header{Type: training.FrameSlot, Version: f.Version, Hi: uint32(s.slot), Lo: uint32(s.first)}
-		if s.first += n; s.first == p.length() {
-			s.slot, s.first = s.slot+1, 0
+		h := wire.Header{Type: training.FrameSlot, Version: f.Version, Hi: uint32(s.slot), Lo: uint32(s.offset)}
+		if s.offset += n; s.offset == p.length() {
+			s.slot, s.offset = s.slot+1, 0
 		}
 		p.send(s.task, &h, out, wire.Bytes(s.values))
 	case s.table < f.NumTables():
@@ -113,7 +113,7 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 }
 
 func (s *Snapshot) end() {
-	s.ended = true
+	s.done = true
 	s.frozen.Close()
 }
 
@@ -130,11 +130,11 @@ type incomingSnapshot struct {
 }
 
 // partition returns the partition to restore rows into. It must not be called before all dense values have arrived.
-func (a *incomingSnapshot) partition(cfg shard.Config) (state *shard.Partition, err error) {
-	if a.state == nil {
-		a.state, err = shard.New(cfg, a.initial)
+func (s *incomingSnapshot) partition(cfg shard.Config) (state *shard.Partition, err error) {
+	if s.state == nil {
+		s.state, err = shard.New(cfg, s.initial)
 	}
-	return a.state, err
+	return s.state, err
 }
 
 // receiveSnapshot processes the frames of a snapshot other than FrameSlot, which is read in place.
@@ -160,7 +160,7 @@ func (p *Partition) receiveSnapshot(f *Frame, out *Out) error {
 		}
 		return state.Restore(int(h.Lo), &rows)
 	}
-	p.state, p.snapshot, p.since = state, nil, h.Version
+	p.state, p.snapshot, p.oldestVersion = state, nil, h.Version
 	if err := p.CatchUp(out); err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (p *Partition) receiveSnapshot(f *Frame, out *Out) error {
 }
 
 func (p *Partition) beginSnapshot(f *Frame) error {
-	var head snapshotHead
+	var head snapshotHeader
 	if err := json.Unmarshal(f.Payload.Bytes, &head); err != nil {
 		return fmt.Errorf("%w: snapshot header: %w", errProtocol, err)
 	}
@@ -181,7 +181,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	initial.Missed = head.Missed
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
-	p.checkpointAt, p.origin, p.points, p.counts = head.CheckpointAt, head.Origin, nil, make(Counts)
+	p.checkpointAt, p.originFence, p.points, p.counts = head.CheckpointAt, head.Origin, nil, make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
 		p.points = append(p.points, DecodePoint(b))

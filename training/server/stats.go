@@ -20,19 +20,19 @@ type Counts map[uint32]uint64
 const countBytes = 4 + 8
 
 // countWork adds an update's contributions to the counts of partition 0, and returns them encoded for the followers.
-func (p *Partition) countWork(contributions []shard.Name) (work []byte) {
+func (p *Partition) countWork(contributions []shard.Name) (workCounts []byte) {
 	if p.index() != 0 {
 		return nil
 	}
 	for _, c := range contributions {
-		worker, _ := training.TaskIndex(c.Source) // The transport has validated the ID.
+		workerIndex, _ := training.TaskIndex(c.Source) // The transport has validated the ID.
 		leaves := uint64(c.Hi - c.Lo)
-		p.counts[worker] += leaves
+		p.counts[workerIndex] += leaves
 		if len(p.followers) > 0 {
-			work = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(work, worker), leaves)
+			workCounts = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(workCounts, workerIndex), leaves)
 		}
 	}
-	return work
+	return workCounts
 }
 
 // add merges counts encoded by Encode or countWork.
@@ -69,8 +69,8 @@ type Point struct {
 
 // recordPoint adds the latest version to the loss curve if a point is due.
 func (p *Partition) recordPoint() {
-	version, every := p.state.Version(), p.cfg.PointEvery
-	if p.index() == 0 && every > 0 && version%every == 0 {
+	version, interval := p.state.Version(), p.cfg.PointEvery
+	if p.index() == 0 && interval > 0 && version%interval == 0 {
 		records, loss := p.state.Totals()
 		p.points = append(p.points, Point{Version: version, Records: uint64(records), Loss: loss, Time: p.cfg.Now()})
 	}

@@ -71,8 +71,8 @@ func (p *Partition) Updates() uint64 { return p.updates }
 // update applies the mean gradient of a contribution. It works in place, or copies the values first if they are being
 // read.
 func (p *Partition) update(c *Contribution) error {
-	p.updates += uint64(c.leaves())
-	if p.current.readers > 0 {
+	p.updates += uint64(c.numLeaves())
+	if p.current.numReaders > 0 {
 		next := p.allocValues()
 		next.Version, next.Records, next.Loss = p.current.Version, p.current.Records, p.current.Loss
 		copy(next.Data, p.current.Data)
@@ -82,10 +82,10 @@ func (p *Partition) update(c *Contribution) error {
 	if c.Records > 0 {
 		scale = 1 / float32(c.Records)
 		p.updateDense(c, scale)
-		p.tensors.Count(c.Control, p.cfg.First, p.cfg.End, uint64(c.leaves()), false)
+		p.tensors.Count(c.Control, p.cfg.First, p.cfg.End, uint64(c.numLeaves()), false)
 	}
 	for i, table := range p.tables {
-		table.Optimizer = table.Optimizer.Several(c.leaves())
+		table.Optimizer = table.Optimizer.Several(c.numLeaves())
 		if table.Spec.ExpireAfter > 0 {
 			c.Tables[i].ids = nil // A row may have expired since the worker read it, so its cached ID is unsafe.
 		}
@@ -96,19 +96,19 @@ func (p *Partition) update(c *Contribution) error {
 // updateDense updates the parameters block by block. It does not modify a borrowed gradient, because the worker resends
 // the same memory if this copy is lost (W3).
 func (p *Partition) updateDense(c *Contribution, scale float32) {
-	optimizer := p.cfg.Optimizer.Several(c.leaves())
-	trained := p.Len() - p.cfg.Averages
+	optimizer := p.cfg.Optimizer.Several(c.numLeaves())
+	numTrainable := p.Len() - p.cfg.Averages
 	for first, end := 0, 0; first < p.Len(); first = end {
 		end = min(first+blockValues, p.Len())
-		if first < trained {
-			end = min(end, trained)
+		if first < numTrainable {
+			end = min(end, numTrainable)
 		}
 		gradient := c.Gradient[first:end]
 		if c.Borrowed && !planted.Is(planted.ScalesLent) {
 			gradient = append(p.adder.block(0, end-first)[:0], gradient...)
 		}
 		kernel.Scale(scale, gradient)
-		if first < trained {
+		if first < numTrainable {
 			p.tensors.Update(optimizer, c.Control, 0, p.updates, p.cfg.First+first, p.current.Data[first:end], p.changeState(first, end), gradient)
 		} else {
 			optim.UpdateAverages(p.current.Data[first:end], gradient)
@@ -118,7 +118,7 @@ func (p *Partition) updateDense(c *Contribution, scale float32) {
 
 // Newest returns the latest values, which the caller must Release.
 func (p *Partition) Newest() *Values {
-	p.current.readers++
+	p.current.numReaders++
 	return p.current
 }
 

@@ -27,7 +27,7 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			state := saved(t, p)
+			state := copyState(t, p)
 			for range 300 {
 				// Replicas at the same step are pushed as a sum, and others one at a time.
 				nodes := Cover(replicas, func(r int) bool { return random.IntN(2) == 0 })
@@ -43,7 +43,7 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 				before := slices.Clone(p.Marks())
 				borrowed := p.Newest()
 				values := slices.Clone(borrowed.Data)
-				applied, newVersion, err := p.Push(ones(p, node, step))
+				applied, newVersion, err := p.Push(onesContribution(p, node, step))
 				if err != nil || applied != (step == before[node.Lo]) || newVersion != (slices.Min(p.Marks()) > slices.Min(before)) {
 					t.Fatalf("step %d of %v at %v: applied %v, new version %v, %v", step, node, before, applied, newVersion, err)
 				}
@@ -53,12 +53,12 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 				p.Release(borrowed)
 				switch random.IntN(20) {
 				case 0:
-					state = saved(t, p)
+					state = copyState(t, p)
 				case 1:
 					if p, err = New(cfg, state); err != nil {
 						t.Fatal(err)
 					}
-					state = saved(t, p) // The partition owns the old state now.
+					state = copyState(t, p) // The partition owns the old state now.
 				}
 				checkCount(t, p)
 			}
@@ -66,7 +66,7 @@ func TestEveryGradientIsAppliedOnce(t *testing.T) {
 	}
 }
 
-func ones(p *Partition, replicas Subtree, step uint64) Contribution {
+func onesContribution(p *Partition, replicas Subtree, step uint64) Contribution {
 	gradient := p.Buffer()
 	for i := range gradient {
 		gradient[i] = 1
@@ -96,13 +96,13 @@ func TestPushRejectsGaps(t *testing.T) {
 	cfg := testConfig(t, 2, 4)
 	cfg.Async = true
 	p := newPartition(t, cfg)
-	if _, _, err := p.Push(ones(p, Subtree{1, 2}, 1)); err == nil || !strings.Contains(err.Error(), "step 1 of replica 1") {
+	if _, _, err := p.Push(onesContribution(p, Subtree{1, 2}, 1)); err == nil || !strings.Contains(err.Error(), "step 1 of replica 1") {
 		t.Errorf("step 1 before step 0: %v", err)
 	}
-	if _, _, err := p.Push(ones(p, Subtree{1, 2}, 0)); err != nil {
+	if _, _, err := p.Push(onesContribution(p, Subtree{1, 2}, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := p.Push(ones(p, Subtree{0, 2}, 0)); err == nil {
+	if _, _, err := p.Push(onesContribution(p, Subtree{0, 2}, 0)); err == nil {
 		t.Error("Push accepted a sum that was partly applied")
 	}
 }

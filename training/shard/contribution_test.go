@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// add adds one replica's contribution to the current step, after passing it to change.
-func add(t *testing.T, p *Partition, replica int, change func(*Contribution)) error {
+// add adds one replica's contribution to the current step, after passing it to mutate.
+func add(t *testing.T, p *Partition, replica int, mutate func(*Contribution)) error {
 	t.Helper()
 	c := Contribution{
 		Name: Name{Subtree: Subtree{replica, replica + 1}, Records: 5, Loss: 0.25, Digest: 7, Source: "run/train/1/worker/0/1"},
 		Step: p.current.Version, Gradient: p.Buffer(),
 	}
 	clear(c.Gradient)
-	if change != nil {
-		change(&c)
+	if mutate != nil {
+		mutate(&c)
 	}
 	_, err := p.Add(c)
 	return err
@@ -57,7 +57,7 @@ func TestReduceSumsRecordsAndLoss(t *testing.T) {
 
 // A duplicate must match the original in digest, record count and loss.
 func TestDuplicateContributionsAreCompared(t *testing.T) {
-	for what, change := range map[string]func(*Contribution){
+	for name, mutate := range map[string]func(*Contribution){
 		"gradient":          func(c *Contribution) { c.Digest++ },
 		"number of records": func(c *Contribution) { c.Records++ },
 		"loss":              func(c *Contribution) { c.Loss++ },
@@ -66,8 +66,8 @@ func TestDuplicateContributionsAreCompared(t *testing.T) {
 		if err := errors.Join(add(t, p, 0, nil), add(t, p, 0, nil)); err != nil {
 			t.Fatalf("identical duplicate: %v", err)
 		}
-		if err := add(t, p, 0, change); !errors.Is(err, ErrMismatch) {
-			t.Errorf("duplicate with different %s: got %v, want ErrMismatch", what, err)
+		if err := add(t, p, 0, mutate); !errors.Is(err, ErrMismatch) {
+			t.Errorf("duplicate with different %s: got %v, want ErrMismatch", name, err)
 		}
 	}
 }

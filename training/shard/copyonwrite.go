@@ -8,8 +8,8 @@ import "slices"
 type history struct {
 	newest    uint32     // number of the latest snapshot, from 1
 	open      []*view    // in ascending order of number
-	kept      []preimage // in order of creation, and thus sorted by until
-	discarded uint32     // number of discarded preimages, which is the sequence number of kept[0]
+	preimages []preimage // in order of creation, and thus sorted by until
+	discarded uint32     // number of discarded preimages, which is the sequence number of preimages[0]
 	last      [][]uint32
 	free      []uint32 // slots of discarded preimages
 	numSlots  uint32   // slots used since the last time that no snapshot was open
@@ -17,17 +17,17 @@ type history struct {
 
 // view is the read position of one snapshot, which reads each unit once, in ascending order.
 type view struct {
-	number uint32
-	end    uint32 // number of units when the snapshot was taken
-	unread uint32 // first unit not yet read
+	number   uint32
+	end      uint32 // number of units when the snapshot was taken
+	nextUnit uint32 // first unit not yet read
 }
 
 // preimage describes the contents of a unit before its first change after a snapshot.
 type preimage struct {
-	unit   uint32
-	until  uint32 // latest snapshot that it is valid for
-	before uint32 // sequence number of the unit's previous preimage, or its own
-	slot   uint32
+	unit  uint32
+	until uint32 // latest snapshot that it is valid for
+	prev  uint32 // sequence number of the unit's previous preimage, or its own
+	slot  uint32
 }
 
 // pageUnits is the number of units per page of history.last, which maps a unit to its latest preimage. Stale entries
@@ -47,16 +47,16 @@ func (h *history) snapshot(end int) *view {
 func (h *history) close(v *view) {
 	h.open = slices.DeleteFunc(h.open, func(o *view) bool { return o == v })
 	if len(h.open) == 0 {
-		h.discarded += uint32(len(h.kept))
-		h.kept, h.free, h.numSlots = h.kept[:0], h.free[:0], 0
+		h.discarded += uint32(len(h.preimages))
+		h.preimages, h.free, h.numSlots = h.preimages[:0], h.free[:0], 0
 		return
 	}
 	n := 0
-	for ; n < len(h.kept) && h.kept[n].until < h.open[0].number; n++ {
-		h.free = append(h.free, h.kept[n].slot)
+	for ; n < len(h.preimages) && h.preimages[n].until < h.open[0].number; n++ {
+		h.free = append(h.free, h.preimages[n].slot)
 	}
 	h.discarded += uint32(n)
-	h.kept = h.kept[n:]
+	h.preimages = h.preimages[n:]
 }
 
 // beforeWrite must be called before a unit changes. If a snapshot needs the old contents, the caller must save them in
@@ -66,13 +66,13 @@ func (h *history) beforeWrite(unit uint32) (slot uint32, needed bool) {
 		return 0, false
 	}
 	last := h.newestOf(unit)
-	number, until := h.discarded+uint32(len(h.kept)), uint32(0)
-	before := number
+	seq, until := h.discarded+uint32(len(h.preimages)), uint32(0)
+	prev := seq
 	if r := h.preimage(*last, unit); r != nil {
-		before, until = *last, r.until
+		prev, until = *last, r.until
 	}
 	for _, v := range h.open {
-		needed = needed || v.number > until && v.unread <= unit && unit < v.end
+		needed = needed || v.number > until && v.nextUnit <= unit && unit < v.end
 	}
 	if !needed {
 		return 0, false
@@ -83,31 +83,31 @@ func (h *history) beforeWrite(unit uint32) (slot uint32, needed bool) {
 		slot = h.numSlots
 		h.numSlots++
 	}
-	h.kept = append(h.kept, preimage{unit: unit, until: h.newest, before: before, slot: slot})
-	*last = number
+	h.preimages = append(h.preimages, preimage{unit: unit, until: h.newest, prev: prev, slot: slot})
+	*last = seq
 	return slot, true
 }
 
-// find returns the slot with a unit's contents as of snapshot v. kept is false if the unit has not changed since.
-func (h *history) find(v *view, unit uint32) (slot uint32, kept bool) {
-	if len(h.kept) == 0 {
+// find returns the slot with a unit's contents as of snapshot v. found is false if the unit has not changed since.
+func (h *history) find(v *view, unit uint32) (slot uint32, found bool) {
+	if len(h.preimages) == 0 {
 		return 0, false
 	}
 	number := *h.newestOf(unit)
 	for r := h.preimage(number, unit); r != nil && r.until >= v.number; r = h.preimage(number, unit) {
-		slot, kept = r.slot, true
-		if r.before == number {
+		slot, found = r.slot, true
+		if r.prev == number {
 			break
 		}
-		number = r.before
+		number = r.prev
 	}
-	return slot, kept
+	return slot, found
 }
 
 // preimage returns the preimage with a sequence number, or nil if it was discarded or belongs to another unit.
 func (h *history) preimage(number, unit uint32) *preimage {
-	if i := number - h.discarded; i < uint32(len(h.kept)) && h.kept[i].unit == unit {
-		return &h.kept[i]
+	if i := number - h.discarded; i < uint32(len(h.preimages)) && h.preimages[i].unit == unit {
+		return &h.preimages[i]
 	}
 	return nil
 }

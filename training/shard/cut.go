@@ -7,18 +7,18 @@ import "fmt"
 // gets at least one partition, and otherwise a share proportional to its size. partitions must be at least len(ends).
 func Cut(ends []int, partitions, p int) (shard, first, end int) {
 	total := ends[len(ends)-1]
-	before, start := 0, 0 // partitions and parameters of the preceding shards
+	numPreceding, start := 0, 0 // partitions and parameters of the preceding shards
 	for i, end := range ends {
 		next := partitions
 		if i < len(ends)-1 {
 			due := (partitions*end + total/2) / max(total, 1)
-			next = max(before+1, min(due, partitions-(len(ends)-1-i)))
+			next = max(numPreceding+1, min(due, partitions-(len(ends)-1-i)))
 		}
 		if p < next {
-			first, last := Range(end-start, next-before, p-before)
+			first, last := Range(end-start, next-numPreceding, p-numPreceding)
 			return i, start + first, start + last
 		}
-		before, start = next, end
+		numPreceding, start = next, end
 	}
 	panic(fmt.Sprintf("shard: invalid partition %d of %d", p, partitions))
 }

@@ -22,37 +22,37 @@ func (p *Partition) Sum(u *Update) {
 
 // advance sets next to the current parameters with the update applied.
 func (p *Partition) advance(u *Update, next []float32, scale float32) {
-	before := p.current.Data
+	current := p.current.Data
 	if u.Control != nil && len(u.Control.Writes) > 0 {
-		copy(next, before)
+		copy(next, current)
 		for _, w := range u.Control.Writes {
 			copy(next[w.First:], w.Values)
 		}
-		before = next
+		current = next
 	}
 	if scale == 0 {
-		copy(next, before)
+		copy(next, current)
 		return
 	}
-	trained := len(next) - p.cfg.Averages
-	for first, end := 0, 0; first < trained; first = end {
-		end = min(first+blockValues, trained)
+	numTrainable := len(next) - p.cfg.Averages
+	for first, end := 0, 0; first < numTrainable; first = end {
+		end = min(first+blockValues, numTrainable)
 		gradient := p.gradient(u, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, gradient)
 		}
 		kernel.Scale(scale, gradient)
-		copy(next[first:end], before[first:end])
+		copy(next[first:end], current[first:end])
 		p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, next[first:end], p.changeState(first, end), gradient)
 	}
-	for first, end := trained, 0; first < len(next); first = end {
+	for first, end := numTrainable, 0; first < len(next); first = end {
 		end = min(first+blockValues, len(next))
 		distances := p.gradient(u, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, distances)
 		}
 		kernel.Scale(1/float32(u.Records), distances)
-		copy(next[first:end], before[first:end])
+		copy(next[first:end], current[first:end])
 		optim.UpdateAverages(next[first:end], distances)
 	}
 }
@@ -84,9 +84,9 @@ func (p *Partition) changeState(first, end int) [][]float32 {
 // slower than copying.
 func (p *Partition) takeSpareBlock(index uint32, size int) []float32 {
 	if int(index) == len(p.preimages) {
-		const together = 64
+		const batchSize = 64
 		size := min(blockValues, p.Len())
-		p.preimages = append(p.preimages, slices.Collect(slices.Chunk(make([]float32, together*size), size))...)
+		p.preimages = append(p.preimages, slices.Collect(slices.Chunk(make([]float32, batchSize*size), size))...)
 	}
 	if b := p.preimages[index]; cap(b) >= size {
 		return b[:size]
@@ -107,7 +107,7 @@ func (p *Partition) gradient(u *Update, first, end int) []float32 {
 // adder sums the gradients of contributions block by block along the fixed tree (C2).
 type adder struct {
 	contributions []Contribution // not yet added
-	first         int            // offset of the current block
+	offset        int            // offset of the current block
 	blocks        [][]float32    // scratch for the sums of subtrees, by depth
 }
 
@@ -115,7 +115,7 @@ type adder struct {
 // replicas.
 func (a *adder) add(contributions []Contribution, sum []float32, first int) {
 	last := &contributions[len(contributions)-1]
-	a.contributions, a.first = contributions, first
+	a.contributions, a.offset = contributions, first
 	a.subtree(Subtree{0, last.Hi}, sum, 1)
 }
 
@@ -140,7 +140,7 @@ func (a *adder) take(s Subtree, size int) []float32 {
 	if a.contributions[0].Subtree != s {
 		return nil
 	}
-	gradient := a.contributions[0].Gradient[a.first : a.first+size]
+	gradient := a.contributions[0].Gradient[a.offset : a.offset+size]
 	a.contributions = a.contributions[1:]
 	return gradient
 }

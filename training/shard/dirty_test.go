@@ -29,8 +29,8 @@ func TestDirtyTrackingMissesNoChange(t *testing.T) {
 				trainSome(t, p, random)
 			}
 			for table := range f.NumTables() {
-				number, size := f.Pieces(table, 100)
-				for piece := range number {
+				numPieces, size := f.Pieces(table, 100)
+				for piece := range numPieces {
 					name, rows := [2]int{table, piece}, new(sparse.Rows)
 					changed := f.Changed(table, piece*size, size)
 					if _, err := f.Rows(rows, table, piece*size, size); err != nil {

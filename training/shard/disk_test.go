@@ -14,32 +14,32 @@ import (
 // fakeFile is an in-memory File that fails after a number of operations.
 type fakeFile struct {
 	content []byte
-	left    int
+	opsLeft int
 	closed  bool
 }
 
 var errInjected = errors.New("injected disk failure")
 
-func openFile() (File, error) { return &fakeFile{left: 1 << 30}, nil }
+func openFile() (File, error) { return &fakeFile{opsLeft: 1 << 30}, nil }
 
-func (f *fakeFile) ReadAt(p []byte, at int64) (int, error) {
-	if f.left--; f.left < 0 || f.closed {
+func (f *fakeFile) ReadAt(p []byte, id int64) (int, error) {
+	if f.opsLeft--; f.opsLeft < 0 || f.closed {
 		return 0, errInjected
 	}
-	if at+int64(len(p)) > int64(len(f.content)) {
+	if id+int64(len(p)) > int64(len(f.content)) {
 		return 0, io.ErrUnexpectedEOF
 	}
-	return copy(p, f.content[at:]), nil
+	return copy(p, f.content[id:]), nil
 }
 
-func (f *fakeFile) WriteAt(p []byte, at int64) (int, error) {
-	if f.left--; f.left < 0 || f.closed {
+func (f *fakeFile) WriteAt(p []byte, id int64) (int, error) {
+	if f.opsLeft--; f.opsLeft < 0 || f.closed {
 		return 0, errInjected
 	}
-	if end := int(at) + len(p); end > len(f.content) {
+	if end := int(id) + len(p); end > len(f.content) {
 		f.content = append(f.content, make([]byte, end-len(f.content))...)
 	}
-	return copy(f.content[at:], p), nil
+	return copy(f.content[id:], p), nil
 }
 
 func (f *fakeFile) Close() error {
@@ -103,7 +103,7 @@ func TestDiskTableMatchesMemoryTable(t *testing.T) {
 		both()
 	}
 	for range 2 {
-		want := saved(t, inMemory).Tables[0]
+		want := copyState(t, inMemory).Tables[0]
 		frozen := onDisk.Freeze()
 		got := rowsOf(t, frozen, 0, both)
 		frozen.Close()
@@ -132,14 +132,14 @@ func byKey(rows sparse.Rows) map[uint64]any {
 // Whenever the file fails, a call must return the error and no further version may be produced.
 func TestDiskErrorStopsUpdates(t *testing.T) {
 	for operations := 0; operations < 3000; operations = 2*operations + 1 {
-		p, _ := diskAndMemory(t, func() (File, error) { return &fakeFile{left: operations}, nil })
+		p, _ := diskAndMemory(t, func() (File, error) { return &fakeFile{opsLeft: operations}, nil })
 		var err error
 		for err == nil {
 			err = train(t, p)
 		}
 		version := p.Version()
-		if again := train(t, p); !errors.Is(err, ErrDisk) || !errors.Is(err, errInjected) || !errors.Is(again, ErrDisk) || p.Version() != version {
-			t.Errorf("after %d operations: errors %v and %v, versions %d and %d", operations, err, again, version, p.Version())
+		if retryErr := train(t, p); !errors.Is(err, ErrDisk) || !errors.Is(err, errInjected) || !errors.Is(retryErr, ErrDisk) || p.Version() != version {
+			t.Errorf("after %d operations: errors %v and %v, versions %d and %d", operations, err, retryErr, version, p.Version())
 		}
 	}
 }
@@ -147,13 +147,13 @@ func TestDiskErrorStopsUpdates(t *testing.T) {
 // A snapshot of an empty table stays empty, even if rows are created before it is read.
 func TestFrozenTableWithoutRows(t *testing.T) {
 	p, _ := diskAndMemory(t, openFile)
-	for _, meanwhile := range []func(){func() {}, func() {
+	for _, between := range []func(){func() {}, func() {
 		if err := train(t, p); err != nil {
 			t.Fatal(err)
 		}
 	}} {
 		frozen := p.Freeze()
-		meanwhile()
+		between()
 		if rows := rowsOf(t, frozen, 0, func() {}); len(rows.Keys) > 0 {
 			t.Errorf("snapshot of an empty table has %d rows", len(rows.Keys))
 		}

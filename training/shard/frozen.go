@@ -35,7 +35,7 @@ func (p *Partition) Freeze() *Frozen {
 		},
 		partition: p, values: p.current, view: p.history.snapshot(len(p.state) * p.numBlocks()),
 	}
-	f.values.readers++
+	f.values.numReaders++
 	for _, table := range p.tables {
 		f.tables = append(f.tables, table.newSnapshot(&table.records, table.width()))
 	}
@@ -47,7 +47,7 @@ func (p *Partition) Freeze() *Frozen {
 
 // Parameters returns the snapshot's parameters, which the caller must Release.
 func (f *Frozen) Parameters() *Values {
-	f.values.readers++
+	f.values.numReaders++
 	return f.values
 }
 
@@ -70,10 +70,10 @@ func (f *Frozen) Read(dst []float32, slot, first int) bool {
 		block := first / blockValues
 		unit := uint32((slot-1)*p.numBlocks() + block)
 		from := p.state[slot-1][block]
-		if index, kept := p.history.find(f.view, unit); kept {
+		if index, found := p.history.find(f.view, unit); found {
 			from = p.preimages[index]
 		}
-		f.view.unread = unit + 1
+		f.view.nextUnit = unit + 1
 		dst = dst[copy(dst, from):]
 	}
 	return true

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// rowsOf reads a table of a snapshot, and calls meanwhile between pieces.
-func rowsOf(t testing.TB, f *Frozen, table int, meanwhile func()) (all sparse.Rows) {
+// rowsOf reads a table of a snapshot, and runs the callback between pieces.
+func rowsOf(t testing.TB, f *Frozen, table int, between func()) (all sparse.Rows) {
 	t.Helper()
 	all.Width = f.Width(table)
 	var rows sparse.Rows
@@ -27,12 +27,12 @@ func rowsOf(t testing.TB, f *Frozen, table int, meanwhile func()) (all sparse.Ro
 			return all
 		}
 		from = next
-		meanwhile()
+		between()
 	}
 }
 
 // stateOf reads a whole snapshot.
-func stateOf(t testing.TB, f *Frozen, meanwhile func()) State {
+func stateOf(t testing.TB, f *Frozen, between func()) State {
 	t.Helper()
 	s := f.State
 	s.Tables = nil
@@ -42,18 +42,18 @@ func stateOf(t testing.TB, f *Frozen, meanwhile func()) State {
 			if !f.Read(values[first:min(first+blockValues, len(values))], slot, first) {
 				t.Fatal("the version was thawed")
 			}
-			meanwhile()
+			between()
 		}
 		s.Slots = append(s.Slots, values)
 	}
 	for table := range f.tables {
-		s.Tables = append(s.Tables, rowsOf(t, f, table, meanwhile))
+		s.Tables = append(s.Tables, rowsOf(t, f, table, between))
 	}
 	return s
 }
 
-// saved returns a copy of the latest version.
-func saved(t testing.TB, p *Partition) State {
+// copyState returns a copy of the latest version.
+func copyState(t testing.TB, p *Partition) State {
 	t.Helper()
 	f := p.Freeze()
 	defer f.Close()
@@ -88,10 +88,10 @@ func TestSnapshotIsolation(t *testing.T) {
 							if !reflect.DeepEqual(r.got, r.want) {
 								t.Fatalf("version %d has changed while it was frozen", r.want.Version)
 							}
-							if !slices.Equal(r.lent.Data, r.want.Slots[0]) {
+							if !slices.Equal(r.borrowed.Data, r.want.Slots[0]) {
 								t.Fatal("borrowed parameters changed")
 							}
-							p.Release(r.lent)
+							p.Release(r.borrowed)
 							r.frozen.Close()
 							delete(open, r)
 						}
@@ -103,7 +103,7 @@ func TestSnapshotIsolation(t *testing.T) {
 				r.stop()
 				r.frozen.Close()
 			}
-			if n := len(p.history.kept) + len(p.tables[0].records.history.kept); n > 0 {
+			if n := len(p.history.preimages) + len(p.tables[0].records.history.preimages); n > 0 {
 				t.Errorf("%d preimages remain after all snapshots were closed", n)
 			}
 		})
@@ -113,15 +113,15 @@ func TestSnapshotIsolation(t *testing.T) {
 // snapshotReader reads a snapshot incrementally.
 type snapshotReader struct {
 	frozen    *Frozen
-	lent      *Values
+	borrowed  *Values
 	want, got State
 	next      func() (struct{}, bool)
 	stop      func()
 }
 
 func newSnapshotReader(t testing.TB, p *Partition) *snapshotReader {
-	r := &snapshotReader{want: saved(t, p), frozen: p.Freeze()}
-	r.lent = r.frozen.Parameters()
+	r := &snapshotReader{want: copyState(t, p), frozen: p.Freeze()}
+	r.borrowed = r.frozen.Parameters()
 	r.next, r.stop = iter.Pull(func(yield func(struct{}) bool) {
 		wanted := true
 		r.got = stateOf(t, r.frozen, func() { wanted = wanted && yield(struct{}{}) })
@@ -171,7 +171,7 @@ func TestCopyJoinsDuringTraining(t *testing.T) {
 	var updates []Update
 	step := func() {
 		s.contribute(t, p, p.Version(), Subtree{0, s.cfg.Replicas})
-		u := settled(t, p)
+		u := reduceAndSettle(t, p)
 		updates = append(updates, copyOf(p, u))
 		mustApply(t, p, u)
 	}

@@ -28,19 +28,21 @@ type RowGradients struct {
 	// Values has one gradient for each key, of the table's dimension.
 	Values []float32
 
-	ids      []rowID   // cached row IDs, if known; 0 if the row may have to be created
-	sides    []side    // source of each row after a merge
-	own      []float32 // own buffer, set aside while Values is borrowed
-	borrowed bool
+	ids       []rowID   // cached row IDs, if known; 0 if the row may have to be created
+	sides     []side    // source of each row after a merge
+	ownBuffer []float32 // own buffer, set aside while Values is borrowed
+	borrowed  bool
 }
 
 // Lend sets Values to memory that the caller owns; see Contribution.Borrowed.
-func (g *RowGradients) Lend(values []float32) { g.own, g.Values, g.borrowed = g.Values, values, true }
+func (g *RowGradients) Lend(values []float32) {
+	g.ownBuffer, g.Values, g.borrowed = g.Values, values, true
+}
 
 // copyBorrowed replaces borrowed values with a private copy.
 func (g *RowGradients) copyBorrowed() {
 	if g.borrowed {
-		g.own = append(g.own[:0], g.Values...)
+		g.ownBuffer = append(g.ownBuffer[:0], g.Values...)
 		g.releaseBorrowed()
 	}
 }
@@ -48,7 +50,7 @@ func (g *RowGradients) copyBorrowed() {
 // releaseBorrowed drops the reference to borrowed values.
 func (g *RowGradients) releaseBorrowed() {
 	if g.borrowed {
-		g.Values, g.own, g.borrowed = g.own, nil, false
+		g.Values, g.ownBuffer, g.borrowed = g.ownBuffer, nil, false
 	}
 }
 

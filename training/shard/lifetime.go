@@ -52,22 +52,22 @@ var ErrFull = errors.New("the table is full")
 // createRows creates the missing rows of an update. A key that is not yet admitted is only counted, and is removed from
 // the update.
 func (r *rows) createRows(version uint64, u *RowGradients) error {
-	d, kept := r.Dimension, 0
-	for i, at := range r.ids {
-		if at == 0 {
-			if at = r.admit(version, u.Keys[i], u.Counts[i]); at == 0 {
+	d, numKept := r.Dimension, 0
+	for i, id := range r.ids {
+		if id == 0 {
+			if id = r.admit(version, u.Keys[i], u.Counts[i]); id == 0 {
 				continue
 			}
 		}
-		r.ids[kept] = at
-		if kept < i {
-			u.Keys[kept], u.Counts[kept] = u.Keys[i], u.Counts[i]
-			copy(u.Values[kept*d:(kept+1)*d], u.Values[i*d:])
+		r.ids[numKept] = id
+		if numKept < i {
+			u.Keys[numKept], u.Counts[numKept] = u.Keys[i], u.Counts[i]
+			copy(u.Values[numKept*d:(numKept+1)*d], u.Values[i*d:])
 		}
-		kept++
+		numKept++
 	}
-	r.ids = r.ids[:kept]
-	u.Keys, u.Counts, u.Values = u.Keys[:kept], u.Counts[:kept], u.Values[:kept*d]
+	r.ids = r.ids[:numKept]
+	u.Keys, u.Counts, u.Values = u.Keys[:numKept], u.Counts[:numKept], u.Values[:numKept*d]
 	return r.checkLimit()
 }
 
@@ -84,89 +84,89 @@ func (r *rows) checkLimit() error {
 
 // admit returns the record for a key that had none at lookup, or 0 if the key has too few references (S1).
 func (r *rows) admit(version uint64, key uint64, count uint32) rowID {
-	earlier := uint64(0)
+	priorCount := uint64(0)
 	if r.Spec.AdmitAfter > 1 {
-		at := r.waiting.lookup(key)
-		if at != 0 {
-			earlier = r.waiting.record(at).count()
+		id := r.waiting.lookup(key)
+		if id != 0 {
+			priorCount = r.waiting.record(id).count()
 		}
-		if earlier+uint64(count) < uint64(r.Spec.AdmitAfter) {
-			if at == 0 {
-				at, _ = r.waiting.insert(key)
+		if priorCount+uint64(count) < uint64(r.Spec.AdmitAfter) {
+			if id == 0 {
+				id, _ = r.waiting.insert(key)
 			}
-			row := r.waiting.change(at)
+			row := r.waiting.recordForWrite(id)
 			row[1] += uint64(count) * countUnit
-			if used := row.used(); version > used {
-				r.waitingExpiry.touch(at, used, version)
+			if lastUsed := row.lastUsed(); version > lastUsed {
+				r.waitingExpiry.touch(id, lastUsed, version)
 				row[2] = version
 			}
 			return 0
 		}
-		if at != 0 {
+		if id != 0 {
 			r.waiting.remove(key)
 		}
 	}
-	at, created := r.records.insert(key)
+	id, created := r.records.insert(key)
 	if created {
-		row := r.records.record(at)
-		row[1] = earlier * countUnit
+		row := r.records.record(id)
+		row[1] = priorCount * countUnit
 		r.initialize(row)
 		if r.records.disk == nil { // An on-disk row enters the digest after its first update; see apply.
-			r.enterDigest(at, row)
+			r.addToDigest(id, row)
 		}
 	}
-	return at
+	return id
 }
 
 // expiryIndex buckets records by their last use, so that expired ones are found without a full scan. Versions are
 // grouped into periods, and records expire at period boundaries (S6).
 type expiryIndex struct {
-	after, period uint64             // in versions; 0 if records never expire
-	oldest        uint64             // first period that has records
-	seen          map[uint64][]rowID // records used in each period, including those used again later
+	ttl, period uint64             // in versions; 0 if records never expire
+	oldest      uint64             // first period that has records
+	seen        map[uint64][]rowID // records used in each period, including those used again later
 }
 
-// periods is the number of periods in a row's lifetime. More make expiry more precise but use more memory.
-const periods = 8
+// numPeriods is the number of periods in a row's lifetime. More make expiry more precise but use more memory.
+const numPeriods = 8
 
-func newExpiryIndex(after uint64) expiryIndex {
-	u := expiryIndex{after: after}
-	if after > 0 {
-		u.period, u.seen = max(after/periods, 1), make(map[uint64][]rowID)
+func newExpiryIndex(ttl uint64) expiryIndex {
+	x := expiryIndex{ttl: ttl}
+	if ttl > 0 {
+		x.period, x.seen = max(ttl/numPeriods, 1), make(map[uint64][]rowID)
 	}
-	return u
+	return x
 }
 
-// touch records that a record is used in version. before is its previous use, or 0 for a new record.
-func (u *expiryIndex) touch(at rowID, before, version uint64) {
-	if u.after == 0 || before != 0 && before/u.period == version/u.period {
+// touch records that a record is used in version. prevUse is its previous use, or 0 for a new record.
+func (e *expiryIndex) touch(id rowID, prevUse, version uint64) {
+	if e.ttl == 0 || prevUse != 0 && prevUse/e.period == version/e.period {
 		return
 	}
-	u.seen[version/u.period] = append(u.seen[version/u.period], at)
+	e.seen[version/e.period] = append(e.seen[version/e.period], id)
 }
 
 // expire calls end for every record that expires at version.
-func (u *expiryIndex) expire(version uint64, s *records, end func(at rowID, row record)) {
-	if u.after == 0 || version%u.period != 0 {
+func (e *expiryIndex) expire(version uint64, s *records, end func(id rowID, row record)) {
+	if e.ttl == 0 || version%e.period != 0 {
 		return
 	}
-	for p := u.oldest; p*u.period+u.after <= version; p++ {
-		kept := u.seen[p][:0]
-		for _, at := range u.seen[p] {
+	for p := e.oldest; p*e.period+e.ttl <= version; p++ {
+		kept := e.seen[p][:0]
+		for _, id := range e.seen[p] {
 			s.evict()
-			switch row := s.record(at); {
-			case row.is(flagFree|flagExpired) || row.used()/u.period != p:
-			case row.used()+u.after <= version:
-				end(at, s.change(at))
+			switch row := s.record(id); {
+			case row.hasFlag(flagFree|flagExpired) || row.lastUsed()/e.period != p:
+			case row.lastUsed()+e.ttl <= version:
+				end(id, s.recordForWrite(id))
 			default:
-				kept = append(kept, at)
+				kept = append(kept, id)
 			}
 		}
-		u.seen[p] = kept
+		e.seen[p] = kept
 		if len(kept) == 0 {
-			delete(u.seen, p)
-			if p == u.oldest {
-				u.oldest++
+			delete(e.seen, p)
+			if p == e.oldest {
+				e.oldest++
 			}
 		}
 	}
@@ -175,21 +175,21 @@ func (u *expiryIndex) expire(version uint64, s *records, end func(at rowID, row 
 // expire marks the rows that expire at version. They stay readable in the previous version until purgeExpired.
 func (r *rows) expire(version uint64) {
 	version += r.Spec.Clock
-	r.expiry.expire(version, &r.records, func(at rowID, row record) {
-		if row.is(flagHashed) {
-			r.leaveDigest(row)
+	r.expiry.expire(version, &r.records, func(id rowID, row record) {
+		if row.hasFlag(flagHashed) {
+			r.removeFromDigest(row)
 		}
 		row[1] |= flagExpired
-		r.expired = append(r.expired, at)
+		r.expired = append(r.expired, id)
 	})
 	r.waitingExpiry.expire(version, &r.waiting, func(_ rowID, row record) { r.waiting.remove(row.key()) })
 }
 
 // purgeExpired frees the records of expired rows.
 func (r *rows) purgeExpired() {
-	for _, at := range r.expired {
+	for _, id := range r.expired {
 		r.records.evict()
-		r.records.remove(r.records.record(at).key())
+		r.records.remove(r.records.record(id).key())
 	}
 	r.expired = r.expired[:0]
 }

@@ -23,8 +23,8 @@ func withTable(t testing.TB, spec TableSpec) *Partition {
 	return newPartition(t, cfg)
 }
 
-// use applies a gradient of 1 to the given rows.
-func use(t testing.TB, p *Partition, rows ...int) {
+// applyUnitGradient applies a gradient of 1 to the given rows.
+func applyUnitGradient(t testing.TB, p *Partition, rows ...int) {
 	t.Helper()
 	var keys []uint64
 	for _, row := range rows {
@@ -58,21 +58,21 @@ func TestRowIsAdmittedAtThreshold(t *testing.T) {
 			t.Errorf("version %d: %+v", version, size)
 		}
 		p = restart(t, p.cfg, p)
-		use(t, p, 1)
+		applyUnitGradient(t, p, 1)
 	}
-	if row := saved(t, p).Tables[0]; !slices.Equal(row.Counts, []uint64{5}) {
+	if row := copyState(t, p).Tables[0]; !slices.Equal(row.Counts, []uint64{5}) {
 		t.Errorf("got reference count %v, want 5", row.Counts)
 	}
 }
 
 func TestUnusedRowExpires(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
+	for _, withRestart := range []bool{false, true} {
 		// Rows expire at even versions, after 16 versions without use.
 		p := withTable(t, TableSpec{ExpireAfter: 16})
-		use(t, p, 1, 2, 3)
+		applyUnitGradient(t, p, 1, 2, 3)
 		for p.Version() < 17 {
-			use(t, p, 2)
-			if restarts {
+			applyUnitGradient(t, p, 2)
+			if withRestart {
 				p = restart(t, p.cfg, p)
 			}
 		}
@@ -80,11 +80,11 @@ func TestUnusedRowExpires(t *testing.T) {
 			t.Errorf("version 17: row 1 has %v, want 0.75", got)
 		}
 		p.Digests()
-		use(t, p, 2)
+		applyUnitGradient(t, p, 2)
 		if before, now := valueAt(t, p, 17, 1), valueAt(t, p, 18, 1); before != 0.75 || now != 1 {
 			t.Errorf("row 1 is %v at version 17 and %v at 18, want 0.75 and its initial value 1", before, now)
 		}
-		if rows := saved(t, p).Tables[0]; !slices.Equal(rows.Keys, []uint64{testKey(2)}) || p.TableSizes()[0].Rows != 1 {
+		if rows := copyState(t, p).Tables[0]; !slices.Equal(rows.Keys, []uint64{testKey(2)}) || p.TableSizes()[0].Rows != 1 {
 			t.Errorf("%d rows are left, want row 2 alone", len(rows.Keys))
 		}
 		var want sparse.Digest
@@ -92,7 +92,7 @@ func TestUnusedRowExpires(t *testing.T) {
 		if got := p.Digests()[0]; got != want {
 			t.Errorf("digest %v, want that of row 2: %v", got, want)
 		}
-		use(t, p, 1, 3)
+		applyUnitGradient(t, p, 1, 3)
 		if got := valueAt(t, p, 19, 1); got != 0.75 {
 			t.Errorf("recreated row 1 is %v, want 0.75", got)
 		}
@@ -101,10 +101,10 @@ func TestUnusedRowExpires(t *testing.T) {
 
 func TestUnadmittedKeysExpire(t *testing.T) {
 	p := withTable(t, TableSpec{AdmitAfter: 3, ExpireAfter: 4})
-	use(t, p, 1)
-	use(t, p, 1)
+	applyUnitGradient(t, p, 1)
+	applyUnitGradient(t, p, 1)
 	for p.Version() < 6 {
-		use(t, p, 2)
+		applyUnitGradient(t, p, 2)
 	}
 	if size := p.TableSizes()[0]; size.Waiting != 0 || size.Rows != 1 {
 		t.Errorf("%+v, want row 2 alone", size)
@@ -140,7 +140,7 @@ func TestPrecisionRoundsWithoutBias(t *testing.T) {
 		p.tables[0].Optimizer = optimizer
 		const steps = 400
 		for range steps {
-			use(t, p, 1)
+			applyUnitGradient(t, p, 1)
 		}
 		got, want := valueAt(t, p, steps, 1), 1-steps*distance/4
 		// An update moves the value by one ulp with probability 1/4, so the standard deviation is √(400·3/16) ≈ 9 ulps.

@@ -53,7 +53,7 @@ func TestCachedLocationsMatchKeyLookup(t *testing.T) {
 // After Reset, a Names must not update the row that it was last read for.
 func TestResetInvalidatesCachedLocations(t *testing.T) {
 	p := withTable(t, TableSpec{})
-	use(t, p, 1, 2)
+	applyUnitGradient(t, p, 1, 2)
 	names := Names{Keys: []uint64{testKey(1)}}
 	if err := p.ReadRows(1, 0, &names, make([]float32, 1)); err != nil {
 		t.Fatal(err)

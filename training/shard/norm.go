@@ -26,7 +26,7 @@ const normBlock = 4096
 
 // SquaredNorm returns this partition's term of the squared norm of the summed gradient.
 func (u *Update) SquaredNorm() float64 {
-	return squaredNorm(u.Loss, u.Gradient, u.averages, u.Tables)
+	return squaredNorm(u.Loss, u.Gradient, u.numAverages, u.Tables)
 }
 
 // finite reports whether a contribution's gradient and loss are finite.
@@ -37,30 +37,30 @@ func (p *Partition) finite(c *Contribution) bool {
 // squaredNorm sums the squares of a gradient in fixed blocks: dense values first, then each table's rows in key order.
 // The result is not finite if the gradient or the loss is not, or if a block's sum overflows float32. Such a gradient
 // is just as harmful: adagrad and adam would store an infinite square and never move the parameter again.
-func squaredNorm(loss float64, gradient []float32, averages int, tables []RowGradients) float64 {
+func squaredNorm(loss float64, gradient []float32, numAverages int, tables []RowGradients) float64 {
 	sum := loss * 0 // 0, or NaN if the loss is not finite
-	trained := len(gradient) - averages
-	for first := 0; first < trained; first += normBlock {
-		sum += squares(gradient[first:min(first+normBlock, trained)])
+	numTrainable := len(gradient) - numAverages
+	for first := 0; first < numTrainable; first += normBlock {
+		sum += sumSquares(gradient[first:min(first+normBlock, numTrainable)])
 	}
-	if !kernel.Finite(gradient[trained:]) {
+	if !kernel.Finite(gradient[numTrainable:]) {
 		sum = math.NaN()
 	}
 	for i := range tables {
 		values := tables[i].Values
 		for first := 0; first < len(values); first += normBlock {
-			sum += squares(values[first:min(first+normBlock, len(values))])
+			sum += sumSquares(values[first:min(first+normBlock, len(values))])
 		}
 	}
 	return sum
 }
 
-func squares(block []float32) float64 { return float64(kernel.Dot(block, block)) }
+func sumSquares(block []float32) float64 { return float64(kernel.Dot(block, block)) }
 
 // TotalNorm adds the squared norms of all partitions along the same tree as the gradients of replicas.
 func TotalNorm(parts []float64) float64 {
 	return Fold(Subtree{0, len(parts)}, func(s Subtree) (float64, bool) {
-		return parts[s.Lo], s.leaves() == 1
+		return parts[s.Lo], s.numLeaves() == 1
 	}, func(left, right float64) float64 { return left + right })
 }
 

@@ -58,13 +58,13 @@ func TestNonFiniteStepIsSkipped(t *testing.T) {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
-			before := saved(t, p)
+			before := copyState(t, p)
 			u = reduceOne(t, p, value)
 			if err := p.Settle(&u, u.SquaredNorm()); err != nil {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
-			after := saved(t, p)
+			after := copyState(t, p)
 			if after.Version != before.Version+1 || after.Skipped != 1 || before.Skipped != 0 {
 				t.Errorf("version %d with %d skipped steps after version %d", after.Version, after.Skipped, before.Version)
 			}
@@ -79,7 +79,7 @@ func TestNonFiniteStepIsSkipped(t *testing.T) {
 				t.Fatal(err)
 			}
 			mustApply(t, p, u)
-			if s := saved(t, p); s.Skipped != 2 || !slices.Equal(s.Slots[0], before.Slots[0]) {
+			if s := copyState(t, p); s.Skipped != 2 || !slices.Equal(s.Slots[0], before.Slots[0]) {
 				t.Errorf("parameters changed although another partition's gradient is infinite")
 			}
 		})
@@ -129,7 +129,7 @@ func TestRunningAveragesBypassOptimizer(t *testing.T) {
 	cfg := testConfig(t, 4, 16)
 	cfg.Guard, cfg.Averages = Guard{ClipNorm: 1e-3}, 4
 	p := newPartition(t, cfg)
-	before := saved(t, p)
+	before := copyState(t, p)
 	u := reduceOne(t, p, 8)
 	if norm := u.SquaredNorm(); norm != 12*8*8 {
 		t.Errorf("squared norm %v", norm)
@@ -140,11 +140,11 @@ func TestRunningAveragesBypassOptimizer(t *testing.T) {
 	if err := p.Apply(u); err != nil {
 		t.Fatal(err)
 	}
-	after := saved(t, p)
-	for i, was := range before.Slots[0] {
-		moved := was - after.Slots[0][i]
-		if isAverage := i >= 12; isAverage && math.Abs(float64(moved)-0.2) > 1e-6 || !isAverage && moved > 1e-3 { // 8 / 4 records · 0.1
-			t.Errorf("value %d moved by %v", i, moved)
+	after := copyState(t, p)
+	for i, original := range before.Slots[0] {
+		delta := original - after.Slots[0][i]
+		if isAverage := i >= 12; isAverage && math.Abs(float64(delta)-0.2) > 1e-6 || !isAverage && delta > 1e-3 { // 8 / 4 records · 0.1
+			t.Errorf("value %d moved by %v", i, delta)
 		}
 	}
 	for _, slot := range after.Slots[1:] {

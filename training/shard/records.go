@@ -28,10 +28,10 @@ const (
 	countUnit = 8
 )
 
-func (r record) key() uint64      { return r[0] }
-func (r record) count() uint64    { return r[1] / countUnit }
-func (r record) used() uint64     { return r[2] }
-func (r record) is(m uint64) bool { return r[1]&m != 0 }
+func (r record) key() uint64           { return r[0] }
+func (r record) count() uint64         { return r[1] / countUnit }
+func (r record) lastUsed() uint64      { return r[2] }
+func (r record) hasFlag(m uint64) bool { return r[1]&m != 0 }
 
 // values returns all values of the record, with one padding value if their number is odd.
 func (r record) values() []float32 {
@@ -68,16 +68,16 @@ type records struct {
 
 	history   history    // of the records, or of the blocks of an on-disk table
 	preimages [][]uint64 // blocks of saved records; an on-disk table uses a file instead
-	changes   changes
+	changes   changeTracker
 
 	batch     []record // buffer for getBatch
 	addresses []*byte  // buffer for prefetch
 }
 
-// entry is a slot of the index, in use unless at is 0. The upper bits of hash determine where probing starts.
+// entry is a slot of the index, in use unless id is 0. The upper bits of hash determine where probing starts.
 type entry struct {
 	hash uint32
-	at   rowID
+	id   rowID
 }
 
 func newRecords(width int) records {
@@ -85,42 +85,42 @@ func newRecords(width int) records {
 }
 
 // record returns a record for reading.
-func (s *records) record(at rowID) record {
-	i := at >> (s.bits & 31)
-	b := s.blocks[i]
+func (rs *records) record(id rowID) record {
+	i := id >> (rs.bits & 31)
+	b := rs.blocks[i]
 	if b == nil {
-		b = s.disk.fetch(s.blocks, int(i))
+		b = rs.disk.fetch(rs.blocks, int(i))
 	}
-	first := int(at&(1<<(s.bits&31)-1)) * s.words
-	return b[first : first+s.words : first+s.words]
+	first := int(id&(1<<(rs.bits&31)-1)) * rs.words
+	return b[first : first+rs.words : first+rs.words]
 }
 
-// change returns a record for writing, valid until the next evict.
-func (s *records) change(at rowID) record {
-	r := s.record(at)
-	s.beforeWrite(at)
-	if s.disk != nil {
-		s.disk.flags[at>>s.bits] |= blockDirty
+// recordForWrite returns a record for writing, valid until the next evict.
+func (rs *records) recordForWrite(id rowID) record {
+	r := rs.record(id)
+	rs.beforeWrite(id)
+	if rs.disk != nil {
+		rs.disk.flags[id>>rs.bits] |= blockDirty
 	}
 	return r
 }
 
 // evict enforces the memory budget of an on-disk table. It invalidates all records that the caller holds.
-func (s *records) evict() {
-	if s.disk != nil {
-		s.disk.evict(s.blocks, s.maxResidentBlocks())
+func (rs *records) evict() {
+	if rs.disk != nil {
+		rs.disk.evict(rs.blocks, rs.maxResidentBlocks())
 	}
 }
 
 // maxResidentBlocks returns how many blocks fit in the budget beside the index.
-func (s *records) maxResidentBlocks() int {
-	return max((s.budget-s.overhead())/s.disk.blockBytes, minResidentBlocks)
+func (rs *records) maxResidentBlocks() int {
+	return max((rs.budget-rs.overhead())/rs.disk.blockBytes, minResidentBlocks)
 }
 
 // overhead returns the bytes that an on-disk table cannot spill: the index and the block metadata.
-func (s *records) overhead() int {
+func (rs *records) overhead() int {
 	const blockOverhead = 24 + 1
-	return 8*len(s.index) + blockOverhead*len(s.blocks)
+	return 8*len(rs.index) + blockOverhead*len(rs.blocks)
 }
 
 // hashKey rehashes a key, because the keys of one partition share their upper bits (Knuth, TAOCP 6.4: Fibonacci
@@ -131,53 +131,53 @@ func hashKey(key uint64) uint32 { return uint32(key * 0x9e3779b97f4a7c15 >> 32) 
 func homeSlot(hash uint32, entries int) int { return int(uint64(hash) * uint64(entries) >> 32) }
 
 // find sets ids to the record IDs of keys, with 0 for a missing key.
-func (s *records) find(ids []rowID, keys []uint64) {
-	s.findByHash(ids, keys)
-	for first, end := range s.batches(ids, 1) {
-		s.verifyKeys(ids[first:end], keys[first:end])
+func (rs *records) find(ids []rowID, keys []uint64) {
+	rs.findByHash(ids, keys)
+	for first, end := range rs.batches(ids, 1) {
+		rs.verifyKeys(ids[first:end], keys[first:end])
 	}
 }
 
 // findByHash is like find but reads only the index. An ID may belong to a colliding key until verifyKeys has checked
 // it.
-func (s *records) findByHash(ids []rowID, keys []uint64) {
-	if s.length == 0 {
+func (rs *records) findByHash(ids []rowID, keys []uint64) {
+	if rs.length == 0 {
 		clear(ids)
 		return
 	}
-	s.prefetchIndex(keys)
+	rs.prefetchIndex(keys)
 	for first := 0; first < len(keys); first += batchRows {
 		end := min(first+batchRows, len(keys))
-		s.prefetchIndex(keys[end:])
+		rs.prefetchIndex(keys[end:])
 		for i := first; i < end; i++ {
-			ids[i] = s.index[s.search(hashKey(keys[i]))].at
+			ids[i] = rs.index[rs.search(hashKey(keys[i]))].id
 		}
 	}
 }
 
 // verifyKeys corrects the IDs that findByHash returned for a batch of keys.
-func (s *records) verifyKeys(ids []rowID, keys []uint64) {
-	s.evict()
+func (rs *records) verifyKeys(ids []rowID, keys []uint64) {
+	rs.evict()
 	for i, key := range keys {
-		if ids[i] != 0 && s.keyAt(ids[i]) != key {
-			ids[i] = s.index[s.searchKey(key)].at
+		if ids[i] != 0 && rs.keyAt(ids[i]) != key {
+			ids[i] = rs.index[rs.searchKey(key)].id
 		}
 	}
 }
 
 // keyAt returns the key of a record.
-func (s *records) keyAt(at rowID) uint64 {
-	if s.disk != nil {
-		return s.record(at).key()
+func (rs *records) keyAt(id rowID) uint64 {
+	if rs.disk != nil {
+		return rs.record(id).key()
 	}
-	return s.blocks[at>>blockBits][int(at%blockRows)*s.words]
+	return rs.blocks[id>>blockBits][int(id%blockRows)*rs.words]
 }
 
 // search returns the first entry with this hash, or the empty entry at which probing ends.
-func (s *records) search(hash uint32) int {
-	i := homeSlot(hash, len(s.index))
-	for s.index[i].at != 0 && s.index[i].hash != hash {
-		if i++; i == len(s.index) {
+func (rs *records) search(hash uint32) int {
+	i := homeSlot(hash, len(rs.index))
+	for rs.index[i].id != 0 && rs.index[i].hash != hash {
+		if i++; i == len(rs.index) {
 			i = 0
 		}
 	}
@@ -185,11 +185,11 @@ func (s *records) search(hash uint32) int {
 }
 
 // searchKey returns the entry of a key, or the empty entry at which probing ends.
-func (s *records) searchKey(key uint64) int {
+func (rs *records) searchKey(key uint64) int {
 	h := hashKey(key)
-	i := s.search(h)
-	for s.index[i].at != 0 && (s.index[i].hash != h || s.record(s.index[i].at).key() != key) {
-		if i++; i == len(s.index) {
+	i := rs.search(h)
+	for rs.index[i].id != 0 && (rs.index[i].hash != h || rs.record(rs.index[i].id).key() != key) {
+		if i++; i == len(rs.index) {
 			i = 0
 		}
 	}
@@ -197,103 +197,103 @@ func (s *records) searchKey(key uint64) int {
 }
 
 // lookup returns the record ID of a key, or 0.
-func (s *records) lookup(key uint64) rowID {
-	if s.length == 0 {
+func (rs *records) lookup(key uint64) rowID {
+	if rs.length == 0 {
 		return 0
 	}
-	return s.index[s.searchKey(key)].at
+	return rs.index[rs.searchKey(key)].id
 }
 
 // insert returns the record of a key, creating it if needed. A new record is zero except for its key.
-func (s *records) insert(key uint64) (at rowID, created bool) {
-	if s.disk != nil && 8*(s.length+1) > 7*len(s.index) {
-		s.grow(max(9*len(s.index)/8, 16)) // Grow slowly, because memory is the scarce resource here.
-	} else if s.disk == nil && 4*(s.length+1) > 3*len(s.index) {
-		s.grow(max(3*len(s.index)/2, 16))
+func (rs *records) insert(key uint64) (id rowID, created bool) {
+	if rs.disk != nil && 8*(rs.length+1) > 7*len(rs.index) {
+		rs.grow(max(9*len(rs.index)/8, 16)) // Grow slowly, because memory is the scarce resource here.
+	} else if rs.disk == nil && 4*(rs.length+1) > 3*len(rs.index) {
+		rs.grow(max(3*len(rs.index)/2, 16))
 	}
-	e := &s.index[s.searchKey(key)]
-	if e.at != 0 {
-		return e.at, false
+	e := &rs.index[rs.searchKey(key)]
+	if e.id != 0 {
+		return e.id, false
 	}
-	e.hash, e.at = hashKey(key), s.allocRecord()
-	s.length++
-	r := s.change(e.at)
+	e.hash, e.id = hashKey(key), rs.allocRecord()
+	rs.length++
+	r := rs.recordForWrite(e.id)
 	clear(r)
 	r[0] = key
-	return e.at, true
+	return e.id, true
 }
 
 // allocRecord returns the ID of an unused record.
-func (s *records) allocRecord() rowID {
-	if n := len(s.free); n > 0 {
-		at := s.free[n-1]
-		s.free = s.free[:n-1]
-		return at
+func (rs *records) allocRecord() rowID {
+	if n := len(rs.free); n > 0 {
+		id := rs.free[n-1]
+		rs.free = rs.free[:n-1]
+		return id
 	}
-	if s.next == math.MaxUint32 {
+	if rs.next == math.MaxUint32 {
 		panic(fmt.Sprintf("shard: a partition holds at most %d rows of a table", uint32(math.MaxUint32)))
 	}
 	switch {
-	case int(s.next>>s.bits) < len(s.blocks):
-	case s.disk != nil:
-		s.blocks = s.disk.add(s.blocks)
+	case int(rs.next>>rs.bits) < len(rs.blocks):
+	case rs.disk != nil:
+		rs.blocks = rs.disk.add(rs.blocks)
 	default:
-		s.blocks = append(s.blocks, make([]uint64, s.words<<s.bits))
+		rs.blocks = append(rs.blocks, make([]uint64, rs.words<<rs.bits))
 	}
-	s.next++
-	return s.next - 1
+	rs.next++
+	return rs.next - 1
 }
 
 // remove frees the record of a key, which must exist.
-func (s *records) remove(key uint64) {
-	free := s.searchKey(key)
-	at := s.index[free].at
-	s.change(at)[1] = flagFree
-	s.free = append(s.free, at)
-	s.length--
+func (rs *records) remove(key uint64) {
+	free := rs.searchKey(key)
+	id := rs.index[free].id
+	rs.recordForWrite(id)[1] = flagFree
+	rs.free = append(rs.free, id)
+	rs.length--
 	// Backward-shift deletion: move later entries into the gap, unless their home slot is after it (Knuth, TAOCP 6.4,
 	// algorithm R).
-	n := len(s.index)
-	for i := (free + 1) % n; s.index[i].at != 0; i = (i + 1) % n {
-		if start := homeSlot(s.index[i].hash, n); (i-start+n)%n >= (i-free+n)%n {
-			s.index[free] = s.index[i]
+	n := len(rs.index)
+	for i := (free + 1) % n; rs.index[i].id != 0; i = (i + 1) % n {
+		if start := homeSlot(rs.index[i].hash, n); (i-start+n)%n >= (i-free+n)%n {
+			rs.index[free] = rs.index[i]
 			free = i
 		}
 	}
-	s.index[free] = entry{}
+	rs.index[free] = entry{}
 }
 
 // diskErr returns the first I/O error, if any.
-func (s *records) diskErr() error {
-	if s.disk == nil {
+func (rs *records) diskErr() error {
+	if rs.disk == nil {
 		return nil
 	}
-	return s.disk.err
+	return rs.disk.err
 }
 
 // bytes returns the size of the records, plus an index with a load factor of 3/4.
-func (s *records) bytes() uint64 { return uint64(s.length) * uint64(8*s.words+8*4/3) }
+func (rs *records) bytes() uint64 { return uint64(rs.length) * uint64(8*rs.words+8*4/3) }
 
 // reserve grows the index for a total of n records. They may arrive in chunks, so it grows by at least half.
-func (s *records) reserve(n int) {
-	if size := 3 * n / 2; s.disk == nil && size > len(s.index) {
-		s.grow(max(size, 3*len(s.index)/2))
+func (rs *records) reserve(n int) {
+	if size := 3 * n / 2; rs.disk == nil && size > len(rs.index) {
+		rs.grow(max(size, 3*len(rs.index)/2))
 	}
 }
 
-func (s *records) grow(size int) {
-	old := s.index
-	s.index = make([]entry, size)
+func (rs *records) grow(size int) {
+	old := rs.index
+	rs.index = make([]entry, size)
 	for _, e := range old {
-		if e.at == 0 {
+		if e.id == 0 {
 			continue
 		}
 		i := homeSlot(e.hash, size)
-		for s.index[i].at != 0 {
+		for rs.index[i].id != 0 {
 			if i++; i == size {
 				i = 0
 			}
 		}
-		s.index[i] = e
+		rs.index[i] = e
 	}
 }

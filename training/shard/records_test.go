@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// inverse is the modular inverse of the multiplier in hashKey, so its small multiples collide.
-const inverse = 0xf1de83e19937733d
+// hashInverse is the modular inverse of the multiplier in hashKey, so its small multiples collide.
+const hashInverse = 0xf1de83e19937733d
 
 func TestRecordsBehaveLikeMap(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
@@ -15,18 +15,18 @@ func TestRecordsBehaveLikeMap(t *testing.T) {
 		"random keys":   random.Uint64,
 		"small keys":    func() uint64 { return random.Uint64N(5000) },
 		"one partition": func() uint64 { return 3<<61 | random.Uint64()>>3 },
-		"equal hashes":  func() uint64 { return random.Uint64N(3000) * inverse },
+		"equal hashes":  func() uint64 { return random.Uint64N(3000) * hashInverse },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newRecords(3)
 			want := map[uint64]rowID{}
 			for range 20_000 {
 				key := next()
-				at, created := s.insert(key)
-				if known, ok := want[key]; ok == created || ok && at != known {
-					t.Fatalf("key %x inserted at %d (new: %v), want %d", key, at, created, known)
+				id, created := s.insert(key)
+				if known, ok := want[key]; ok == created || ok && id != known {
+					t.Fatalf("key %x inserted at %d (new: %v), want %d", key, id, created, known)
 				}
-				want[key] = at
+				want[key] = id
 			}
 			keys := []uint64{random.Uint64(), random.Uint64()}
 			for key := range want {

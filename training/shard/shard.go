@@ -156,7 +156,7 @@ type Update struct {
 	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
 	Contributions []Name
 
-	averages int // see Config.Averages
+	numAverages int // see Config.Averages
 }
 
 // Values holds the parameters of one published version. They are immutable until they are released.
@@ -169,7 +169,7 @@ type Values struct {
 	// Frozen means that the version is being checkpointed.
 	Frozen bool
 
-	readers int
+	numReaders int
 }
 
 // Partition is the state of one partition and the training step in progress.
@@ -184,7 +184,7 @@ type Partition struct {
 	previous  *Values // nil once it is retired (P3)
 
 	contributions []Contribution // accepted for the step in progress; disjoint
-	leaves        int            // number of replicas that they cover
+	numLeaves     int            // number of replicas that they cover
 	reduced       bool           // the step in progress only awaits Apply
 	last          []Name         // contributions of the last reduced step, to check duplicates against
 	free          [][]float32    // buffers for gradients
@@ -279,19 +279,19 @@ func (p *Partition) Len() int { return p.cfg.End - p.cfg.First }
 func (p *Partition) Read(version uint64) (*Values, error) {
 	switch {
 	case version == p.current.Version:
-		p.current.readers++
+		p.current.numReaders++
 		return p.current, nil
 	case version > p.current.Version:
 		return nil, ErrNotYet
 	case p.previous != nil && version == p.previous.Version:
-		p.previous.readers++
+		p.previous.numReaders++
 		return p.previous, nil
 	}
 	return nil, ErrGone
 }
 
 // Release ends a read of v, so that its memory can be reused.
-func (p *Partition) Release(v *Values) { v.readers-- }
+func (p *Partition) Release(v *Values) { v.numReaders-- }
 
 // Buffer returns a gradient buffer. Pass it back through Add or Recycle.
 func (p *Partition) Buffer() []float32 {
@@ -337,8 +337,8 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	if p.previous != nil {
 		p.old, p.previous = append(p.old, p.previous), nil
 	}
-	p.leaves += c.leaves()
-	complete = p.leaves == p.cfg.Replicas
+	p.numLeaves += c.numLeaves()
+	complete = p.numLeaves == p.cfg.Replicas
 	if !complete {
 		p.copyBorrowed(&c)
 	}
@@ -371,7 +371,7 @@ func (p *Partition) admit(c Contribution) (keep bool, err error) {
 	kept := p.contributions[:0]
 	for _, accepted := range p.contributions {
 		if c.contains(accepted.Subtree) {
-			p.leaves -= accepted.leaves()
+			p.numLeaves -= accepted.numLeaves()
 			p.Drop(&accepted)
 			continue
 		}
@@ -404,10 +404,10 @@ func (p *Partition) compare(c Contribution, accepted ...Name) error {
 // Reduce returns the update of a complete step, summed along the fixed tree. The dense gradient is summed later; see
 // Update.Gradient. Apply releases the contributions' memory.
 func (p *Partition) Reduce() Update {
-	if p.leaves != p.cfg.Replicas {
-		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.leaves, p.cfg.Replicas))
+	if p.numLeaves != p.cfg.Replicas {
+		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.numLeaves, p.cfg.Replicas))
 	}
-	u := Update{Version: p.current.Version + 1, averages: p.cfg.Averages}
+	u := Update{Version: p.current.Version + 1, numAverages: p.cfg.Averages}
 	slices.SortFunc(p.contributions, func(a, b Contribution) int { return a.Lo - b.Lo })
 	p.last = p.last[:0]
 	for _, c := range p.contributions {
@@ -439,7 +439,7 @@ func (p *Partition) resetStep() {
 	p.freeTables = append(p.freeTables, p.merged...)
 	p.merged = p.merged[:0]
 	clear(p.contributions)
-	p.contributions, p.leaves, p.reduced = p.contributions[:0], 0, false
+	p.contributions, p.numLeaves, p.reduced = p.contributions[:0], 0, false
 }
 
 // Abandon drops the step in progress, when another copy takes over.
@@ -525,7 +525,7 @@ func (p *Partition) allocValues() *Values {
 	var reused *Values
 	idle := 0
 	p.old = slices.DeleteFunc(p.old, func(v *Values) bool {
-		if v.readers > 0 {
+		if v.numReaders > 0 {
 			return false
 		}
 		if reused == nil {

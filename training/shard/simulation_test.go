@@ -38,19 +38,19 @@ func TestRandomSchedulesAreDeterministic(t *testing.T) {
 			clean := newPartition(t, s.cfg)
 			for range versions {
 				s.contribute(t, clean, clean.Version(), Subtree{0, s.cfg.Replicas})
-				mustApply(t, clean, settled(t, clean))
+				mustApply(t, clean, reduceAndSettle(t, clean))
 			}
-			disturbed, follower := newPartition(t, s.cfg), newPartition(t, s.cfg)
-			for disturbed.Version() < versions {
-				s.step(t, disturbed, follower)
+			faulty, follower := newPartition(t, s.cfg), newPartition(t, s.cfg)
+			for faulty.Version() < versions {
+				s.step(t, faulty, follower)
 				if random.IntN(4) == 0 {
-					disturbed = restart(t, s.cfg, disturbed)
+					faulty = restart(t, s.cfg, faulty)
 				}
 			}
-			if disturbed.chain != clean.chain {
-				t.Errorf("disturbed training has digest %x, the clean one %x", disturbed.chain, clean.chain)
+			if faulty.chain != clean.chain {
+				t.Errorf("disturbed training has digest %x, the clean one %x", faulty.chain, clean.chain)
 			}
-			if !slices.Equal(disturbed.Digests(), clean.Digests()) || !slices.Equal(follower.Digests(), clean.Digests()) {
+			if !slices.Equal(faulty.Digests(), clean.Digests()) || !slices.Equal(follower.Digests(), clean.Digests()) {
 				t.Error("the three runs have different tables")
 			}
 			if follower.chain != clean.chain {
@@ -80,7 +80,7 @@ func (s *simulation) step(t *testing.T, p, follower *Partition) {
 				s.resend(t, p, version-1, subtree)
 			}
 			if s.contribute(t, p, p.Version(), subtree) {
-				u := settled(t, p)
+				u := reduceAndSettle(t, p)
 				copied := copyOf(p, u)
 				mustApply(t, p, u)
 				mustApply(t, follower, copied)
@@ -111,8 +111,8 @@ func mustApply(t testing.TB, p *Partition, u Update) {
 	}
 }
 
-// settled reduces and settles a step as if p were the only partition.
-func settled(t *testing.T, p *Partition) Update {
+// reduceAndSettle reduces and settles a step as if p were the only partition.
+func reduceAndSettle(t *testing.T, p *Partition) Update {
 	t.Helper()
 	u := p.Reduce()
 	if p.cfg.Guard.Active() {
@@ -141,7 +141,7 @@ func (s *simulation) contribute(t *testing.T, p *Partition, step uint64, subtree
 	}
 	defer p.Release(v)
 	c := Fold(subtree, func(node Subtree) (Contribution, bool) {
-		if node.leaves() > 1 {
+		if node.numLeaves() > 1 {
 			return Contribution{}, false
 		}
 		c := replicaGradient(step, node.Lo, v.Data)
@@ -178,7 +178,7 @@ func replicaGradient(step uint64, replica int, parameters []float32) Contributio
 
 func restart(t *testing.T, cfg Config, p *Partition) *Partition {
 	t.Helper()
-	restarted, err := New(cfg, saved(t, p))
+	restarted, err := New(cfg, copyState(t, p))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,11 +34,11 @@ type Table struct {
 // rows holds one partition's share of a table.
 type rows struct {
 	Table
-	precision precision
-	floats    int // float32 units that the values occupy in a record; the optimizer state follows
-	records   records
-	expiry    expiryIndex
-	expired   []rowID // rows that expired in the latest version
+	precision  precision
+	valueWords int // float32 units that the values occupy in a record; the optimizer state follows
+	records    records
+	expiry     expiryIndex
+	expired    []rowID // rows that expired in the latest version
 
 	// Keys awaiting admission, without values.
 	waiting       records
@@ -47,9 +47,9 @@ type rows struct {
 	limit uint64 // bytes; 0 means none
 
 	// The rows of the last update and their previous values (P3, S5). keys is sorted.
-	ids    []rowID
-	keys   []uint64
-	before []float32 // len(keys) × Dimension
+	ids        []rowID
+	keys       []uint64
+	prevValues []float32 // len(keys) × Dimension
 
 	slots   [][]float32 // scratch for the rows being updated: values, then each slot of state
 	scratch []float32   // for one row
@@ -66,22 +66,22 @@ func newRows(t Table, partitions int) (*rows, error) {
 		expiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)), waitingExpiry: newExpiryIndex(uint64(t.Spec.ExpireAfter)),
 		waiting: newRecords(0), limit: uint64(t.Spec.Memory) / uint64(partitions),
 	}
-	r.floats = r.precision.floats(t.Dimension)
+	r.valueWords = r.precision.floats(t.Dimension)
 	if !t.Spec.Disk {
-		r.records = newRecords(r.floats + r.stateWidth())
+		r.records = newRecords(r.valueWords + r.stateWidth())
 		return r, nil
 	}
 	var err error
-	r.records, err = newDiskRecords(r.floats+r.stateWidth(), t.OpenFile)
+	r.records, err = newDiskRecords(r.valueWords+r.stateWidth(), t.OpenFile)
 	r.records.budget = int(r.limit)
 	return r, err
 }
 
 // restore adds saved rows or, if waiting is set, saved keys awaiting admission.
 func (r *rows) restore(s *sparse.Rows, waiting bool) error {
-	records, use, width := &r.records, &r.expiry, r.width()
+	records, expiry, width := &r.records, &r.expiry, r.width()
 	if waiting {
-		records, use, width = &r.waiting, &r.waitingExpiry, 0
+		records, expiry, width = &r.waiting, &r.waitingExpiry, 0
 	}
 	n := len(s.Keys)
 	if n > 0 && s.Width != width || len(s.Values) != n*s.Width || len(s.Counts) != n || len(s.Used) != n {
@@ -92,18 +92,18 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 		if records.evict(); i%batchRows == 0 && len(records.index) > 0 {
 			records.prefetchIndex(s.Keys[i:])
 		}
-		at, created := records.insert(key)
+		id, created := records.insert(key)
 		if !created {
 			return fmt.Errorf("table %s: duplicate key %016x", r.Name, key)
 		}
-		row := records.record(at)
+		row := records.record(id)
 		row[1], row[2] = s.Counts[i]*countUnit, s.Used[i]
-		use.touch(at, 0, row.used())
+		expiry.touch(id, 0, row.lastUsed())
 		if !waiting {
 			values := s.Row(i)
 			r.precision.store(row.values(), values[:r.Dimension])
-			copy(row.values()[r.floats:], values[r.Dimension:])
-			r.enterDigest(at, row)
+			copy(row.values()[r.valueWords:], values[r.Dimension:])
+			r.addToDigest(id, row)
 		}
 	}
 	return records.diskErr()
@@ -128,7 +128,7 @@ func (r *rows) initialize(row record) {
 func (r *rows) initial(dst []float32, key uint64) {
 	r.Initialize(dst, key)
 	if r.precision != fp32 {
-		r.scratch = sparse.Resize(r.scratch, r.floats)
+		r.scratch = sparse.Resize(r.scratch, r.valueWords)
 		r.precision.store(r.scratch, dst)
 		r.precision.load(dst, r.scratch)
 	}
@@ -141,13 +141,13 @@ func (r *rows) read(dst []float32, names *Names) error {
 	return r.records.diskErr()
 }
 
-// readBefore is like read for the previous version.
-func (r *rows) readBefore(dst []float32, names *Names) error {
+// readPrevious is like read for the previous version.
+func (r *rows) readPrevious(dst []float32, names *Names) error {
 	r.load(dst, names, 0)
 	d := r.Dimension
 	for i, key := range names.Keys {
 		if j, changed := slices.BinarySearch(r.keys, key); changed {
-			copy(dst[i*d:(i+1)*d], r.before[j*d:])
+			copy(dst[i*d:(i+1)*d], r.prevValues[j*d:])
 		}
 	}
 	return r.records.diskErr()
@@ -158,12 +158,12 @@ func (r *rows) load(dst []float32, names *Names, absent uint64) {
 	d := r.Dimension
 	names.ids = sparse.Resize(names.ids, len(names.Keys))
 	r.records.findByHash(names.ids, names.Keys)
-	for first, end := range r.records.batches(names.ids, headerWords+(r.floats+1)/2) {
+	for first, end := range r.records.batches(names.ids, headerWords+(r.valueWords+1)/2) {
 		ids, keys := names.ids[first:end], names.Keys[first:end]
 		r.records.verifyKeys(ids, keys)
 		for i, row := range r.records.getBatch(ids, false) {
 			switch {
-			case row == nil || row.is(absent):
+			case row == nil || row.hasFlag(absent):
 				ids[i] = 0
 				r.initial(dst[:d], keys[i])
 			case d == 1 && r.precision == fp32:
@@ -197,10 +197,10 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 	}
 	n, d := len(u.Keys), r.Dimension
 	r.keys = append(r.keys[:0], u.Keys...)
-	r.before = sparse.Resize(r.before, n*d)
+	r.prevValues = sparse.Resize(r.prevValues, n*d)
 	step := r.Optimizer.Step(0, updates)
 	for first, end := range r.records.batches(r.ids, r.records.words) {
-		before, gradient := r.before[first*d:end*d], u.Values[first*d:end*d]
+		prevValues, gradient := r.prevValues[first*d:end*d], u.Values[first*d:end*d]
 		batch := r.records.getBatch(r.ids[first:end], true)
 		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
 		if u.borrowed && !planted.Is(planted.ScalesLent) {
@@ -211,13 +211,13 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 			kernel.Scale(scale, gradient)
 		}
 		if d >= wideRow && r.precision == fp32 {
-			r.updateWide(&step, batch, before, gradient, scale)
+			r.updateWide(&step, batch, prevValues, gradient, scale)
 		} else {
-			r.updateNarrow(&step, version, batch, before, gradient, scale)
+			r.updateNarrow(&step, version, batch, prevValues, gradient, scale)
 		}
 		if r.records.disk != nil {
 			for i, row := range batch {
-				r.enterDigest(r.ids[first+i], row)
+				r.addToDigest(r.ids[first+i], row)
 			}
 		}
 	}
@@ -227,15 +227,15 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 // countReferences updates the reference counts and last-use versions of a batch of rows.
 func (r *rows) countReferences(version uint64, batch []record, ids []rowID, counts []uint32) {
 	for i, row := range batch {
-		if row.is(flagHashed) {
-			r.leaveDigest(row)
+		if row.hasFlag(flagHashed) {
+			r.removeFromDigest(row)
 			if r.records.disk == nil {
 				r.stale = append(r.stale, ids[i])
 			}
 		}
 		row[1] += uint64(counts[i]) * countUnit
-		if used := row.used(); version > used { // In ssp and async, older steps may arrive later.
-			r.expiry.touch(ids[i], used, version)
+		if lastUsed := row.lastUsed(); version > lastUsed { // In ssp and async, older steps may arrive later.
+			r.expiry.touch(ids[i], lastUsed, version)
 			row[2] = version
 		}
 	}
@@ -245,11 +245,11 @@ func (r *rows) countReferences(version uint64, batch []record, ids []rowID, coun
 const wideRow = 16
 
 // updateWide updates each row in place.
-func (r *rows) updateWide(step *optim.Step, batch []record, before, gradient []float32, scale float32) {
+func (r *rows) updateWide(step *optim.Step, batch []record, prevValues, gradient []float32, scale float32) {
 	d, state := r.Dimension, r.Optimizer.StateOf(r.Dimension)
 	for i, row := range batch {
 		row := row.values()
-		copy(before[i*d:(i+1)*d], row)
+		copy(prevValues[i*d:(i+1)*d], row)
 		if scale == 0 {
 			continue
 		}
@@ -262,13 +262,13 @@ func (r *rows) updateWide(step *optim.Step, batch []record, before, gradient []f
 }
 
 // updateNarrow gathers rows, updates them in one optimizer call, and scatters them back.
-func (r *rows) updateNarrow(step *optim.Step, version uint64, batch []record, before, gradient []float32, scale float32) {
+func (r *rows) updateNarrow(step *optim.Step, version uint64, batch []record, prevValues, gradient []float32, scale float32) {
 	r.slots[0] = sparse.Resize(r.slots[0], len(gradient))
 	for slot := range r.slots[1:] {
 		r.slots[1+slot] = sparse.Resize(r.slots[1+slot], len(batch)*r.Optimizer.StateOf(r.Dimension))
 	}
 	r.gather(batch)
-	copy(before, r.slots[0])
+	copy(prevValues, r.slots[0])
 	if scale == 0 {
 		return
 	}
@@ -292,7 +292,7 @@ func (r *rows) gather(batch []record) {
 		}
 		r.precision.load(r.slots[0][i*d:(i+1)*d], row)
 		for slot, values := range r.slots[1:] {
-			copy(values[i*state:(i+1)*state], row[r.floats+slot*state:])
+			copy(values[i*state:(i+1)*state], row[r.valueWords+slot*state:])
 		}
 	}
 }
@@ -310,7 +310,7 @@ func (r *rows) scatter(batch []record) {
 		}
 		r.precision.store(row, r.slots[0][i*d:(i+1)*d])
 		for slot, values := range r.slots[1:] {
-			copy(row[r.floats+slot*state:], values[i*state:(i+1)*state])
+			copy(row[r.valueWords+slot*state:], values[i*state:(i+1)*state])
 		}
 	}
 }
@@ -326,19 +326,19 @@ func (r *rows) round(version uint64, batch []record) {
 	}
 }
 
-// enterDigest adds a row to the table digest. An in-memory row is hashed lazily, once per digest request however often
+// addToDigest adds a row to the table digest. An in-memory row is hashed lazily, once per digest request however often
 // it changed. An on-disk row is hashed now, to avoid fetching it again.
-func (r *rows) enterDigest(at rowID, row record) {
+func (r *rows) addToDigest(id rowID, row record) {
 	if r.records.disk == nil {
-		r.stale = append(r.stale, at)
+		r.stale = append(r.stale, id)
 		return
 	}
 	row[1] |= flagHashed
 	r.hasher.Add(&r.digest, row.key(), r.modelValues(row))
 }
 
-// leaveDigest removes a row from the digest. It must be called before the row changes.
-func (r *rows) leaveDigest(row record) {
+// removeFromDigest removes a row from the digest. It must be called before the row changes.
+func (r *rows) removeFromDigest(row record) {
 	row[1] -= flagHashed
 	r.hasher.Remove(&r.digest, row.key(), r.modelValues(row))
 }
@@ -355,9 +355,9 @@ func (r *rows) modelValues(row record) []float32 {
 
 // currentDigest hashes the pending rows and returns the table digest.
 func (r *rows) currentDigest() sparse.Digest {
-	for _, at := range r.stale {
-		row := r.records.record(at)
-		if row.is(flagHashed | flagExpired | flagFree) {
+	for _, id := range r.stale {
+		row := r.records.record(id)
+		if row.hasFlag(flagHashed | flagExpired | flagFree) {
 			continue // The row was removed, and its ID may have been reused.
 		}
 		row[1] |= flagHashed
@@ -374,10 +374,10 @@ func (r *rows) reset(s *sparse.Rows) {
 
 // append appends a record to s, without values if s.Width is 0.
 func (r *rows) append(s *sparse.Rows, row record) {
-	s.Keys, s.Counts, s.Used = append(s.Keys, row.key()), append(s.Counts, row.count()), append(s.Used, row.used())
+	s.Keys, s.Counts, s.Used = append(s.Keys, row.key()), append(s.Counts, row.count()), append(s.Used, row.lastUsed())
 	if s.Width > 0 {
 		s.Values = append(s.Values, r.modelValues(row)...)
-		s.Values = append(s.Values, row.values()[r.floats:r.floats+r.stateWidth()]...)
+		s.Values = append(s.Values, row.values()[r.valueWords:r.valueWords+r.stateWidth()]...)
 	}
 }
 
@@ -385,12 +385,12 @@ func (r *rows) append(s *sparse.Rows, row record) {
 // little-endian.
 func (r *rows) hashLastUpdate(h hash.Hash) {
 	var buffer []byte
-	for _, at := range r.ids {
+	for _, id := range r.ids {
 		r.records.evict()
-		row := r.records.record(at)
+		row := r.records.record(id)
 		buffer = binary.LittleEndian.AppendUint64(buffer[:0], row.key())
 		buffer = binary.LittleEndian.AppendUint64(buffer, row.count())
-		for _, values := range [...][]float32{r.modelValues(row), row.values()[r.floats : r.floats+r.stateWidth()]} {
+		for _, values := range [...][]float32{r.modelValues(row), row.values()[r.valueWords : r.valueWords+r.stateWidth()]} {
 			for _, value := range values {
 				buffer = binary.LittleEndian.AppendUint32(buffer, math.Float32bits(value))
 			}

@@ -153,7 +153,7 @@ func TestIncrementalDigestMatchesRows(t *testing.T) {
 		}
 		var want sparse.Digest
 		var h sparse.Hasher
-		rows := saved(t, p).Tables[0]
+		rows := copyState(t, p).Tables[0]
 		for i, key := range rows.Keys {
 			h.Add(&want, key, rows.Row(i)[:1])
 		}

@@ -15,7 +15,7 @@ func (p *Partition) ReadRows(version uint64, table int, names *Names, dst []floa
 	case version > p.current.Version:
 		return ErrNotYet
 	case p.previous != nil && version == p.previous.Version:
-		return p.tables[table].readBefore(dst, names)
+		return p.tables[table].readPrevious(dst, names)
 	}
 	return ErrGone
 }

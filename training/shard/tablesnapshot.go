@@ -29,100 +29,100 @@ func (r *rows) newSnapshot(records *records, width int) *tableSnapshot {
 }
 
 // read implements Frozen.Rows. It reads an on-disk table in whole blocks.
-func (f *tableSnapshot) read(dst *sparse.Rows, from, limit int) (next int, err error) {
-	f.rows.reset(dst)
-	dst.Width = f.width
-	if f.err != nil {
-		return 0, f.err
+func (t *tableSnapshot) read(dst *sparse.Rows, from, limit int) (next int, err error) {
+	t.rows.reset(dst)
+	dst.Width = t.width
+	if t.err != nil {
+		return 0, t.err
 	}
-	if f.view == nil {
+	if t.view == nil {
 		return 0, errThawed
 	}
-	end := min(from+f.roundToUnits(limit), int(f.end))
-	for at := rowID(max(from, 1)); at < rowID(end); at++ {
-		if row := f.at(at, int(at) == max(from, 1)); !row.is(flagFree | flagExpired) {
-			f.rows.append(dst, row)
+	end := min(from+t.roundToUnits(limit), int(t.end))
+	for id := rowID(max(from, 1)); id < rowID(end); id++ {
+		if row := t.recordAt(id, int(id) == max(from, 1)); !row.hasFlag(flagFree | flagExpired) {
+			t.rows.append(dst, row)
 		}
 	}
-	if end == int(f.end) {
-		f.view.unread = f.view.end
-		return 0, f.records.diskErr()
+	if end == int(t.end) {
+		t.view.nextUnit = t.view.end
+		return 0, t.records.diskErr()
 	}
-	f.view.unread = uint32(end >> f.unitBits())
-	return end, f.records.diskErr()
+	t.view.nextUnit = uint32(end >> t.unitBits())
+	return end, t.records.diskErr()
 }
 
 // unitBits returns log₂ of the number of records per copy-on-write unit.
-func (f *tableSnapshot) unitBits() uint {
-	if f.records.disk == nil {
+func (t *tableSnapshot) unitBits() uint {
+	if t.records.disk == nil {
 		return 0
 	}
-	return f.records.bits
+	return t.records.bits
 }
 
 // roundToUnits rounds a number of rows down to whole units, but to at least one.
-func (f *tableSnapshot) roundToUnits(ids int) int { return max(ids>>f.unitBits(), 1) << f.unitBits() }
+func (t *tableSnapshot) roundToUnits(ids int) int { return max(ids>>t.unitBits(), 1) << t.unitBits() }
 
-// at returns a record as of the snapshot. Calls must be in sequence, and begins must be set for the first.
-func (f *tableSnapshot) at(at rowID, begins bool) record {
-	s := f.records
+// recordAt returns a record as of the snapshot. Calls must be in sequence, and startsUnit must be set for the first.
+func (t *tableSnapshot) recordAt(id rowID, startsUnit bool) record {
+	s := t.records
 	if s.disk == nil {
-		if slot, kept := s.history.find(f.view, uint32(at)); kept {
+		if slot, found := s.history.find(t.view, uint32(id)); found {
 			return s.preimage(slot)
 		}
-		return s.record(at)
+		return s.record(id)
 	}
-	i := int(at & (1<<s.bits - 1))
-	if begins || i == 0 {
-		f.fetch(int(at >> s.bits))
+	i := int(id & (1<<s.bits - 1))
+	if startsUnit || i == 0 {
+		t.fetch(int(id >> s.bits))
 	}
-	return f.buffer[i*s.words:][:s.words]
+	return t.buffer[i*s.words:][:s.words]
 }
 
 // fetch copies a block as of the snapshot into the buffer.
-func (f *tableSnapshot) fetch(block int) {
-	d, b := f.records.disk, f.records.blocks[block]
-	slot, kept := f.records.history.find(f.view, uint32(block))
+func (t *tableSnapshot) fetch(block int) {
+	d, b := t.records.disk, t.records.blocks[block]
+	slot, kept := t.records.history.find(t.view, uint32(block))
 	switch {
 	case kept:
-		d.read(d.preimages, int(slot), f.buffer)
+		d.read(d.preimages, int(slot), t.buffer)
 	case b != nil:
-		copy(f.buffer, b)
+		copy(t.buffer, b)
 	default:
-		d.read(d.file, block, f.buffer)
+		d.read(d.file, block, t.buffer)
 	}
 }
 
-func (f *tableSnapshot) close() {
-	if f.view == nil {
+func (t *tableSnapshot) close() {
+	if t.view == nil {
 		return
 	}
-	f.records.history.close(f.view)
-	f.view = nil
-	if d := f.records.disk; d != nil && len(f.records.history.open) == 0 {
+	t.records.history.close(t.view)
+	t.view = nil
+	if d := t.records.disk; d != nil && len(t.records.history.open) == 0 {
 		d.closePreimages()
 	}
 }
 
 // beforeWrite marks a record dirty, and saves its old contents if a snapshot needs them.
-func (s *records) beforeWrite(at rowID) {
-	s.changes.markDirty(at, s.history.newest)
-	if s.disk != nil {
-		block := at >> s.bits
-		if slot, needed := s.history.beforeWrite(uint32(block)); needed {
-			s.disk.write(s.disk.preimages, int(slot), s.blocks[block])
+func (rs *records) beforeWrite(id rowID) {
+	rs.changes.markDirty(id, rs.history.newest)
+	if rs.disk != nil {
+		block := id >> rs.bits
+		if slot, needed := rs.history.beforeWrite(uint32(block)); needed {
+			rs.disk.write(rs.disk.preimages, int(slot), rs.blocks[block])
 		}
 		return
 	}
-	if slot, needed := s.history.beforeWrite(uint32(at)); needed {
-		if int(slot>>blockBits) == len(s.preimages) {
-			s.preimages = append(s.preimages, make([]uint64, s.words<<blockBits))
+	if slot, needed := rs.history.beforeWrite(uint32(id)); needed {
+		if int(slot>>blockBits) == len(rs.preimages) {
+			rs.preimages = append(rs.preimages, make([]uint64, rs.words<<blockBits))
 		}
-		copy(s.preimage(slot), s.record(at))
+		copy(rs.preimage(slot), rs.record(id))
 	}
 }
 
 // preimage returns the memory of a preimage slot.
-func (s *records) preimage(slot uint32) record {
-	return record(s.preimages[slot>>blockBits][int(slot%blockRows)*s.words:][:s.words])
+func (rs *records) preimage(slot uint32) record {
+	return record(rs.preimages[slot>>blockBits][int(slot%blockRows)*rs.words:][:rs.words])
 }

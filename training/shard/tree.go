@@ -18,13 +18,13 @@ func (s Subtree) String() string {
 	return fmt.Sprintf("replicas %d to %d", s.Lo, s.Hi-1)
 }
 
-func (s Subtree) leaves() int { return s.Hi - s.Lo }
+func (s Subtree) numLeaves() int { return s.Hi - s.Lo }
 
 func (s Subtree) contains(t Subtree) bool { return s.Lo <= t.Lo && t.Hi <= s.Hi }
 
 // split returns the halves of a node with at least two replicas.
 func (s Subtree) split() (left, right Subtree) {
-	middle := s.Lo + 1<<(bits.Len(uint(s.leaves()-1))-1)
+	middle := s.Lo + 1<<(bits.Len(uint(s.numLeaves()-1))-1)
 	return Subtree{s.Lo, middle}, Subtree{middle, s.Hi}
 }
 
@@ -55,18 +55,18 @@ func Cover(replicas int, owned func(replica int) bool) []Subtree {
 	// visit reports whether the whole node is owned. If not, it has appended the owned parts.
 	var visit func(s Subtree) bool
 	visit = func(s Subtree) bool {
-		if s.leaves() == 1 {
+		if s.numLeaves() == 1 {
 			return owned(s.Lo)
 		}
 		left, right := s.split()
-		before := len(cover)
+		startLen := len(cover)
 		wholeLeft := visit(left)
 		if wholeLeft {
 			cover = append(cover, left)
 		}
 		wholeRight := visit(right)
 		if wholeLeft && wholeRight {
-			cover = cover[:before]
+			cover = cover[:startLen]
 			return true
 		}
 		if wholeRight {
@@ -87,7 +87,7 @@ func Fold[T any](s Subtree, find func(Subtree) (T, bool), add func(left, right T
 	if sum, ok := find(s); ok {
 		return sum
 	}
-	if s.leaves() == 1 {
+	if s.numLeaves() == 1 {
 		panic(fmt.Sprintf("shard: no entry for %v", s))
 	}
 	left, right := s.split()

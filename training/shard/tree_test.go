@@ -10,7 +10,7 @@ import (
 func nodes(replicas int) []Subtree {
 	list := []Subtree{{0, replicas}}
 	for i := 0; i < len(list); i++ {
-		if list[i].leaves() > 1 {
+		if list[i].numLeaves() > 1 {
 			left, right := list[i].split()
 			list = append(list, left, right)
 		}
@@ -79,9 +79,9 @@ func TestCoverIsExactAndShortest(t *testing.T) {
 			}
 			// The cover is minimal if no fully owned node strictly contains one of its nodes.
 			for _, node := range tree {
-				whole := (1<<node.Hi-1)&^(1<<node.Lo-1)&^set == 0
+				fullyOwned := (1<<node.Hi-1)&^(1<<node.Lo-1)&^set == 0
 				for _, s := range cover {
-					if whole && node != s && node.contains(s) {
+					if fullyOwned && node != s && node.contains(s) {
 						t.Fatalf("set %b of %d: %v could be one %v", set, replicas, cover, node)
 					}
 				}

@@ -20,7 +20,7 @@ type checker struct {
 	holds     map[copyKey]uint64
 	written   map[copyKey]uint64 // latest checkpoint part written by any server
 	acked     [][]uint64         // async: acknowledged steps, by partition and replica
-	computed  map[work]bool
+	computed  map[workKey]bool
 	repeated  map[uint64]bool // steps that a worker has recomputed
 	// In-sync notices that primaries sent to joining copies, and those that arrived in time.
 	noticeSent, noticeReceived map[syncNotice]bool
@@ -33,8 +33,8 @@ type syncNotice struct {
 	fence     wire.Fence
 }
 
-// work identifies one gradient computation by one worker.
-type work struct {
+// workKey identifies one gradient computation by one worker.
+type workKey struct {
 	task    string
 	lineage uint32
 	step    uint64
@@ -50,7 +50,7 @@ type copyKey struct {
 
 func newChecker(m *model) checker {
 	c := checker{
-		holds: make(map[copyKey]uint64), written: make(map[copyKey]uint64), computed: make(map[work]bool), repeated: make(map[uint64]bool),
+		holds: make(map[copyKey]uint64), written: make(map[copyKey]uint64), computed: make(map[workKey]bool), repeated: make(map[uint64]bool),
 		noticeSent: make(map[syncNotice]bool), noticeReceived: make(map[syncNotice]bool),
 	}
 	c.reset(m)
@@ -110,14 +110,14 @@ func (w *world) willRollBack(p int) bool {
 // checkRollback checks that a rollback is justified: some partition has no copy left that is known to be in sync (I3).
 func (w *world) checkRollback() {
 	for p, c := range w.control.copies {
-		has := func(task string) bool {
+		hasCopy := func(task string) bool {
 			s := w.servers[task]
 			if s == nil || s.dead || w.control.late[task] || !slices.Contains(w.control.tasks, s.process) {
 				return false
 			}
 			return s.partitions[p] != nil && s.partitions[p].State() != nil
 		}
-		if !slices.ContainsFunc(c.Listed, has) && !(has(c.Joining) && w.noticeReceived[syncNotice{c.Joining, p, c.Fence}]) {
+		if !slices.ContainsFunc(c.Listed, hasCopy) && !(hasCopy(c.Joining) && w.noticeReceived[syncNotice{c.Joining, p, c.Fence}]) {
 			return
 		}
 	}
@@ -246,7 +246,7 @@ func (w *world) checkPendingCheckpoint(s *simWorker, version uint64) {
 
 // recordWork records a computation. Only a repeat by the same worker counts, because duplicates on other workers run in
 // parallel.
-func (w *world) recordWork(done work) {
+func (w *world) recordWork(done workKey) {
 	if w.computed[done] {
 		w.repeated[done.step] = true
 	}
@@ -258,10 +258,10 @@ func sameBits(a, b []float32) bool {
 }
 
 // recordAck records a follower's acknowledgment.
-func (w *world) recordAck(s *simServer, a *server.Response) {
-	if a.Header.Type == training.FrameAck {
-		key := copyKey{s.id, int(a.Header.Partition), s.gang.GetLineage()}
-		w.holds[key] = max(w.holds[key], a.Header.Version)
+func (w *world) recordAck(s *simServer, resp *server.Response) {
+	if resp.Header.Type == training.FrameAck {
+		key := copyKey{s.id, int(resp.Header.Partition), s.gang.GetLineage()}
+		w.holds[key] = max(w.holds[key], resp.Header.Version)
 	}
 }
 

@@ -63,9 +63,9 @@ func (s *simServer) writeCheckpoint(p int, f *server.Frozen) {
 			s.do(func() { s.control.deliver(func() { s.control.partDone(lineage, f.Version, p, written) }) })
 			return
 		}
-		s.later(s.delay(), next)
+		s.doAfter(s.delay(), next)
 	}
-	s.later(s.writeTime(), next)
+	s.doAfter(s.writeTime(), next)
 }
 
 // partDone handles the report of a written part, and commits the checkpoint after the last one.
@@ -92,15 +92,15 @@ func (c *control) partDone(lineage uint32, version uint64, p int, written *part)
 	}
 	c.committed = version
 	for _, p := range c.tasks {
-		p.later(c.delay(), func() {
+		p.doAfter(c.delay(), func() {
 			if w := c.workers[p.id]; w != nil {
 				w.committed = max(w.committed, version)
 				w.reportYielded()
 				return
 			}
-			side := c.servers[p.id]
-			for _, part := range side.partitions {
-				if part != nil && side.gang.GetLineage() == lineage {
+			srv := c.servers[p.id]
+			for _, part := range srv.partitions {
+				if part != nil && srv.gang.GetLineage() == lineage {
 					part.Committed(version)
 				}
 			}

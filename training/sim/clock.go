@@ -5,23 +5,23 @@ import "time"
 // clock is a discrete-event scheduler. It runs events in order of virtual time, and simultaneous events in the order in
 // which they were scheduled.
 type clock struct {
-	now     time.Duration
-	planned uint64
-	events  []event // a heap
+	now          time.Duration
+	numScheduled uint64
+	events       []event // a heap
 }
 
 type event struct {
-	at  time.Duration
-	seq uint64
-	do  func()
+	at     time.Duration
+	seq    uint64
+	action func()
 }
 
 func (e *event) before(f *event) bool { return e.at < f.at || e.at == f.at && e.seq < f.seq }
 
 // after schedules do to run after d.
 func (c *clock) after(d time.Duration, do func()) {
-	c.planned++
-	c.events = append(c.events, event{at: c.now + d, seq: c.planned, do: do})
+	c.numScheduled++
+	c.events = append(c.events, event{at: c.now + d, seq: c.numScheduled, action: do})
 	for i := len(c.events) - 1; i > 0; {
 		parent := (i - 1) / 2
 		if !c.events[i].before(&c.events[parent]) {
@@ -56,6 +56,6 @@ func (c *clock) next() bool {
 		i = child
 	}
 	c.now = first.at
-	first.do()
+	first.action()
 	return true
 }

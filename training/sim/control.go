@@ -81,7 +81,7 @@ func (c *control) submit(copies int) {
 }
 
 // after schedules an action of the leader. It is deferred while there is no quorum.
-func (c *control) after(d time.Duration, do func()) { c.leader.later(d, do) }
+func (c *control) after(d time.Duration, do func()) { c.leader.doAfter(d, do) }
 
 // deliver delivers a report to the leader. Some arrive twice, as if their acknowledgment had been lost.
 func (c *control) deliver(report func()) {
@@ -161,9 +161,9 @@ func (c *control) sendAssignment(p *process) {
 		return
 	}
 	if s := c.servers[p.id]; s != nil {
-		s.later(c.delay(), func() { s.assign(g) })
+		s.doAfter(c.delay(), func() { s.assign(g) })
 	} else if w := c.workers[p.id]; w != nil {
-		w.later(c.delay(), func() { w.assign(g) })
+		w.doAfter(c.delay(), func() { w.assign(g) })
 	}
 }
 
@@ -177,16 +177,16 @@ func describe(c *training.Copies) string {
 
 // place schedules pending tasks, and replacements for tasks on drained nodes.
 func (c *control) place() {
-	gangs, later := c.machine.Waiting(c.time())
-	deserted, again := c.machine.Evacuations(c.time(), func(string) bool { return true })
-	if later.IsZero() || !again.IsZero() && again.Before(later) {
-		later = again
+	gangs, nextExpiry := c.machine.Waiting(c.time())
+	evacuations, nextEvacuation := c.machine.Evacuations(c.time(), func(string) bool { return true })
+	if nextExpiry.IsZero() || !nextEvacuation.IsZero() && nextEvacuation.Before(nextExpiry) {
+		nextExpiry = nextEvacuation
 	}
-	if at := time.Duration(later.UnixNano())/timeScale + time.Microsecond; !later.IsZero() && (c.nextPlacement <= c.now || at < c.nextPlacement) {
+	if at := time.Duration(nextExpiry.UnixNano())/timeScale + time.Microsecond; !nextExpiry.IsZero() && (c.nextPlacement <= c.now || at < c.nextPlacement) {
 		c.nextPlacement = at
 		c.after(max(at-c.now, 0), c.place)
 	}
-	gangs = append(deserted, gangs...)
+	gangs = append(evacuations, gangs...)
 	if len(gangs) == 0 {
 		return
 	}
@@ -269,8 +269,8 @@ func (c *control) report(p int, fence wire.Fence, e server.Event) {
 	}}}, message, e.Task, p)
 }
 
-// lost proposes the loss of a process that has exited.
-func (c *control) lost(p *process) {
+// proposeLoss proposes the loss of a process that has exited.
+func (c *control) proposeLoss(p *process) {
 	if !slices.Contains(c.tasks, p) {
 		return
 	}
@@ -299,14 +299,14 @@ func (c *control) commit(version uint64) bool {
 }
 
 // scale changes the desired number of servers.
-func (c *control) scale(by int) {
-	number := int(c.desired[1]) + by
-	if number < 1 || number > c.model.partitions {
+func (c *control) scale(delta int) {
+	numServers := int(c.desired[1]) + delta
+	if numServers < 1 || numServers > c.model.partitions {
 		return
 	}
-	c.desired[1] = uint32(number)
+	c.desired[1] = uint32(numServers)
 	c.propose(&weirv1.Entry{Command: &weirv1.Entry_Scale{Scale: &weirv1.RunScale{RunId: "A", Workers: c.desired[0], Servers: c.desired[1]}}},
-		"%d servers are wanted", number)
+		"%d servers are wanted", numServers)
 }
 
 // drain drains a node, and returns the previously drained node to service.
@@ -338,7 +338,7 @@ func (c *control) watch() {
 
 func (c *control) probe(p *process) {
 	responded := false
-	p.later(c.delay(), func() {
+	p.doAfter(c.delay(), func() {
 		responded = true
 		c.after(c.delay(), func() {
 			if _, penalized := c.failedLinks.Penalized(p.id, c.time()); c.late[p.id] && !penalized {
@@ -351,13 +351,13 @@ func (c *control) probe(p *process) {
 		if responded || p.dead || c.late[p.id] || !slices.Contains(c.tasks, p) {
 			return
 		}
-		alone := !slices.ContainsFunc(c.tasks, func(other *process) bool {
+		isLastOfRole := !slices.ContainsFunc(c.tasks, func(other *process) bool {
 			return other != p && !c.late[other.id] && (c.servers[other.id] == nil) == (c.servers[p.id] == nil)
 		})
-		if alone {
+		if isLastOfRole {
 			c.tracef("%s does not answer, and nobody else can do its work", p.id)
 			p.kill()
-			c.lost(p)
+			c.proposeLoss(p)
 			return
 		}
 		c.late[p.id] = true

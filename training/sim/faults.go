@@ -8,8 +8,8 @@ import (
 
 func (f fault) String() string {
 	text := fmt.Sprintf("%v at %v %d", f.kind, f.at, f.nth)
-	if f.lasts > 0 {
-		text += fmt.Sprintf(" for %v", f.lasts)
+	if f.duration > 0 {
+		text += fmt.Sprintf(" for %v", f.duration)
 	}
 	return text
 }
@@ -39,23 +39,23 @@ func (w *world) inject(f fault, p *process) {
 		}
 		p = members[f.nth%len(members)]
 	}
-	w.lastFault = max(w.lastFault, w.now+f.lasts)
+	w.lastFault = max(w.lastFault, w.now+f.duration)
 	w.injected++
 	switch f.kind {
 	case crash:
 		w.tracef("%s dies (%v)", p.id, f.at)
 		p.kill()
-		w.control.after(w.detectionTime(), func() { w.control.lost(p) })
+		w.control.after(w.detectionTime(), func() { w.control.proposeLoss(p) })
 	case freeze:
-		w.tracef("%s freezes for %v (%v)", p.id, f.lasts, f.at)
-		p.freeze(f.lasts)
+		w.tracef("%s freezes for %v (%v)", p.id, f.duration, f.at)
+		p.freeze(f.duration)
 	case outage:
-		w.tracef("the coordinators have no quorum for %v (%v)", f.lasts, f.at)
-		w.control.leader.freeze(f.lasts)
-		w.after(f.lasts, func() { w.tracef("the outage ends at version %d", w.control.progress) })
+		w.tracef("the coordinators have no quorum for %v (%v)", f.duration, f.at)
+		w.control.leader.freeze(f.duration)
+		w.after(f.duration, func() { w.tracef("the outage ends at version %d", w.control.progress) })
 	case memoryPressure:
 		if s := w.servers[p.id]; s != nil {
-			s.later(0, s.dropBackup)
+			s.doAfter(0, s.dropBackup)
 		}
 	case cut:
 		if len(p.links) > 0 {
@@ -92,9 +92,9 @@ func plan(random *rand.Rand, n int) (faults []fault) {
 		f.nth = 1 + random.IntN(max(typicalHits[f.at], 10))
 		f.kind = drawKind(random)
 		if f.kind == freeze || f.kind == outage {
-			f.lasts = time.Duration(1+random.IntN(30)) * time.Millisecond
+			f.duration = time.Duration(1+random.IntN(30)) * time.Millisecond
 			if random.IntN(3) == 0 {
-				f.lasts *= 5
+				f.duration *= 5
 			}
 		}
 		faults = append(faults, f)
@@ -111,8 +111,8 @@ func drawKind(random *rand.Rand) kind {
 		total += weight
 	}
 	k := kind(0)
-	for left := random.IntN(total); left >= weights[k]; k++ {
-		left -= weights[k]
+	for remaining := random.IntN(total); remaining >= weights[k]; k++ {
+		remaining -= weights[k]
 	}
 	return k
 }

@@ -24,7 +24,7 @@ func planLinks(seed uint64) (faults []fault) {
 		return nil
 	}
 	for _, f := range plan(random, 1+random.IntN(4)) {
-		f.kind, f.lasts = oneWay, time.Duration(1+random.IntN(60))*time.Millisecond
+		f.kind, f.duration = oneWay, time.Duration(1+random.IntN(60))*time.Millisecond
 		faults = append(faults, f)
 	}
 	return faults
@@ -39,9 +39,9 @@ func (w *world) failLink(f fault, p *process) {
 		return
 	}
 	r := route{others[f.nth%len(others)].node, p.node}
-	w.tracef("%s receives nothing from %s for %v (%v)", r.to, r.from, f.lasts, f.at)
-	w.down[r] = max(w.down[r], w.now+f.lasts)
-	w.after(f.lasts, func() { w.tracef("%s receives from %s again at version %d", r.to, r.from, w.control.progress) })
+	w.tracef("%s receives nothing from %s for %v (%v)", r.to, r.from, f.duration, f.at)
+	w.down[r] = max(w.down[r], w.now+f.duration)
+	w.after(f.duration, func() { w.tracef("%s receives from %s again at version %d", r.to, r.from, w.control.progress) })
 }
 
 // heldUntil returns the earliest arrival time of a message that is sent now: TCP retransmits it until the link is up.
@@ -51,7 +51,7 @@ func (l *link) heldUntil(from, to *process) time.Duration {
 	until := from.down[route{from.node, to.node}]
 	if until > from.now && !l.stalled {
 		l.stalled = true
-		l.ends[0].later(2*reportEvery, func() { l.reportStall(until) })
+		l.ends[0].doAfter(2*reportEvery, func() { l.reportStall(until) })
 	}
 	return until
 }
@@ -65,7 +65,7 @@ func (l *link) reportStall(until time.Duration) {
 		c.failedLinks.Report(reporter.id, l.ends[1].id, "no response", c.time())
 		c.routeAround()
 	})
-	reporter.later(reportEvery, func() { l.reportStall(until) })
+	reporter.doAfter(reportEvery, func() { l.reportStall(until) })
 }
 
 // routeAround proposes the verdict of the real decision code after a delay, in which the state may change. Sometimes it
@@ -102,24 +102,24 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 			Exit: &weirv1.Exit{FailedLink: []string{v.Process.Node, v.Peer.Node}},
 		}}}, "%s is replaced: its link to %s has failed", p.id, v.Peer.ID)
 	} else {
-		harm := c.harmOfSettingAside(p.id, v.Peer.ID)
+		violation := c.checkSetAside(p.id, v.Peer.ID)
 		entry := c.lateEntry(p, "has a failed link")
 		entry.GetLate().Peer = v.Peer.ID
 		if c.late[p.id] = true; !c.propose(entry, "%s is set aside: its link to %s has failed", p.id, v.Peer.ID) {
 			delete(c.late, p.id)
 			return
 		}
-		if harm != "" {
-			c.violate("%s is set aside for a failed link, although %s", p.id, harm)
+		if violation != "" {
+			c.violate("%s is set aside for a failed link, although %s", p.id, violation)
 		}
 	}
 	c.reroutes++
 	c.failedLinks.Applied(v, c.time())
 }
 
-// harmOfSettingAside is the invariant for failed links (rule L7): only one end is set aside, and never the last copy of a
+// checkSetAside is the invariant for failed links (rule L7): only one end is set aside, and never the last copy of a
 // partition. It returns what setting a task aside would violate now; empty if nothing.
-func (c *control) harmOfSettingAside(task, peer string) string {
+func (c *control) checkSetAside(task, peer string) string {
 	if c.late[peer] {
 		return fmt.Sprintf("%s, at the other end, is set aside too", peer)
 	}

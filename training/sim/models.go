@@ -60,14 +60,14 @@ func (m *model) cover(owned func(int) bool) (cover []shard.Subtree) {
 		if hi == lo+1 {
 			return owned(lo)
 		}
-		middle, before := lo+1<<(bits.Len(uint(hi-lo-1))-1), len(cover)
+		middle, startLen := lo+1<<(bits.Len(uint(hi-lo-1))-1), len(cover)
 		left := visit(lo, middle)
 		if left {
 			cover = append(cover, shard.Subtree{Lo: lo, Hi: middle})
 		}
 		right := visit(middle, hi)
 		if left && right {
-			cover = cover[:before]
+			cover = cover[:startLen]
 			return true
 		}
 		if right {

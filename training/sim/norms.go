@@ -20,7 +20,7 @@ func (s *simServer) addRemoteNorm(from *link, h wire.Header) {
 		return
 	}
 	out := s.out(0)
-	s.norms.Add(h.Version, h.Partition, h.Loss, training.Peer(from.number), &h, out)
+	s.norms.Add(h.Version, h.Partition, h.Loss, training.Peer(from.id), &h, out)
 	s.sendNormResponses(out)
 	s.settleComplete()
 }
@@ -28,10 +28,10 @@ func (s *simServer) addRemoteNorm(from *link, h wire.Header) {
 // sendNormResponses sends the responses of server.Norms.
 func (s *simServer) sendNormResponses(out *server.Out) {
 	for i := range out.Responses {
-		a := out.Responses[i]
+		resp := out.Responses[i]
 		for _, l := range s.links {
-			if l.number == uint64(a.To) {
-				s.respond(l, &reply{header: a.Header})
+			if l.id == uint64(resp.To) {
+				s.respond(l, &reply{header: resp.Header})
 			}
 		}
 	}

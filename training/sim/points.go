@@ -65,8 +65,8 @@ type fault struct {
 	kind kind
 	at   point
 	nth  int
-	// lasts is the duration of a freeze, an outage or a link failure.
-	lasts time.Duration
+	// duration is the duration of a freeze, an outage or a link failure.
+	duration time.Duration
 	// task and version replace nth in scenarios: the fault is injected when that task first reaches the point after the
 	// version was published.
 	task    string

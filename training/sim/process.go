@@ -15,8 +15,8 @@ type process struct {
 	frozen   int      // number of active freezes
 	deferred []func() // actions to run when it resumes
 	links    []*link
-	// lost is called when a connection has closed.
-	lost func(l *link)
+	// onDisconnect is called when a connection has closed.
+	onDisconnect func(l *link)
 }
 
 // do runs f now if the process is running, on resumption if it is frozen, and never if it is dead.
@@ -30,8 +30,8 @@ func (p *process) do(f func()) {
 	}
 }
 
-// later calls do(f) after d.
-func (p *process) later(d time.Duration, f func()) { p.after(d, func() { p.do(f) }) }
+// doAfter calls do(f) after d.
+func (p *process) doAfter(d time.Duration, f func()) { p.after(d, func() { p.do(f) }) }
 
 // kill stops a process immediately and closes its connections.
 func (p *process) kill() {
@@ -54,11 +54,11 @@ func (p *process) freeze(d time.Duration) {
 		if p.frozen--; p.frozen > 0 || p.dead {
 			return
 		}
-		late := p.deferred
+		deferred := p.deferred
 		p.deferred = nil
-		for i, f := range late {
+		for i, f := range deferred {
 			if p.frozen > 0 || p.dead { // The previous action triggered another fault.
-				p.deferred = append(p.deferred, late[i:]...) // The interrupted work finishes first, as it would under a lock.
+				p.deferred = append(p.deferred, deferred[i:]...) // The interrupted work finishes first, as it would under a lock.
 				return
 			}
 			f()
@@ -68,7 +68,7 @@ func (p *process) freeze(d time.Duration) {
 
 // link is a connection. Messages arrive in order, and those in flight are lost when it breaks.
 type link struct {
-	number  uint64 // the same at both ends
+	id      uint64 // the same at both ends
 	ends    [2]*process
 	broken  bool
 	stalled bool             // a link failure is holding its messages, and the dialer is reporting that
@@ -76,10 +76,10 @@ type link struct {
 	written [2]time.Duration // time of the last write, by sender
 	// client is the worker's client that uses the connection.
 	client *client
-	// waiting has the frames that a server defers until it has a newer assignment, and rooms the shared memory for
+	// waiting has the frames that a server defers until it has a newer assignment, and sharedMemory the buffers for
 	// responses, by request ID.
-	waiting []func()
-	rooms   map[uint64]*memory
+	waiting      []func()
+	sharedMemory map[uint64]*memory
 }
 
 // unix reports whether both ends are on one node, and so use a Unix socket and shared memory.
@@ -88,7 +88,7 @@ func (l *link) unix() bool { return l.ends[0].node == l.ends[1].node }
 // connect opens a connection from one process to another.
 func (w *world) connect(from, to *process) *link {
 	w.connections++
-	l := &link{number: w.connections, ends: [2]*process{from, to}}
+	l := &link{id: w.connections, ends: [2]*process{from, to}}
 	from.links, to.links = append(from.links, l), append(to.links, l)
 	if to.dead {
 		w.after(time.Millisecond, l.close) // The connection is refused after a delay.
@@ -104,8 +104,8 @@ func (l *link) other(p *process) *process {
 	return l.ends[0]
 }
 
-// send runs arrives at the other end after a delay, unless the connection breaks first.
-func (l *link) send(from *process, arrives func()) {
+// send runs onArrival at the other end after a delay, unless the connection breaks first.
+func (l *link) send(from *process, onArrival func()) {
 	from.do(func() {
 		if l.broken {
 			return
@@ -117,15 +117,15 @@ func (l *link) send(from *process, arrives func()) {
 		l.arrival[side] = max(l.arrival[side], max(from.now, l.heldUntil(from, to))+from.delay())
 		from.after(l.arrival[side]-from.now, func() {
 			if !l.broken { // A message that has arrived is processed even if the connection closes afterward.
-				to.do(arrives)
+				to.do(onArrival)
 			}
 		})
 	})
 }
 
-// queue runs write after all earlier writes on the connection. If the connection breaks first, it runs dropped, which
+// queue runs write after all earlier writes on the connection. If the connection breaks first, it runs onDrop, which
 // may be nil.
-func (l *link) queue(from *process, write, dropped func()) {
+func (l *link) queue(from *process, write, onDrop func()) {
 	side := 0
 	if l.ends[1] == from {
 		side = 1
@@ -135,8 +135,8 @@ func (l *link) queue(from *process, write, dropped func()) {
 		from.do(func() {
 			if !l.broken {
 				write()
-			} else if dropped != nil {
-				dropped()
+			} else if onDrop != nil {
+				onDrop()
 			}
 		})
 	})
@@ -149,11 +149,11 @@ func (l *link) close() {
 	}
 	l.broken = true
 	for _, p := range l.ends {
-		p.links = without(p.links, l)
-		p.later(p.delay(), func() { p.lost(l) })
+		p.links = removeLink(p.links, l)
+		p.doAfter(p.delay(), func() { p.onDisconnect(l) })
 	}
 }
 
-func without(links []*link, l *link) []*link {
+func removeLink(links []*link, l *link) []*link {
 	return slices.DeleteFunc(slices.Clone(links), func(other *link) bool { return other == l })
 }

@@ -59,17 +59,17 @@ func newReference(m *model) *reference {
 }
 
 // at returns version v, computing it if necessary.
-func (t *reference) at(v uint64) *version {
-	for uint64(len(t.versions)) <= v {
-		t.versions = append(t.versions, t.next())
+func (ref *reference) at(v uint64) *version {
+	for uint64(len(ref.versions)) <= v {
+		ref.versions = append(ref.versions, ref.next())
 	}
-	return t.versions[v]
+	return ref.versions[v]
 }
 
 // withGradients adds to v the gradients of the training step that reads it.
-func (t *reference) withGradients(v *version, step uint64) *version {
-	for r := range t.replicas {
-		v.leaves = append(v.leaves, t.leaf(v, step, r))
+func (ref *reference) withGradients(v *version, step uint64) *version {
+	for r := range ref.replicas {
+		v.leaves = append(v.leaves, ref.leaf(v, step, r))
 	}
 	v.sums = make(map[[2]int]*gradient)
 	return v
@@ -77,8 +77,8 @@ func (t *reference) withGradients(v *version, step uint64) *version {
 
 // leaf returns the gradient of a replica. It depends on every parameter and every referenced row, so mixing versions
 // changes it.
-func (t *reference) leaf(v *version, step uint64, replica int) *gradient {
-	random := noise(t.seed, step, uint64(replica))
+func (ref *reference) leaf(v *version, step uint64, replica int) *gradient {
+	random := noise(ref.seed, step, uint64(replica))
 	all := float32(0)
 	for _, x := range v.values {
 		all += x
@@ -87,12 +87,12 @@ func (t *reference) leaf(v *version, step uint64, replica int) *gradient {
 	for i, x := range v.values {
 		g.values[i] = float32(x*random.value()) + float32(0.01*all)*random.value() + random.value()
 	}
-	for _, key := range t.keys {
+	for _, key := range ref.keys {
 		if random.next()%3 != 0 {
 			continue
 		}
-		values := make([]float32, t.dimension)
-		for i, x := range v.row(t.model, key) {
+		values := make([]float32, ref.dimension)
+		for i, x := range v.row(ref.model, key) {
 			values[i] = float32(x*random.value()) + random.value()
 		}
 		g.keys, g.counts, g.rows = append(g.keys, key), append(g.counts, 1+uint32(random.next()%2)), append(g.rows, values)
@@ -111,7 +111,7 @@ func (v *version) row(m *model, key uint64) []float32 {
 }
 
 // sum returns the gradient of the subtree [lo, hi).
-func (t *reference) sum(v *version, lo, hi int) *gradient {
+func (ref *reference) sum(v *version, lo, hi int) *gradient {
 	if hi == lo+1 {
 		return v.leaves[lo]
 	}
@@ -119,7 +119,7 @@ func (t *reference) sum(v *version, lo, hi int) *gradient {
 		return g
 	}
 	middle := lo + 1<<(bits.Len(uint(hi-lo-1))-1)
-	g := add(t.sum(v, lo, middle), t.sum(v, middle, hi))
+	g := add(ref.sum(v, lo, middle), ref.sum(v, middle, hi))
 	v.sums[[2]int{lo, hi}] = g
 	return g
 }
@@ -137,11 +137,11 @@ func add(a, b *gradient) *gradient {
 		j, inB := slices.BinarySearch(b.keys, key)
 		switch {
 		case inA && inB:
-			both := make([]float32, len(a.rows[i]))
-			for k := range both {
-				both[k] = a.rows[i][k] + b.rows[j][k]
+			summed := make([]float32, len(a.rows[i]))
+			for k := range summed {
+				summed[k] = a.rows[i][k] + b.rows[j][k]
 			}
-			sum.rows, sum.counts = append(sum.rows, both), append(sum.counts, a.counts[i]+b.counts[j])
+			sum.rows, sum.counts = append(sum.rows, summed), append(sum.counts, a.counts[i]+b.counts[j])
 		case inA:
 			sum.rows, sum.counts = append(sum.rows, a.rows[i]), append(sum.counts, a.counts[i])
 		default:
@@ -152,39 +152,39 @@ func add(a, b *gradient) *gradient {
 }
 
 // next computes the next version. For an async model it has only gradients.
-func (t *reference) next() *version {
-	if t.async {
+func (ref *reference) next() *version {
+	if ref.async {
 		v := &version{sums: make(map[[2]int]*gradient)}
-		for r := range t.replicas {
-			v.leaves = append(v.leaves, t.asyncLeaf(uint64(len(t.versions)), r))
+		for r := range ref.replicas {
+			v.leaves = append(v.leaves, ref.asyncLeaf(uint64(len(ref.versions)), r))
 		}
 		return v
 	}
-	step := uint64(len(t.versions) - 1)
-	before := t.versions[step]
-	g := t.sum(before, 0, t.replicas)
-	next := &version{values: slices.Clone(before.values)}
-	scale := t.scale(g)
+	step := uint64(len(ref.versions) - 1)
+	previous := ref.versions[step]
+	g := ref.sum(previous, 0, ref.replicas)
+	next := &version{values: slices.Clone(previous.values)}
+	scale := ref.scale(g)
 	mean := slices.Clone(g.values)
 	kernel.Scale(scale, mean)
-	for _, slot := range before.slots {
+	for _, slot := range previous.slots {
 		next.slots = append(next.slots, slices.Clone(slot))
 	}
-	t.optimizer.Update(step+1, next.values, next.slots, mean)
-	if before.rows != nil {
-		t.updateRows(before, next, g, step+1, scale)
+	ref.optimizer.Update(step+1, next.values, next.slots, mean)
+	if previous.rows != nil {
+		ref.updateRows(previous, next, g, step+1, scale)
 	}
-	return t.withGradients(next, step+1)
+	return ref.withGradients(next, step+1)
 }
 
-func (t *reference) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
+func (ref *reference) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
 	next.rows = make(map[uint64]*row, len(before.rows))
 	maps.Copy(next.rows, before.rows)
-	update := t.rowOptimizer.Step(0, version)
+	update := ref.rowOptimizer.Step(0, version)
 	for i, key := range g.keys {
-		r := &row{values: slices.Clone(before.row(t.model, key))}
-		for slot := range t.rowOptimizer.Slots() {
-			state := make([]float32, t.rowOptimizer.StateOf(t.dimension))
+		r := &row{values: slices.Clone(before.row(ref.model, key))}
+		for slot := range ref.rowOptimizer.Slots() {
+			state := make([]float32, ref.rowOptimizer.StateOf(ref.dimension))
 			if old := before.rows[key]; old != nil {
 				copy(state, old.slots[slot])
 			}
@@ -192,23 +192,23 @@ func (t *reference) updateRows(before, next *version, g *gradient, version uint6
 		}
 		mean := slices.Clone(g.rows[i])
 		kernel.Scale(scale, mean)
-		update.UpdateRows(t.dimension, r.values, r.slots, mean)
+		update.UpdateRows(ref.dimension, r.values, r.slots, mean)
 		next.rows[key] = r
 	}
 }
 
 // scale returns the factor for the summed gradient: 1/records, or less if the gradient is clipped.
-func (t *reference) scale(g *gradient) float32 {
-	if t.clip == 0 {
+func (ref *reference) scale(g *gradient) float32 {
+	if ref.clip == 0 {
 		return 1 / float32(g.records)
 	}
-	parts := make([]float64, t.partitions)
+	parts := make([]float64, ref.partitions)
 	for p := range parts {
-		first, end := shard.Range(len(g.values), t.partitions, p)
+		first, end := shard.Range(len(g.values), ref.partitions, p)
 		parts[p] = float64(kernel.Dot(g.values[first:end], g.values[first:end]))
 		var rows []float32
 		for i, key := range g.keys {
-			if t.owner(key) == p {
+			if ref.owner(key) == p {
 				rows = append(rows, g.rows[i]...)
 			}
 		}
@@ -217,8 +217,8 @@ func (t *reference) scale(g *gradient) float32 {
 		}
 	}
 	length := math.Sqrt(treeSum(parts))
-	if length > t.clip*float64(g.records) {
-		return float32(t.clip / length)
+	if length > ref.clip*float64(g.records) {
+		return float32(ref.clip / length)
 	}
 	return 1 / float32(g.records)
 }

@@ -35,7 +35,7 @@ func TestScenarios(t *testing.T) {
 	}{
 		{"primary-dies-in-the-middle-of-an-update", dense, []fault{{kind: crash, at: beforePiece, task: server0, version: 7}}},
 		{"follower-dies-before-it-confirms", withRows, []fault{{kind: crash, at: afterFollow, task: server1, version: 7}}},
-		{"replaced-primary-comes-back", dense, []fault{{kind: freeze, at: afterHandle, task: server0, version: 7, lasts: 40 * time.Millisecond}}},
+		{"replaced-primary-comes-back", dense, []fault{{kind: freeze, at: afterHandle, task: server0, version: 7, duration: 40 * time.Millisecond}}},
 		{"node-is-drained", dense, []fault{{kind: drain, at: afterHandle, task: server0, version: 7}}},
 		{"one-more-server", withRows, []fault{{kind: grow, at: afterHandle, task: server0, version: 7}}},
 		{"one-server-less", dense, []fault{{kind: shrink, at: afterHandle, task: server0, version: 7}}},
@@ -45,13 +45,13 @@ func TestScenarios(t *testing.T) {
 		{"primary-dies-in-async", async, []fault{{kind: crash, at: beforePiece, task: server0, version: 7}}},
 		{"primary-dies-with-the-last-checkpoint-in-async", async, []fault{{kind: crash, at: partWritten, task: server0, version: 24}}},
 		{"worker-dies", dense, []fault{{kind: crash, at: beforeRequest, task: worker0, version: 7}}},
-		{"worker-freezes", dense, []fault{{kind: freeze, at: afterCompute, task: worker0, version: 7, lasts: 40 * time.Millisecond}}},
+		{"worker-freezes", dense, []fault{{kind: freeze, at: afterCompute, task: worker0, version: 7, duration: 40 * time.Millisecond}}},
 		{"server-with-the-norms-dies", clipped, []fault{{kind: crash, at: afterSettle, task: server0, version: 7}}},
 		{"stream-breaks-between-report-and-entry", dense, []fault{
 			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: cut, at: afterReport, task: server0, version: 7},
 		}},
 		{"last-listed-copy-freezes-before-its-report", dense, []fault{
-			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: freeze, at: beforeReport, task: server0, version: 12, lasts: 40 * time.Millisecond},
+			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: freeze, at: beforeReport, task: server0, version: 12, duration: 40 * time.Millisecond},
 		}},
 		{"last-listed-copy-dies-during-a-snapshot", dense, []fault{
 			{kind: crash, at: afterHandle, task: server1, version: 7}, {kind: crash, at: afterSnapshot, task: server0, version: 10},
@@ -62,14 +62,14 @@ func TestScenarios(t *testing.T) {
 			{kind: preempt, at: afterHandle, task: server0, version: 7}, {kind: crash, at: partWritten, task: server0, version: 9},
 		}},
 		{"link-between-servers-fails", dense, []fault{
-			{kind: oneWay, at: afterHandle, task: server1, peer: "A/train/1/ps/2/1", version: 7, lasts: time.Second},
+			{kind: oneWay, at: afterHandle, task: server1, peer: "A/train/1/ps/2/1", version: 7, duration: time.Second},
 		}},
 		{"link-between-workers-and-a-server-fails", withRows, []fault{
-			{kind: oneWay, at: afterCompute, task: worker0, peer: server1, version: 7, lasts: time.Second},
+			{kind: oneWay, at: afterCompute, task: worker0, peer: server1, version: 7, duration: time.Second},
 		}},
-		{"no-quorum", dense, []fault{{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 8 * time.Millisecond}}},
+		{"no-quorum", dense, []fault{{kind: outage, at: afterHandle, task: server0, version: 7, duration: 8 * time.Millisecond}}},
 		{"no-quorum-and-a-follower-dies", dense, []fault{
-			{kind: outage, at: afterHandle, task: server0, version: 7, lasts: 40 * time.Millisecond}, {kind: crash, at: afterFollow, task: server1, version: 12},
+			{kind: outage, at: afterHandle, task: server0, version: 7, duration: 40 * time.Millisecond}, {kind: crash, at: afterFollow, task: server1, version: 12},
 		}},
 	} {
 		t.Run(s.name, func(t *testing.T) {

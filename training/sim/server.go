@@ -31,7 +31,7 @@ func (w *world) newServer(task, node string) *simServer {
 		process: &process{world: w, id: task, node: node}, followers: make(map[string]*link),
 		partitions: make([]*server.Partition, w.model.partitions),
 	}
-	s.process.lost = s.disconnected
+	s.process.onDisconnect = s.disconnected
 	w.servers[task] = s
 	return s
 }
@@ -43,11 +43,11 @@ func (s *simServer) call(p int, done point, do func(*server.Partition, *server.O
 	if part == nil || s.dead {
 		return
 	}
-	out, led := s.out(p), part.Leads()
+	out, wasPrimary := s.out(p), part.Leads()
 	if err := do(part, out); err != nil {
 		s.handleError(p, err)
 	}
-	if !led {
+	if !wasPrimary {
 		s.checkPromoted(s, p)
 	}
 	s.checkCopy(s, p)
@@ -76,7 +76,7 @@ func (s *simServer) handleError(p int, err error) {
 			s.kill()
 			s.control.deliver(func() {
 				s.control.reportFailure(s.id, p, fence, err)
-				s.control.lost(s.process) // The report takes effect when the process has exited.
+				s.control.proposeLoss(s.process) // The report takes effect when the process has exited.
 			})
 		})
 		return
@@ -122,7 +122,7 @@ func (s *simServer) dispatch(p int, out *server.Out) {
 		}
 	}
 	if out.Behind {
-		s.later(s.delay(), func() {
+		s.doAfter(s.delay(), func() {
 			s.call(p, afterCatchUp, func(part *server.Partition, out *server.Out) error { return part.CatchUp(out) })
 		})
 	}
@@ -136,9 +136,9 @@ func (s *simServer) assign(g *training.Gang) {
 	old := s.gang
 	s.gang = g
 	s.reach(beforeAssign, s.process)
-	begins := old == nil || old.GetLineage() != g.GetLineage()
+	newLineage := old == nil || old.GetLineage() != g.GetLineage()
 	var restored map[int]*shard.Partition
-	if begins {
+	if newLineage {
 		for _, p := range s.partitions {
 			if p != nil {
 				p.Close()
@@ -186,7 +186,7 @@ func (s *simServer) serve(from *link, task string, h wire.Header, fill func(*ser
 		return
 	}
 	s.call(p, afterHandle, func(part *server.Partition, out *server.Out) error {
-		f := server.Frame{From: training.Peer(from.number), Task: task, Header: h}
+		f := server.Frame{From: training.Peer(from.id), Task: task, Header: h}
 		if fill != nil {
 			fill(part, &f.Payload)
 		}
@@ -199,7 +199,7 @@ func (s *simServer) serve(from *link, task string, h wire.Header, fill func(*ser
 
 // deferFrame queues a frame that was sent under an assignment that this server has not received yet, and all later
 // frames of its connection. It reports whether it did.
-func (s *simServer) deferFrame(from *link, h wire.Header, again func()) bool {
+func (s *simServer) deferFrame(from *link, h wire.Header, retry func()) bool {
 	known := s.gang != nil && s.gang.GetLineage() >= h.Lineage
 	if known && h.Type == training.FrameNorm {
 		known = !training.FenceOf(s.gang.Fence).Less(h.Fence)
@@ -209,7 +209,7 @@ func (s *simServer) deferFrame(from *link, h wire.Header, again func()) bool {
 	if known && len(from.waiting) == 0 {
 		return false
 	}
-	from.waiting = append(from.waiting, again)
+	from.waiting = append(from.waiting, retry)
 	return true
 }
 
@@ -256,57 +256,57 @@ func (s *simServer) respond(to *link, r *reply) {
 }
 
 // writeResponse queues a response on its connection. The values stay borrowed until it is written.
-func (s *simServer) writeResponse(p int, a server.Response) {
+func (s *simServer) writeResponse(p int, resp server.Response) {
 	var to *link
 	for _, l := range s.links {
-		if l.number == uint64(a.To) {
+		if l.id == uint64(resp.To) {
 			to = l
 		}
 	}
 	part := s.partitions[p]
 	if to == nil {
-		part.Done(&a)
+		part.Done(&resp)
 		return
 	}
-	s.recordAck(s, &a)
-	r := &reply{header: a.Header, bytes: a.Bytes}
-	if a.Refused {
+	s.recordAck(s, &resp)
+	r := &reply{header: resp.Header, bytes: resp.Bytes}
+	if resp.Refused {
 		r.gang = s.gang
 	}
-	if m := to.rooms[a.Room]; m != nil && a.Room != 0 {
-		s.writeShared(m, to, r, part, &a)
+	if m := to.sharedMemory[resp.Room]; m != nil && resp.Room != 0 {
+		s.writeShared(m, to, r, part, &resp)
 		return
 	}
 	to.queue(s.process, func() {
-		if a.Values != nil {
-			r.values = slices.Clone(a.Values.Data)
+		if resp.Values != nil {
+			r.values = slices.Clone(resp.Values.Data)
 		}
-		if a.Lookup != nil {
-			for _, rows := range a.Lookup.Into {
+		if resp.Lookup != nil {
+			for _, rows := range resp.Lookup.Into {
 				r.rows = append(r.rows, slices.Clone(rows))
 			}
 		}
-		part.Done(&a)
+		part.Done(&resp)
 		s.respond(to, r)
-	}, func() { part.Done(&a) })
+	}, func() { part.Done(&resp) })
 }
 
 // writeShared writes the values to the worker's shared memory, which already has the rows, and then sends the header.
-func (s *simServer) writeShared(m *memory, to *link, r *reply, part *server.Partition, a *server.Response) {
-	delete(to.rooms, a.Room)
-	first, end := s.model.span(int(a.Header.Partition))
+func (s *simServer) writeShared(m *memory, to *link, r *reply, part *server.Partition, resp *server.Response) {
+	delete(to.sharedMemory, resp.Room)
+	first, end := s.model.span(int(resp.Header.Partition))
 	half := (first + end) / 2
-	drop := func() { part.Done(a) }
+	drop := func() { part.Done(resp) }
 	to.queue(s.process, func() {
-		if a.Values != nil {
-			copy(m.values[first:half], a.Values.Data)
+		if resp.Values != nil {
+			copy(m.values[first:half], resp.Values.Data)
 		}
 		s.reach(halfWritten, s.process)
 		to.queue(s.process, func() {
-			if a.Values != nil {
-				copy(m.values[half:end], a.Values.Data[half-first:])
+			if resp.Values != nil {
+				copy(m.values[half:end], resp.Values.Data[half-first:])
 			}
-			part.Done(a)
+			part.Done(resp)
 			s.respond(to, r)
 		}, drop)
 	}, drop)
@@ -349,7 +349,7 @@ func (s *simServer) handleServerFrame(from *link, task string, h wire.Header, pa
 		return
 	}
 	s.call(p, afterFollow, func(part *server.Partition, out *server.Out) error {
-		f := server.Frame{From: training.Peer(from.number), Task: task, Header: h}
+		f := server.Frame{From: training.Peer(from.id), Task: task, Header: h}
 		s.sender = from
 		var err error
 		switch h.Type {
@@ -422,23 +422,23 @@ func (s *simServer) sendSnapshot(p int, task string) {
 			return err
 		})
 		if more {
-			s.later(s.delay(), next)
+			s.doAfter(s.delay(), next)
 		}
 	}
-	s.later(s.delay(), next)
+	s.doAfter(s.delay(), next)
 }
 
 // dropBackup frees one backup copy.
 func (s *simServer) dropBackup() {
 	for p := range s.partitions {
-		gone := false
+		dropped := false
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
-			if gone = part.DropBackup(out); gone {
+			if dropped = part.DropBackup(out); dropped {
 				s.tracef("%s gives up its copy of partition %d", s.id, p)
 			}
 			return nil
 		})
-		if gone {
+		if dropped {
 			return
 		}
 	}
@@ -446,7 +446,7 @@ func (s *simServer) dropBackup() {
 
 // disconnected is called when a connection has closed.
 func (s *simServer) disconnected(l *link) {
-	peer := training.Peer(l.number)
+	peer := training.Peer(l.id)
 	for p := range s.partitions {
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error { return part.Disconnect(peer, out) })
 	}
@@ -456,7 +456,7 @@ func (s *simServer) disconnected(l *link) {
 	other := l.other(s.process).id
 	if s.collector == l {
 		s.collector = nil
-		s.later(time.Millisecond, s.sendNorms)
+		s.doAfter(time.Millisecond, s.sendNorms)
 	}
 	if s.followers[other] != l {
 		return

@@ -268,8 +268,8 @@ func (w *world) finish() {
 func (w *world) describeProgress() string {
 	text := ""
 	for _, p := range w.control.tasks {
-		if side := w.workers[p.id]; side != nil {
-			text += fmt.Sprintf("%s has version %d; ", p.id, side.clients[0].version)
+		if sw := w.workers[p.id]; sw != nil {
+			text += fmt.Sprintf("%s has version %d; ", p.id, sw.clients[0].version)
 		}
 	}
 	return text

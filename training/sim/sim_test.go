@@ -38,7 +38,7 @@ func TestAnySchedule(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") != "" {
 		want = max(want, 1000)
 	}
-	runSeeds(t, *first, func(hard uint64) bool { return hard < want })
+	runSeeds(t, *first, func(numHard uint64) bool { return numHard < want })
 }
 
 // TestRegressionSeeds replays the seeds with which soak runs found rare bugs.
@@ -60,35 +60,35 @@ func TestSoak(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
 		t.Skip("slow: set WEIR_SOAK=1, and optionally WEIR_SOAK_FOR=30m (default: one minute)")
 	}
-	span := time.Minute
+	duration := time.Minute
 	if text := os.Getenv("WEIR_SOAK_FOR"); text != "" {
 		var err error
-		if span, err = time.ParseDuration(text); err != nil {
+		if duration, err = time.ParseDuration(text); err != nil {
 			t.Fatal(err)
 		}
 	}
-	began := time.Now()
-	runSeeds(t, uint64(began.Unix())<<20, func(uint64) bool { return time.Since(began) < span })
+	start := time.Now()
+	runSeeds(t, uint64(start.Unix())<<20, func(uint64) bool { return time.Since(start) < duration })
 }
 
-// runSeeds runs the seeds after before on all CPUs while more returns true. The argument of more counts the schedules
+// runSeeds runs the seeds after startAfter on all CPUs while shouldContinue returns true. Its argument counts the schedules
 // with at least five faults.
-func runSeeds(t *testing.T, before uint64, more func(hard uint64) bool) {
-	var next, hard, events, faults, rollbacks, repeated atomic.Uint64
-	next.Store(before)
+func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint64) bool) {
+	var next, numHard, events, faults, rollbacks, repeated atomic.Uint64
+	next.Store(startAfter)
 	defer debug.SetGCPercent(debug.SetGCPercent(lazyGC))
-	began := time.Now()
+	start := time.Now()
 	covered := make(Coverage)
 	var mu sync.Mutex // guards covered
 	var running sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		running.Go(func() {
 			o := Options{Kind: -1, references: newReferences()}
-			for (*all || !t.Failed()) && more(hard.Load()) {
+			for (*all || !t.Failed()) && shouldContinue(numHard.Load()) {
 				seed := next.Add(1)
 				r := Run(seed, o)
 				if r.Faults >= 5 {
-					hard.Add(1)
+					numHard.Add(1)
 				}
 				events.Add(uint64(r.Events))
 				faults.Add(uint64(r.Faults))
@@ -98,15 +98,15 @@ func runSeeds(t *testing.T, before uint64, more func(hard uint64) bool) {
 				covered.Add(r.covered)
 				mu.Unlock()
 				if r.Violation != "" {
-					small := minimize(r, o)
-					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, small.faults, small.Violation, tail(small.Transcript, 30))
+					minimized := minimize(r, o)
+					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, minimized.faults, minimized.Violation, tail(minimized.Transcript, 30))
 				}
 			}
 		})
 	}
 	running.Wait()
 	t.Logf("%d schedules from seed %d in %v, %d with at least five faults: %d events, %d faults, %d rollbacks, %d training steps repeated\n%v",
-		next.Load()-before, before+1, time.Since(began).Round(time.Millisecond), hard.Load(), events.Load(), faults.Load(), rollbacks.Load(), repeated.Load(), covered)
+		next.Load()-startAfter, startAfter+1, time.Since(start).Round(time.Millisecond), numHard.Load(), events.Load(), faults.Load(), rollbacks.Load(), repeated.Load(), covered)
 }
 
 func tail(lines []string, n int) string { return strings.Join(lines[max(len(lines)-n, 0):], "\n") }

@@ -24,7 +24,7 @@ type simWorker struct {
 	// committed is the latest checkpoint that it has learned of.
 	committed   uint64
 	lineage     uint32
-	ended       bool // it has read the final version
+	finished    bool // it has read the final version
 	repeatFinal bool // it must request the final checkpoint again, because a primary changed
 
 	// The stages of a preemption: the order was sent, it has arrived, and the worker is paused at a checkpoint. See
@@ -35,14 +35,14 @@ type simWorker struct {
 // client drives a worker.Worker as paramserver.Client does, but without sockets.
 type client struct {
 	*simWorker
-	machine *worker.Worker
-	help    []uint32 // replicas that it computes for one step; nil for the main client
-	links   map[string]*link
-	memory  *memory
-	epoch   int  // incremented to cancel a pending computation
-	joined  bool // it has replicas and has joined
-	version uint64
-	sent    uint64 // version that the last gradients produce
+	machine       *worker.Worker
+	extraReplicas []uint32 // replicas that it computes for one step; nil for the main client
+	links         map[string]*link
+	memory        *memory
+	epoch         int  // incremented to cancel a pending computation
+	joined        bool // it has replicas and has joined
+	version       uint64
+	sent          uint64 // version that the last gradients produce
 }
 
 // memory is the memory that a worker shares with servers on its node.
@@ -67,15 +67,15 @@ func (s *simWorker) contribute(subtree shard.Subtree, g *gradient) contribution 
 
 func (w *world) newWorker(task, node string) *simWorker {
 	s := &simWorker{process: &process{world: w, id: task, node: node}}
-	s.process.lost = s.disconnected
+	s.process.onDisconnect = s.disconnected
 	w.workers[task] = s
 	s.clients = []*client{s.newClient(nil)}
 	return s
 }
 
-func (s *simWorker) newClient(help []uint32) *client {
+func (s *simWorker) newClient(extraReplicas []uint32) *client {
 	c := &client{
-		simWorker: s, help: help, links: make(map[string]*link), machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
+		simWorker: s, extraReplicas: extraReplicas, links: make(map[string]*link), machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
 	}
 	c.memory = s.newMemory()
 	return c
@@ -102,8 +102,8 @@ func (s *simWorker) assign(g *training.Gang) {
 	if s.lineage != g.GetLineage() {
 		s.lineage, s.requested = g.GetLineage(), 0
 	}
-	first := s.gang == nil
-	moved := !first && g.Moved(s.gang)
+	isFirst := s.gang == nil
+	moved := !isFirst && g.Moved(s.gang)
 	if moved && !planted.Is(planted.FrozenIsLost) { // The frozen version may have been lost with the old primary.
 		s.requested = 0
 	}
@@ -112,8 +112,8 @@ func (s *simWorker) assign(g *training.Gang) {
 	for _, c := range slices.Clone(s.clients) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
-	s.repeatFinal = s.repeatFinal || moved && s.model.async && s.ended
-	if first || s.idle() || s.paused || s.repeatFinal && !s.clients[0].hasPending() {
+	s.repeatFinal = s.repeatFinal || moved && s.model.async && s.finished
+	if isFirst || s.idle() || s.paused || s.repeatFinal && !s.clients[0].hasPending() {
 		s.clients[0].begin()
 	}
 }
@@ -135,7 +135,7 @@ func (c *client) hasPending() bool {
 
 // begin joins or rejoins the job. A temporary client is dropped instead.
 func (c *client) begin() {
-	if c.help != nil {
+	if c.extraReplicas != nil {
 		c.drop()
 		return
 	}
@@ -144,7 +144,7 @@ func (c *client) begin() {
 	if c.joined = len(worker.Replicas(c.gang, c.id)) > 0; !c.joined {
 		return
 	}
-	c.ended, c.repeatFinal, c.sent = false, false, 0
+	c.finished, c.repeatFinal, c.sent = false, false, 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
 
@@ -172,11 +172,11 @@ func (c *client) next(e *worker.Event) {
 		c.reach(beforeRequest, c.process)
 		c.request(&out.Requests[i])
 	}
-	if len(out.Help) > 0 && c.help == nil && c.joined {
+	if len(out.Help) > 0 && c.extraReplicas == nil && c.joined {
 		c.startHelper(out.Help)
 	}
 	switch {
-	case out.Done && out.Join && c.help == nil: // The step completed, but the worker's replicas have changed.
+	case out.Done && out.Join && c.extraReplicas == nil: // The step completed, but the worker's replicas have changed.
 		c.version = c.machine.Version()
 		c.recordAcked()
 		c.checkFrozen()
@@ -219,7 +219,7 @@ func (c *client) connectTo(task string) *link {
 		return l
 	}
 	l := c.connect(c.process, c.servers[task].process)
-	l.client, l.rooms = c, make(map[uint64]*memory)
+	l.client, l.sharedMemory = c, make(map[uint64]*memory)
 	c.links[task] = l
 	if l.unix() {
 		c.next(&worker.Event{Kind: worker.Connected, From: task})
@@ -265,7 +265,7 @@ func (c *client) request(r *worker.Request) {
 	}
 	if h.Type == training.FramePull && l.unix() {
 		h.ResponseOffset = h.Request
-		l.rooms[h.ResponseOffset] = m
+		l.sharedMemory[h.ResponseOffset] = m
 	}
 	l.queue(c.process, func() {
 		l.send(c.process, func() {
@@ -336,11 +336,11 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 // complete continues after all partitions have responded.
 func (c *client) complete() {
 	c.epoch++
-	if c.help != nil {
+	if c.extraReplicas != nil {
 		c.continueHelper()
 		return
 	}
-	if c.ended { // The final version was read again.
+	if c.finished { // The final version was read again.
 		if c.repeatFinal {
 			c.begin()
 		}
@@ -352,16 +352,16 @@ func (c *client) complete() {
 	c.checkFrozen()
 	c.checkRead(c, c.version)
 	if c.version >= c.steps {
-		if c.ended = true; c.model.async && slices.Contains(replicas, 0) {
+		if c.finished = true; c.model.async && slices.Contains(replicas, 0) {
 			c.next(&worker.Event{Kind: worker.Queried, Query: worker.Query{Type: training.FramePull, Flags: training.FlagLast, Version: c.steps}})
 		}
 		return
 	}
-	if c.yields() {
+	if c.mustYield() {
 		return
 	}
 	epoch := c.epoch
-	c.later(c.computeTime(), func() {
+	c.doAfter(c.computeTime(), func() {
 		if c.epoch != epoch {
 			return
 		}
@@ -430,7 +430,7 @@ func (c *client) compute(step uint64, replicas []uint32) {
 	}
 	m.pushes = m.pushes[:0]
 	for _, r := range replicas {
-		c.recordWork(work{c.id, c.gang.GetLineage(), step, r})
+		c.recordWork(workKey{c.id, c.gang.GetLineage(), step, r})
 	}
 	for _, subtree := range c.model.cover(owned) {
 		g := c.reference.sum(v, subtree.Lo, subtree.Hi)
@@ -469,13 +469,13 @@ func (c *client) continueHelper() {
 		return
 	}
 	epoch, version := c.epoch, c.version
-	c.later(c.computeTime(), func() {
+	c.doAfter(c.computeTime(), func() {
 		if c.epoch != epoch {
 			return
 		}
-		c.compute(version, c.help)
+		c.compute(version, c.extraReplicas)
 		c.next(&worker.Event{
-			Kind: worker.Queried, Contributions: c.contributions(), Freeze: slices.Contains(c.help, 0) && c.wantsCheckpoint(version+1),
+			Kind: worker.Queried, Contributions: c.contributions(), Freeze: slices.Contains(c.extraReplicas, 0) && c.wantsCheckpoint(version+1),
 			Query: worker.Query{Type: training.FramePull, Flags: training.FlagEmpty, Version: version + 1},
 		})
 	})
@@ -483,7 +483,7 @@ func (c *client) continueHelper() {
 
 // keysOf returns the keys in partition p that the training step at version needs.
 func (c *client) keysOf(version uint64, p int) (keys []uint64) {
-	replicas := c.help
+	replicas := c.extraReplicas
 	if replicas == nil {
 		replicas = worker.Replicas(c.gang, c.id)
 	}
@@ -509,7 +509,7 @@ func (s *simWorker) disconnected(l *link) {
 }
 
 // fillRows sets dst to the row gradients for partition p.
-func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, lend bool) {
+func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, borrowed bool) {
 	if m.keys == nil {
 		return
 	}
@@ -525,7 +525,7 @@ func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, lend 
 	}
 	rows := &dst[0]
 	rows.Resize(n, m.dimension)
-	if lend && n > 0 {
+	if borrowed && n > 0 {
 		rows.Lend(c.rowValues[first : first+n*m.dimension])
 	}
 	n = 0

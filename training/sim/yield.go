@@ -23,7 +23,7 @@ func (c *control) askToYield(until time.Time) {
 	for _, p := range c.tasks {
 		if w := c.workers[p.id]; w != nil && !w.askedToYield {
 			w.askedToYield = true
-			w.later(c.delay(), func() { w.preempted = !c.model.async })
+			w.doAfter(c.delay(), func() { w.preempted = !c.model.async })
 			c.after(max(until.Sub(c.time()), 0)/timeScale+time.Microsecond, func() {
 				c.propose(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}}, "")
 			})
@@ -31,9 +31,9 @@ func (c *control) askToYield(until time.Time) {
 	}
 }
 
-// yields reports whether the client must stop before the next step: the job is preempted, the client has replica 0, and
+// mustYield reports whether the client must stop before the next step: the job is preempted, the client has replica 0, and
 // its version is being or has been checkpointed.
-func (c *client) yields() bool {
+func (c *client) mustYield() bool {
 	if !c.preempted || !slices.Contains(worker.Replicas(c.gang, c.id), 0) || c.requested != c.version && c.committed < c.version {
 		return false
 	}
@@ -49,16 +49,16 @@ func (s *simWorker) reportYielded() {
 		return
 	}
 	s.reach(beforeReport, s.process)
-	s.do(func() { s.control.deliver(func() { s.control.yielded(s.id, version) }) })
+	s.do(func() { s.control.deliver(func() { s.control.proposeYield(s.id, version) }) })
 }
 
-// yielded proposes the yield, which stops the processes. If preemption was the only fault, the checkpoint must include
+// proposeYield proposes the yield, which stops the processes. If preemption was the only fault, the checkpoint must include
 // every published version.
-func (c *control) yielded(task string, version uint64) {
-	taken := c.propose(&weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
+func (c *control) proposeYield(task string, version uint64) {
+	accepted := c.propose(&weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Yielded{Yielded: version},
 	}}}, "%s yields at version %d", task, version)
-	if newest := slices.Max(c.published); taken && c.injected == 1 && newest > c.committed {
+	if newest := slices.Max(c.published); accepted && c.injected == 1 && newest > c.committed {
 		c.violate("the training yields with the checkpoint %d, and version %d was published", c.committed, newest)
 	}
 }

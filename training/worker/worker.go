@@ -183,8 +183,8 @@ func Replicas(g *training.Gang, task string) []uint32 {
 
 // Gained returns the replica indices that a task has in after but not in before.
 func Gained(before, after *training.Gang, task string) []uint32 {
-	had := Replicas(before, task)
-	return slices.DeleteFunc(slices.Clone(Replicas(after, task)), func(index uint32) bool { return slices.Contains(had, index) })
+	previous := Replicas(before, task)
+	return slices.DeleteFunc(slices.Clone(Replicas(after, task)), func(index uint32) bool { return slices.Contains(previous, index) })
 }
 
 // Next processes an event and overwrites out with the resulting actions.

@@ -27,14 +27,14 @@ func assignment(index uint64, workers [][]uint32, copies ...[]uint32) *training.
 	return training.GangOf(a)
 }
 
-var halves = [][]uint32{{0, 1}, {2, 3}}
+var evenSplit = [][]uint32{{0, 1}, {2, 3}}
 
 // workerInStep returns worker w0 after it has pulled version 4 and pushed its gradient. Only partition 0 has responded.
 // The local servers share memory with the worker.
 func workerInStep(t *testing.T, local ...string) (*Worker, *Out) {
 	t.Helper()
 	w, out := New(Config{Task: "w0"}), new(Out)
-	w.Next(&Event{Kind: Assigned, Gang: assignment(1, halves, []uint32{0, 1}, []uint32{0, 1}, []uint32{1, 2}, []uint32{2, 0})}, out)
+	w.Next(&Event{Kind: Assigned, Gang: assignment(1, evenSplit, []uint32{0, 1}, []uint32{0, 1}, []uint32{1, 2}, []uint32{2, 0})}, out)
 	for _, server := range local {
 		w.Next(&Event{Kind: Connected, From: server}, out)
 	}
@@ -92,12 +92,12 @@ func formatRequests(out *Out) string {
 // Only the pending requests to a lost server are resent, to the new primary.
 func TestAnAssignmentInterruptsOnlyWhatItChanges(t *testing.T) {
 	w, out := workerInStep(t)
-	joined := assignment(2, halves, []uint32{0, 1, 2}, []uint32{0, 1}, []uint32{1, 2}, []uint32{2, 0})
+	joined := assignment(2, evenSplit, []uint32{0, 1, 2}, []uint32{0, 1}, []uint32{1, 2}, []uint32{2, 0})
 	w.Next(&Event{Kind: Assigned, Gang: joined}, out)
 	if got := formatRequests(out); got != "" || out.Join || out.Move {
 		t.Errorf("after a copy joined: got requests %q, %+v; want none", got, out)
 	}
-	lost := assignment(3, halves, []uint32{1, 2}, []uint32{1}, []uint32{1, 2}, []uint32{2})
+	lost := assignment(3, evenSplit, []uint32{1, 2}, []uint32{1}, []uint32{1, 2}, []uint32{2})
 	w.Next(&Event{Kind: Assigned, Gang: lost}, out)
 	if got, want := formatRequests(out), "b:push1 b:pull1"; got != want || out.Join {
 		t.Errorf("after losing server a: got requests %q, want %q", got, want)
@@ -109,11 +109,11 @@ func TestAnAssignmentInterruptsOnlyWhatItChanges(t *testing.T) {
 
 // A replaced server may resume later and write its response to the shared memory (W3).
 func TestSharedMemoryMovesWhenServerIsReplaced(t *testing.T) {
-	next := assignment(2, halves, []uint32{1}, []uint32{1}, []uint32{1, 2}, []uint32{2})
+	next := assignment(2, evenSplit, []uint32{1}, []uint32{1}, []uint32{1, 2}, []uint32{2})
 	for name, test := range map[string]struct {
-		near []string
-		move bool
-		want string
+		local []string
+		move  bool
+		want  string
 	}{
 		"remote servers":                           {nil, false, "b:push1 b:pull1"},
 		"lost server shares memory":                {[]string{"a"}, true, "b:push1 b:pull1"},
@@ -122,7 +122,7 @@ func TestSharedMemoryMovesWhenServerIsReplaced(t *testing.T) {
 		"lost server and new primary share memory": {[]string{"a", "b"}, true, "b:push1 b:pull1 b:push2 b:pull2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, out := workerInStep(t, test.near...)
+			w, out := workerInStep(t, test.local...)
 			w.Next(&Event{Kind: Assigned, Gang: next}, out)
 			if got := formatRequests(out); got != test.want || out.Move != test.move {
 				t.Errorf("got requests %q, Move %v; want %q, %v", got, out.Move, test.want, test.move)
@@ -181,7 +181,7 @@ func TestWorkerTakesOverLostReplicas(t *testing.T) {
 
 func TestRollbackOrGoneVersionAbortsStep(t *testing.T) {
 	w, out := workerInStep(t, "c")
-	next := assignment(2, halves, []uint32{0}, []uint32{0}, []uint32{1}, []uint32{2})
+	next := assignment(2, evenSplit, []uint32{0}, []uint32{0}, []uint32{1}, []uint32{2})
 	next.Lineage = 2
 	w.Next(&Event{Kind: Assigned, Gang: next}, out)
 	if !out.Join || out.Done || !out.Move {
@@ -197,7 +197,7 @@ func TestRollbackOrGoneVersionAbortsStep(t *testing.T) {
 
 func TestAsyncWorkerResumesFromLowestMark(t *testing.T) {
 	w, out := New(Config{Task: "w1", Async: true, Staleness: training.Unbounded}), new(Out)
-	w.Next(&Event{Kind: Assigned, Gang: assignment(1, halves, []uint32{0}, []uint32{0}, []uint32{0}, []uint32{0})}, out)
+	w.Next(&Event{Kind: Assigned, Gang: assignment(1, evenSplit, []uint32{0}, []uint32{0}, []uint32{0}, []uint32{0})}, out)
 	w.Next(&Event{Kind: Begin}, out)
 	for p, r := range slices.Clone(out.Requests) {
 		h := r.Header

@@ -74,27 +74,27 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 }
 
 // add appends keys and returns the stored keys and the slice to fill with their rows.
-func (b *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
-	start := len(b.keys)
-	b.keys = append(b.keys, keys...)
-	b.values = b.values[:len(b.keys)*b.dimension]
-	return b.keys[start:], b.values[start*b.dimension:]
+func (rb *rowBuffer) add(keys []uint64) ([]uint64, []float32) {
+	start := len(rb.keys)
+	rb.keys = append(rb.keys, keys...)
+	rb.values = rb.values[:len(rb.keys)*rb.dimension]
+	return rb.keys[start:], rb.values[start*rb.dimension:]
 }
 
 // sorted returns copies of the keys and rows, sorted by key.
-func (u *rowBuffer) sorted() (keys []uint64, values []float32) {
+func (rb *rowBuffer) sorted() (keys []uint64, values []float32) {
 	type row struct {
 		key   uint64
 		index int
 	}
-	order := make([]row, len(u.keys))
-	for i, key := range u.keys {
+	order := make([]row, len(rb.keys))
+	for i, key := range rb.keys {
 		order[i] = row{key, i}
 	}
 	slices.SortFunc(order, func(a, b row) int { return cmp.Compare(a.key, b.key) })
-	keys, values = make([]uint64, 0, len(u.keys)), make([]float32, 0, len(u.values))
+	keys, values = make([]uint64, 0, len(rb.keys)), make([]float32, 0, len(rb.values))
 	for _, r := range order {
-		keys, values = append(keys, r.key), append(values, u.values[r.index*u.dimension:][:u.dimension]...)
+		keys, values = append(keys, r.key), append(values, rb.values[r.index*rb.dimension:][:rb.dimension]...)
 	}
 	return keys, values
 }

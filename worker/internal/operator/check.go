@@ -26,7 +26,7 @@ var Check = define("check", runCheck)
 func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[string]any, error) {
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header}
 	if config.Like != nil {
-		preparation.Verbatim = verbatim(config.Like.Schema)
+		preparation.Verbatim = verbatimColumns(config.Like.Schema)
 	}
 	files, err := step.resolve(ctx, config.Data, preparation)
 	if err != nil {
@@ -40,20 +40,20 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 	if err != nil {
 		return nil, Permanent(err)
 	}
-	i := &checker{source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2)}
-	i.edition, i.types = edition.Edition(step.Spec.GetEdition()), newColumnTypes(ctx, i.open, source)
-	if err := i.addExpectations(config); err != nil {
+	c := &checker{source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2)}
+	c.edition, c.types = edition.Edition(step.Spec.GetEdition()), newColumnTypes(ctx, c.open, source)
+	if err := c.addExpectations(config); err != nil {
 		return nil, DataError(err)
 	}
-	for _, e := range i.expectations {
+	for _, e := range c.expectations {
 		e.notes = step.Notes
 	}
-	if err := i.read(ctx); err != nil {
+	if err := c.read(ctx); err != nil {
 		return nil, DataError(err)
 	}
 	failures := []string{}
-	for _, e := range i.expectations {
-		failure, err := i.failure(ctx, e)
+	for _, e := range c.expectations {
+		failure, err := c.failure(ctx, e)
 		if err != nil {
 			return nil, DataError(err)
 		}
@@ -61,20 +61,20 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 			failures = append(failures, failure)
 		}
 	}
-	shown := make([]string, len(failures))
+	displayed := make([]string, len(failures))
 	for n, failure := range failures {
-		shown[n] = displayFailure(failure)
+		displayed[n] = displayFailure(failure)
 	}
 	if len(failures) > 0 && config.Otherwise != "warn" {
-		for _, failure := range shown {
+		for _, failure := range displayed {
 			step.Logger.Error("expectation failed", "reason", failure)
 		}
-		return nil, Permanent(fmt.Errorf("expectations failed: %s", strings.Join(shown, "; ")))
+		return nil, Permanent(fmt.Errorf("expectations failed: %s", strings.Join(displayed, "; ")))
 	}
-	for _, failure := range shown {
+	for _, failure := range displayed {
 		step.Notes.Notef("expectation failed: %s", failure)
 	}
-	return map[string]any{"passed": len(failures) == 0, "failures": failures, "records": i.records}, nil
+	return map[string]any{"passed": len(failures) == 0, "failures": failures, "records": c.records}, nil
 }
 
 // failureWording maps the phrases of the "failures" output to the phrases that messages use. The output is covered by
@@ -114,15 +114,15 @@ type checker struct {
 // expectation is a formula that should be true, together with its violations.
 type expectation struct {
 	*boundFormula
-	totals     *formula.Totals // nil for a per-record formula
-	violations int             // number of violating records
-	first      string          // location and values of the first violation
-	// verdict describes what is wrong with the aggregate result, or returns "". If it is nil, the result must be true.
-	verdict func(formula.Value) string
+	totals         *formula.Totals // nil for a per-record formula
+	violations     int             // number of violating records
+	firstViolation string          // location and values of the first violation
+	// describeProblem describes what is wrong with the aggregate result, or returns "". If it is nil, the result must be true.
+	describeProblem func(formula.Value) string
 }
 
-func (i *checker) add(text string) (*expectation, error) {
-	f, err := i.columns.bind(i.edition, text)
+func (c *checker) add(text string) (*expectation, error) {
+	f, err := c.columns.bind(c.edition, text)
 	if err != nil {
 		return nil, err
 	}
@@ -130,14 +130,14 @@ func (i *checker) add(text string) (*expectation, error) {
 	if f.IsAggregate() {
 		e.totals = f.NewTotals()
 	}
-	i.expectations = append(i.expectations, e)
+	c.expectations = append(c.expectations, e)
 	return e, nil
 }
 
 // addExpectations adds the configured formulas, and the drift checks against the reference data.
-func (i *checker) addExpectations(config workflow.CheckConfig) error {
+func (c *checker) addExpectations(config workflow.CheckConfig) error {
 	for _, text := range config.Expect {
-		if _, err := i.add(text); err != nil {
+		if _, err := c.add(text); err != nil {
 			return err
 		}
 	}
@@ -149,18 +149,18 @@ func (i *checker) addExpectations(config workflow.CheckConfig) error {
 	if err != nil {
 		return err
 	}
-	i.columns = append(i.columns, model.Columns(categories)...) // Reading them reports a missing column by name.
+	c.columns = append(c.columns, model.Columns(categories)...) // Reading them reports a missing column by name.
 	for _, f := range schema.Numeric() {
 		mean, deviation := float64(f.Offset), 1/float64(f.Scale)
 		value := "column(" + strconv.Quote(f.Name) + ")"
 		if f.Clip != nil { // The reference mean was computed from clipped values.
 			value = fmt.Sprintf("min(max(%s, %.8e), %.8e)", value, f.Clip[0], f.Clip[1])
 		}
-		e, err := i.add("mean(" + value + ")")
+		e, err := c.add("mean(" + value + ")")
 		if err != nil {
 			return err
 		}
-		e.verdict = func(now formula.Value) string {
+		e.describeProblem = func(now formula.Value) string {
 			switch {
 			case !now.Is:
 				return fmt.Sprintf("column %s has no value", f.Name)
@@ -175,33 +175,33 @@ func (i *checker) addExpectations(config workflow.CheckConfig) error {
 	return nil
 }
 
-func (i *checker) read(ctx context.Context) error {
-	i.origins = make([]*formula.Origin, len(i.columns))
-	for _, e := range i.expectations {
+func (c *checker) read(ctx context.Context) error {
+	c.origins = make([]*formula.Origin, len(c.columns))
+	for _, e := range c.expectations {
 		for j, column := range e.Columns() {
 			if column.Kind == formula.Text {
-				i.origins[e.indices[j]] = i.types.origin(column.Name)
+				c.origins[e.indices[j]] = c.types.origin(column.Name)
 			}
 		}
 	}
-	return i.source.Read(ctx, i.open, i.columns, func(record []string, at *dataloader.Place) error {
-		i.records++
-		r := row{record, i.origins, at.Wrong}
-		for _, e := range i.expectations {
-			switch v, err := e.observe(r, &i.markers); {
-			case i.types.err != nil: // The table is unreadable, which is not a fault of this record.
-				return i.types.err
+	return c.source.Read(ctx, c.open, c.columns, func(record []string, location *dataloader.Place) error {
+		c.records++
+		r := row{record, c.origins, location.Wrong}
+		for _, e := range c.expectations {
+			switch v, err := e.observe(r, &c.markers); {
+			case c.types.err != nil: // The table is unreadable, which is not a fault of this record.
+				return c.types.err
 			case err != nil:
 				e.addViolation(err.Error())
 			case v.Is && v.Number == 0:
 				e.violations++
-				if e.first == "" {
-					e.first = e.describe(record, at)
+				if e.firstViolation == "" {
+					e.firstViolation = e.describe(record, location)
 				}
 			}
 		}
-		if i.limit > 0 && i.records%(1<<20) == 0 {
-			return i.checkMemory()
+		if c.limit > 0 && c.records%(1<<20) == 0 {
+			return c.checkMemory()
 		}
 		return nil
 	})
@@ -219,21 +219,21 @@ func (e *expectation) observe(r row, markers *model.Markers) (formula.Value, err
 }
 
 func (e *expectation) addViolation(description string) {
-	if e.violations++; e.first == "" {
-		e.first = description
+	if e.violations++; e.firstViolation == "" {
+		e.firstViolation = description
 	}
 }
 
 // describe returns the location of a record and its values in the formula's columns.
-func (e *expectation) describe(record []string, at *dataloader.Place) string {
+func (e *expectation) describe(record []string, location *dataloader.Place) string {
 	if len(e.indices) == 0 {
-		return at.Later().String()
+		return location.Later().String()
 	}
 	var values []string
 	for i, column := range e.Columns() {
 		values = append(values, fmt.Sprintf("%s is %s", column.Name, quoteField(record[e.indices[i]], column.Kind)))
 	}
-	return at.Where(e.indices[0]) + ": " + strings.Join(values, ", ")
+	return location.Where(e.indices[0]) + ": " + strings.Join(values, ", ")
 }
 
 func quoteField(text string, kind formula.Kind) string {
@@ -246,23 +246,23 @@ func quoteField(text string, kind formula.Kind) string {
 	return fmt.Sprintf("%.80q", text)
 }
 
-func (i *checker) checkMemory() error {
+func (c *checker) checkMemory() error {
 	bytes := int64(0)
-	for _, e := range i.expectations {
+	for _, e := range c.expectations {
 		if e.totals != nil {
 			bytes += int64(e.totals.Bytes())
 		}
 	}
-	if bytes > i.limit {
-		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations", i.records, formatMemory(bytes), formatMemory(4*bytes))
+	if bytes > c.limit {
+		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations", c.records, formatMemory(bytes), formatMemory(4*bytes))
 	}
 	return nil
 }
 
 // failure describes how the table violates an expectation, or returns "".
-func (i *checker) failure(ctx context.Context, e *expectation) (string, error) {
+func (c *checker) failure(ctx context.Context, e *expectation) (string, error) {
 	if e.violations > 0 {
-		return fmt.Sprintf("%s: %d of %d records do not fit, the first is %s", e, e.violations, i.records, e.first), nil
+		return fmt.Sprintf("%s: %d of %d records do not fit, the first is %s", e, e.violations, c.records, e.firstViolation), nil
 	}
 	if e.totals == nil {
 		return "", nil
@@ -270,52 +270,52 @@ func (i *checker) failure(ctx context.Context, e *expectation) (string, error) {
 	result := e.totals.Result()
 	switch {
 	case result.Err() != nil:
-		return fmt.Sprintf("%s: %v", e, result.Err()), i.types.err
-	case e.verdict != nil:
-		return e.verdict(result), nil
+		return fmt.Sprintf("%s: %v", e, result.Err()), c.types.err
+	case e.describeProblem != nil:
+		return e.describeProblem(result), nil
 	case result.True():
 		return "", nil
 	}
-	if repeated := e.totals.DuplicateMatcher(); repeated != nil {
-		return i.findDuplicate(ctx, e, repeated)
+	if matchDuplicate := e.totals.DuplicateMatcher(); matchDuplicate != nil {
+		return c.findDuplicate(ctx, e, matchDuplicate)
 	}
 	values := e.totals.Values()
-	var is []string
-	for i, name := range e.Names() {
+	var ok []string
+	for c, name := range e.Names() {
 		text := "missing"
-		if values[i].Is {
-			if text = strconv.FormatFloat(values[i].Number, 'g', 6, 64); values[i].Text != "" {
-				text = strconv.Quote(values[i].Text)
+		if values[c].Is {
+			if text = strconv.FormatFloat(values[c].Number, 'g', 6, 64); values[c].Text != "" {
+				text = strconv.Quote(values[c].Text)
 			}
 		}
-		is = append(is, name+" is "+text)
+		ok = append(ok, name+" is "+text)
 	}
-	return fmt.Sprintf("%s: %s", e, strings.Join(is, ", ")), nil
+	return fmt.Sprintf("%s: %s", e, strings.Join(ok, ", ")), nil
 }
 
 var errFound = errors.New("found")
 
 // findDuplicate rereads the table up to the first pair of records that unique() found to be equal.
-func (i *checker) findDuplicate(ctx context.Context, e *expectation, repeated func([]formula.Value) (uint64, bool)) (failure string, _ error) {
+func (c *checker) findDuplicate(ctx context.Context, e *expectation, matchDuplicate func([]formula.Value) (uint64, bool)) (failure string, _ error) {
 	seen := make(map[uint64]string)
-	source := i.source
+	source := c.source
 	source.Files = nil
-	for _, f := range i.source.Files { // Drop the checksums: they were verified, and this pass stops early.
+	for _, f := range c.source.Files { // Drop the checksums: they were verified, and this pass stops early.
 		source.Files = append(source.Files, dataloader.File{Path: f.Path, Labels: f.Labels, Options: f.Options})
 	}
-	err := source.Read(ctx, i.open, i.columns, func(record []string, at *dataloader.Place) error {
-		if err := e.read(row{record, i.origins, at.Wrong}, &i.markers); err != nil {
+	err := source.Read(ctx, c.open, c.columns, func(record []string, location *dataloader.Place) error {
+		if err := e.read(row{record, c.origins, location.Wrong}, &c.markers); err != nil {
 			return nil
 		}
-		hash, is := repeated(e.fields)
-		if !is {
+		hash, ok := matchDuplicate(e.fields)
+		if !ok {
 			return nil
 		}
-		if before, known := seen[hash]; known {
-			failure = fmt.Sprintf("%s: %s, as in %s", e, e.describe(record, at), before)
+		if previous, known := seen[hash]; known {
+			failure = fmt.Sprintf("%s: %s, as in %s", e, e.describe(record, location), previous)
 			return errFound
 		}
-		seen[hash] = at.Where(e.indices[0])
+		seen[hash] = location.Where(e.indices[0])
 		return nil
 	})
 	if errors.Is(err, errFound) {

@@ -65,19 +65,19 @@ func TestCheckFindsDrift(t *testing.T) {
 	if err := os.WriteFile(path, []byte("age,city\n60,Rome\n62,Oslo\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	like := func(feature string, mean float32, category string) *dataloader.Dataset {
+	newBaseline := func(feature string, mean float32, category string) *dataloader.Dataset {
 		return &dataloader.Dataset{Schema: model.Schema{Features: []model.Feature{{Name: feature, Offset: mean, Scale: 0.1}}, Categories: []string{category}}}
 	}
 	for name, c := range map[string]struct {
-		like *dataloader.Dataset
-		want string
+		baseline *dataloader.Dataset
+		want     string
 	}{
-		"the same":         {like("age", 58, "city"), ""},
-		"another mean":     {like("age", 40, "city"), "the mean of age is 61, but was 40 (standard deviation 10) in the reference data"},
-		"no such number":   {like("height", 40, "city"), `has no column "height"`},
-		"no such category": {like("age", 58, "street"), `has no column "street"`},
+		"the same":         {newBaseline("age", 58, "city"), ""},
+		"another mean":     {newBaseline("age", 40, "city"), "the mean of age is 61, but was 40 (standard deviation 10) in the reference data"},
+		"no such number":   {newBaseline("height", 40, "city"), `has no column "height"`},
+		"no such category": {newBaseline("age", 58, "street"), `has no column "street"`},
 	} {
-		_, err := operator.Check(t.Context(), newStep(t, nil, workflow.CheckConfig{Data: path, Like: c.like, Drift: 0.5}))
+		_, err := operator.Check(t.Context(), newStep(t, nil, workflow.CheckConfig{Data: path, Like: c.baseline, Drift: 0.5}))
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v", name, err)
 		}

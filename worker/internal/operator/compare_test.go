@@ -60,13 +60,13 @@ func TestCompareIdentifiesBetterModel(t *testing.T) {
 		return outputs
 	}
 	for _, metric := range []string{"", "accuracy", "log_loss", "auc"} {
-		up := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: metric})
-		if up["better"] != true || up["low"].(float64) <= 0 || up["low"].(float64) > up["difference"].(float64) || up["high"].(float64) < up["difference"].(float64) {
-			t.Errorf("%s of a better model: %v", metric, up)
+		better := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: metric})
+		if better["better"] != true || better["low"].(float64) <= 0 || better["low"].(float64) > better["difference"].(float64) || better["high"].(float64) < better["difference"].(float64) {
+			t.Errorf("%s of a better model: %v", metric, better)
 		}
-		down := compare(workflow.CompareConfig{Model: poor, Against: &good, Metric: metric})
-		if down["better"] != false || down["difference"].(float64) != -up["difference"].(float64) || down["score"] != up["score_against"] {
-			t.Errorf("%s of a worse model: got %v; reversed: %v", metric, down, up)
+		worse := compare(workflow.CompareConfig{Model: poor, Against: &good, Metric: metric})
+		if worse["better"] != false || worse["difference"].(float64) != -better["difference"].(float64) || worse["score"] != better["score_against"] {
+			t.Errorf("%s of a worse model: got %v; reversed: %v", metric, worse, better)
 		}
 		same := compare(workflow.CompareConfig{Model: good, Against: &good, Metric: metric})
 		if same["better"] != false || same["difference"].(float64) != 0 {
@@ -80,12 +80,12 @@ func TestCompareIdentifiesBetterModel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := compare(workflow.CompareConfig{Model: good})
-	if _, has := first["difference"]; has || first["better"] != true || first["metric"] != "log_loss" || first["score"] != scores["log_loss"] {
-		t.Errorf("without a baseline: got %v; evaluate reports %v", first, scores["log_loss"])
+	noBaseline := compare(workflow.CompareConfig{Model: good})
+	if _, ok := noBaseline["difference"]; ok || noBaseline["better"] != true || noBaseline["metric"] != "log_loss" || noBaseline["score"] != scores["log_loss"] {
+		t.Errorf("without a baseline: got %v; evaluate reports %v", noBaseline, scores["log_loss"])
 	}
-	if much := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: "auc", AtLeast: 0.99}); much["better"] != false {
-		t.Errorf("better by 0.99: %v", much)
+	if strict := compare(workflow.CompareConfig{Model: good, Against: &poor, Metric: "auc", AtLeast: 0.99}); strict["better"] != false {
+		t.Errorf("better by 0.99: %v", strict)
 	}
 }
 
@@ -96,22 +96,22 @@ func TestCompareRejectsIncomparableModels(t *testing.T) {
 	}
 	defer store.Close()
 	testSet, classifier, _ := comparedModels(t, store, "class")
-	numbers, good, poor := comparedModels(t, store, "number")
-	outputs, err := operator.Compare(t.Context(), newStep(t, store, workflow.CompareConfig{Data: numbers, Model: good, Against: &poor, Confidence: 0.95}))
+	regressionSet, good, poor := comparedModels(t, store, "number")
+	outputs, err := operator.Compare(t.Context(), newStep(t, store, workflow.CompareConfig{Data: regressionSet, Model: good, Against: &poor, Confidence: 0.95}))
 	if err != nil || outputs["better"] != true || outputs["metric"] != "rmse" || outputs["score"].(float64) >= outputs["score_against"].(float64) {
 		t.Errorf("regression models: got %v, %v", outputs, err)
 	}
-	few := testSet
-	few.Records = 2
-	few.Selection = &dataloader.Selection{Seed: testSet.Selection.Seed, Holdout: 0.002, Test: true}
+	smallSet := testSet
+	smallSet.Records = 2
+	smallSet.Selection = &dataloader.Selection{Seed: testSet.Selection.Seed, Holdout: 0.002, Test: true}
 	for name, c := range map[string]struct {
 		config workflow.CompareConfig
 		want   string
 	}{
 		"another task":        {workflow.CompareConfig{Data: testSet, Model: classifier, Against: &good}, "one model is a regression model"},
 		"a regression metric": {workflow.CompareConfig{Data: testSet, Model: classifier, Metric: "rmse"}, "rmse does not apply to this type of model (available: log_loss, accuracy, auc"},
-		"too few records":     {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
-		"a rare class":        {workflow.CompareConfig{Data: few, Model: classifier, Against: &classifier}, ""},
+		"too few records":     {workflow.CompareConfig{Data: smallSet, Model: classifier, Against: &classifier, Metric: "accuracy"}, "are too few to compare models"},
+		"a rare class":        {workflow.CompareConfig{Data: smallSet, Model: classifier, Against: &classifier}, ""},
 	} {
 		c.config.Confidence = 0.95
 		if _, err := operator.Compare(t.Context(), newStep(t, store, c.config)); err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), c.want) {

@@ -40,9 +40,9 @@ func TestEvaluateNamesADominantRecord(t *testing.T) {
 			}
 			return outputs
 		}
-		clean, spoiled := evaluate(""), evaluate("50000,3,0\n")
-		notes := fmt.Sprint(spoiled["notes"])
-		want := fmt.Sprintf("%s would be %.4g instead of %.4g", metric, clean[metric], spoiled[metric])
+		clean, withOutlier := evaluate(""), evaluate("50000,3,0\n")
+		notes := fmt.Sprint(withOutlier["notes"])
+		want := fmt.Sprintf("%s would be %.4g instead of %.4g", metric, clean[metric], withOutlier[metric])
 		if clean["notes"] != nil || !strings.Contains(notes, "new.csv, record 1051: ") || !strings.Contains(notes, want) {
 			t.Errorf("got %s, want record 1051 and %s; without it %v", notes, want, clean["notes"])
 		}

@@ -26,7 +26,7 @@ var Export = define("export", runExport)
 
 // runExport decodes the settings itself, because their type depends on the kind of model.
 func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]any, error) {
-	if file, is := fileSetting(step.Spec.GetConfig(), "model"); is {
+	if file, ok := fileSetting(step.Spec.GetConfig(), "model"); ok {
 		return exportImported(ctx, step, file)
 	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
@@ -149,9 +149,9 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	}
 	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
 	existing.Parallel = b.Parallel
-	again, _, err := existing.Marshal()
+	encoded, _, err := existing.Marshal()
 	if err != nil {
 		return false, nil // The file is from a later edition, or is not a model description.
 	}
-	return bytes.Equal(again, description), nil
+	return bytes.Equal(encoded, description), nil
 }

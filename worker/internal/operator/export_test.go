@@ -134,18 +134,18 @@ func TestExportRejectsInvalidInput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good := trainedModel(t, store)
-	otherDigest := good
+	valid := trainedModel(t, store)
+	otherDigest := valid
 	otherDigest.Digest = strings.Repeat("0", 64)
 	for _, c := range []struct {
-		name, as, want string
-		model          model.Trained
+		name, modelName, want string
+		model                 model.Trained
 	}{
-		{"a path as name", "a/b", "is not a valid model name", good},
-		{"the parent directory as name", "..", "is not a valid model name", good},
+		{"a path as name", "a/b", "is not a valid model name", valid},
+		{"the parent directory as name", "..", "is not a valid model name", valid},
 		{"parameters that do not match the digest", "shapes", "digest", otherDigest},
 	} {
-		if _, err := export(t, store, c.model, c.as); err == nil || !strings.Contains(err.Error(), c.want) || !operator.IsPermanent(err) {
+		if _, err := export(t, store, c.model, c.modelName); err == nil || !strings.Contains(err.Error(), c.want) || !operator.IsPermanent(err) {
 			t.Errorf("%s: got %v, want a permanent error with %q", c.name, err, c.want)
 		}
 	}
@@ -168,8 +168,8 @@ func TestExportKeepsModelsWithEqualParametersApart(t *testing.T) {
 		}
 		prefix := outputs.Prefix
 		class := m.Schema.Classes[0]
-		if before := dirs[class]; before != "" && before != prefix {
-			t.Errorf("%s was exported to %s, and then to %s", class, before, prefix)
+		if previous := dirs[class]; previous != "" && previous != prefix {
+			t.Errorf("%s was exported to %s, and then to %s", class, previous, prefix)
 		}
 		dirs[class] = prefix
 		content, err := store.Get(t.Context(), path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)

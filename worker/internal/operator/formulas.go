@@ -211,8 +211,8 @@ func (c *columnTypes) origin(name string) *formula.Origin {
 }
 
 func newOrigin(markers *model.Markers, typeOf func() (formula.Type, error)) *formula.Origin {
-	number := func(text string) (formula.Value, error) { return dataloader.ExactQuantity(text, markers) }
-	return &formula.Origin{Type: typeOf, Number: number}
+	parseNumber := func(text string) (formula.Value, error) { return dataloader.ExactQuantity(text, markers) }
+	return &formula.Origin{Type: typeOf, Number: parseNumber}
 }
 
 // knownOrigin returns the origin of a column whose type needs no detection.

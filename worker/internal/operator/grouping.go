@@ -25,7 +25,7 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 		return false, nil
 	}
 	d.seen[key] = true
-	if err := d.remember(key, record, d.budget); err != nil {
+	if err := d.recordSpelling(key, record, d.budget); err != nil {
 		return false, err
 	}
 	return true, d.budget.charge("unique", []string{key})
@@ -34,7 +34,7 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 // groups implements the group setting: it aggregates records with equal keys into one. Groups are in order of first
 // appearance.
 type groups struct {
-	by      *keyColumns
+	keyCols *keyColumns
 	totals  []*computedColumn
 	markers *model.Markers
 	budget  *memoryBudget
@@ -49,13 +49,13 @@ type group struct {
 }
 
 func (g *groups) add(r row) error {
-	key := g.by.key(r.fields)
+	key := g.keyCols.key(r.fields)
 	index, known := g.indices[key]
 	if known {
-		g.by.warnIfMerged(g.all[index].values, r.fields)
+		g.keyCols.warnIfMerged(g.all[index].values, r.fields)
 	} else {
 		next := &group{}
-		for _, column := range g.by.indices {
+		for _, column := range g.keyCols.indices {
 			next.values = append(next.values, strings.Clone(r.fields[column]))
 			next.origins = append(next.origins, r.origins[column])
 		}
@@ -80,7 +80,7 @@ func (g *groups) add(r row) error {
 	return nil
 }
 
-func (g *groups) each(next func(row) error) error {
+func (g *groups) forEach(next func(row) error) error {
 	for _, group := range g.all {
 		wrapErr := func(_ int, err error) error {
 			return fmt.Errorf("group %.80q: %w", strings.Join(group.values, ", "), err)

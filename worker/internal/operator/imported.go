@@ -13,7 +13,7 @@ import (
 )
 
 // fileSetting returns the value of a setting if it is a file or directory that a command step produced.
-func fileSetting(config, setting string) (file cas.File, is bool) {
+func fileSetting(config, setting string) (file cas.File, ok bool) {
 	var settings map[string]json.RawMessage
 	var path string
 	if json.Unmarshal([]byte(config), &settings) != nil || json.Unmarshal(settings[setting], &path) != nil {

@@ -17,14 +17,14 @@ import (
 type join struct {
 	name      string
 	left      *keyColumns // key columns of the input record
-	otherwise string
+	onNoMatch string
 	rightRows map[string][]string // by key: the key columns, then the added ones
 	empty     []string
 	timeCheck *timeFormatCheck // of the other table's keys
 
-	// matched reports whether any record found a match, and tried whether any was looked up. leftExample and
+	// matched reports whether any record found a match, and attempted whether any was looked up. leftExample and
 	// rightExample are the first complete key of each table.
-	matched, tried            bool
+	matched, attempted        bool
 	leftExample, rightExample string
 }
 
@@ -42,7 +42,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	if err != nil {
 		return err
 	}
-	j := &join{name: filepath.Base(config.Data), otherwise: config.Otherwise, rightRows: make(map[string][]string)}
+	j := &join{name: filepath.Base(config.Data), onNoMatch: config.Otherwise, rightRows: make(map[string][]string)}
 	j.left = t.newKeyColumns("join")
 	right := &keyColumns{}
 	var keys []string
@@ -97,16 +97,16 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	for i, name := range keys {
 		origins[i], indices[i] = types.origin(name), i
 	}
-	err = source.Read(ctx, t.step.files().Open, slices.Concat(keys, added), func(record []string, at *dataloader.Place) error {
+	err = source.Read(ctx, t.step.files().Open, slices.Concat(keys, added), func(record []string, location *dataloader.Place) error {
 		if !right.isComplete(record) {
 			return nil
 		}
 		key := right.key(record)
-		if first, twice := j.rightRows[key]; twice {
+		if first, isDuplicate := j.rightRows[key]; isDuplicate {
 			if merge := right.describeMerge(first, record); merge != "" && t.edition.Has(edition.ExactKeys) {
-				return at.Wrong(0, fmt.Errorf("a join needs unique keys, but %s", merge))
+				return location.Wrong(0, fmt.Errorf("a join needs unique keys, but %s", merge))
 			}
-			return at.Wrong(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step", strings.Join(record[:len(keys)], ", ")))
+			return location.Wrong(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step", strings.Join(record[:len(keys)], ", ")))
 		}
 		if j.rightExample == "" {
 			j.rightExample = right.quote(record)
@@ -114,7 +114,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		if err := t.budget.charge("the table", record); err != nil {
 			return err
 		}
-		j.timeCheck.add(row{record, origins, at.Wrong}, indices)
+		j.timeCheck.add(row{record, origins, location.Wrong}, indices)
 		j.rightRows[key] = slices.Clone(record)
 		return nil
 	})
@@ -125,7 +125,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 
 // extend appends the columns of the matching record, or empty values if there is none.
 func (j *join) extend(record []string) (extended []string, found bool) {
-	j.tried = true
+	j.attempted = true
 	match, found := j.rightRows[j.left.key(record)] // Keys with a missing value are never in the map.
 	if !found {
 		if j.leftExample == "" && j.left.isComplete(record) {
@@ -138,7 +138,7 @@ func (j *join) extend(record []string) (extended []string, found bool) {
 	return append(record, match[len(j.left.indices):]...), true
 }
 
-func (j *join) matchesNothing() bool { return j.tried && !j.matched }
+func (j *join) matchesNothing() bool { return j.attempted && !j.matched }
 
 // describeMismatch returns the warning for a join that matches nothing.
 func (j *join) describeMismatch() string {

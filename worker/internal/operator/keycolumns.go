@@ -20,12 +20,12 @@ type keyColumns struct {
 	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
 	setting string
 	notes   *Notes
-	// spelled holds the first spelling of each key that is not in canonical form; see remember.
-	spelled map[string][]string
+	// spellings holds the first spelling of each key that is not in canonical form; see recordSpelling.
+	spellings map[string][]string
 }
 
 func (t *transformation) newKeyColumns(setting string) *keyColumns {
-	k := &keyColumns{setting: setting, spelled: make(map[string][]string)}
+	k := &keyColumns{setting: setting, spellings: make(map[string][]string)}
 	if t.edition.Has(edition.ExactKeys) {
 		k.notes = t.step.Notes
 	}
@@ -122,17 +122,17 @@ func (k *keyColumns) warnIfMerged(first, record []string) {
 	}
 	if merge := k.describeMerge(first, record); merge != "" {
 		k.notes.Notef("%s: %s", k.setting, merge)
-		k.notes, k.spelled = nil, nil
+		k.notes, k.spellings = nil, nil
 	}
 }
 
-// remember saves the spelling of a key's first record for checkMerge, for callers that store only keys. The usual
+// recordSpelling saves the spelling of a key's first record for checkMerge, for callers that store only keys. The usual
 // canonical spelling needs no memory.
-func (k *keyColumns) remember(key string, record []string, budget *memoryBudget) error {
+func (k *keyColumns) recordSpelling(key string, record []string, budget *memoryBudget) error {
 	for i, index := range k.indices {
 		if k.notes != nil && k.value(record, i) != strings.TrimSpace(record[index]) {
-			k.spelled[key] = k.rawValues(record)
-			return budget.charge(k.setting, k.spelled[key])
+			k.spellings[key] = k.rawValues(record)
+			return budget.charge(k.setting, k.spellings[key])
 		}
 	}
 	return nil
@@ -143,10 +143,10 @@ func (k *keyColumns) checkMerge(key string, record []string) {
 	if k.notes == nil {
 		return
 	}
-	first, isSpelled := k.spelled[key]
+	first, isSpelled := k.spellings[key]
 	if !isSpelled {
-		var few [4]string
-		first = few[:0]
+		var buf [4]string
+		first = buf[:0]
 		for i := range k.indices {
 			first = append(first, k.value(record, i))
 		}

@@ -94,11 +94,11 @@ func TestJoinWarnsIfNothingMatches(t *testing.T) {
 		",x\n":              "that table has no complete key",
 		"1067,x\n01069,y\n": "",
 	} {
-		for _, otherwise := range []string{"keep", "drop"} {
-			settings := fmt.Sprintf(`{"join": [{"on": "zip", "data": %q, "otherwise": %q}]}`, tables.write("b.csv", "zip,city\n"+other), otherwise)
+		for _, onNoMatch := range []string{"keep", "drop"} {
+			settings := fmt.Sprintf(`{"join": [{"on": "zip", "data": %q, "otherwise": %q}]}`, tables.write("b.csv", "zip,city\n"+other), onNoMatch)
 			_, notes := tables.transformed(edition.Newest, data, settings)
 			if (notes == "") != (want == "") || !strings.Contains(notes, want) || strings.Contains(notes, "\n") {
-				t.Errorf("%q, %s: got %q, want %q", other, otherwise, notes, want)
+				t.Errorf("%q, %s: got %q, want %q", other, onNoMatch, notes, want)
 			}
 		}
 	}

@@ -64,9 +64,9 @@ func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(),
 	if p == nil || b.Network != nil {
 		return func() {}, nil
 	}
-	why := fmt.Sprintf("predictions must run %s, because the model has no ONNX graph: %s", p.Title(), p.Layout.WhyNoNetwork())
+	reason := fmt.Sprintf("predictions must run %s, because the model has no ONNX graph: %s", p.Title(), p.Layout.WhyNoNetwork())
 	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < frameworkBytes {
-		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", why))
+		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", reason))
 	}
 	running, err := program.NewRunner(ctx, b, nil)
 	if err != nil {

@@ -64,9 +64,9 @@ func TestPredictionThatIsNotFiniteNamesItsRecord(t *testing.T) {
 		return operator(t.Context(), Step{Spec: spec, Store: store, Logger: logger, Notes: notes})
 	}
 
-	_, evaluated := run(Evaluate, workflow.EvaluateConfig{Data: test, Model: trained})
-	_, compared := run(Compare, workflow.CompareConfig{Data: test, Model: trained})
-	for _, err := range []error{evaluated, compared} {
+	_, evaluateErr := run(Evaluate, workflow.EvaluateConfig{Data: test, Model: trained})
+	_, compareErr := run(Compare, workflow.CompareConfig{Data: test, Model: trained})
+	for _, err := range []error{evaluateErr, compareErr} {
 		if !IsPermanent(err) || !strings.Contains(err.Error(), "data.csv, record 1400: the prediction is NaN") {
 			t.Errorf("got %v", err)
 		}

@@ -164,8 +164,8 @@ func (step Step) newSource(files []dataloader.File, header, missingValues []stri
 	return source, err
 }
 
-// verbatim returns the columns whose numbers must not be rewritten for a model, because it learned them as written.
-func verbatim(schema model.Schema) []string {
+// verbatimColumns returns the columns whose numbers must not be rewritten for a model, because it learned them as written.
+func verbatimColumns(schema model.Schema) []string {
 	if schema.Edition.Has(edition.SniffedFiles) {
 		return nil
 	}

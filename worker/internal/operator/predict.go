@@ -27,7 +27,7 @@ const maxProbabilities = 100
 var Predict = define("predict", runPredict)
 
 func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
-	files, err := step.resolve(ctx, config.Data, dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatim(config.Model.Schema)})
+	files, err := step.resolve(ctx, config.Data, dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(config.Model.Schema)})
 	if err != nil {
 		return nil, DataError(err)
 	}
@@ -40,7 +40,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if err != nil {
 		return nil, Permanent(err)
 	}
-	p := &predictPipeline{Predictor: predictor, source: source, open: step.files().Open, kept: config.Columns}
+	p := &predictPipeline{Predictor: predictor, source: source, open: step.files().Open, passthrough: config.Columns}
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
 	fields, err := p.plan(ctx, config.To)
 	if err != nil {
@@ -105,9 +105,9 @@ type predictPipeline struct {
 	*model.Predictor
 	source dataloader.Source
 	open   dataloader.Opener
-	// kept lists the input columns that are copied to the output. read lists all columns to read: kept, then the
+	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then the
 	// model's numeric and string inputs.
-	kept, read []string
+	passthrough, read []string
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
 	// invalid counts the records whose prediction is not finite. With omitsInvalid they get missing values.
@@ -116,26 +116,26 @@ type predictPipeline struct {
 	omitsInvalid bool
 }
 
-// plan returns the columns of the output table, and sets p.kept and p.read.
+// plan returns the columns of the output table, and sets p.passthrough and p.read.
 func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloader.Field, err error) {
 	names, err := p.source.Names(ctx, p.open)
 	if err != nil {
 		return nil, err
 	}
-	if p.kept == nil {
-		p.kept = names
+	if p.passthrough == nil {
+		p.passthrough = names
 	}
-	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.kept); err != nil {
+	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.passthrough); err != nil {
 		return nil, err
 	}
-	p.read = slices.Clone(p.kept)
+	p.read = slices.Clone(p.passthrough)
 	for _, f := range p.Numeric {
 		p.read = append(p.read, f.Name)
 	}
 	p.read = append(p.read, p.Columns...)
 	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
-			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.kept[0])
+			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.passthrough[0])
 		}
 		fields = append(fields, added)
 	}
@@ -144,19 +144,19 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 
 // predictionFields returns the columns that hold the prediction.
 func (p *predictPipeline) predictionFields() []dataloader.Field {
-	number := func(name string) dataloader.Field {
+	numberField := func(name string) dataloader.Field {
 		return dataloader.Field{Name: name, Storage: dataloader.StoreSingle, Quantity: true}
 	}
 	schema := p.Bundle.Schema
 	if schema.IsNumber() {
-		return []dataloader.Field{number("prediction")}
+		return []dataloader.Field{numberField("prediction")}
 	}
 	added := []dataloader.Field{dataloader.FieldOf("prediction", schema.Classes)}
 	if len(schema.Classes) > maxProbabilities {
-		return append(added, number("probability"))
+		return append(added, numberField("probability"))
 	}
 	for _, class := range schema.Classes {
-		added = append(added, number("probability_"+class))
+		added = append(added, numberField("probability_"+class))
 	}
 	return added
 }
@@ -179,7 +179,7 @@ func (p *predictPipeline) appendPrediction(dst []string, values []float32) []str
 
 // recordBatch is a batch of records that passes through the pipeline.
 type recordBatch struct {
-	kept        []string // copied fields, in row-major order
+	passthrough []string // copied fields, in row-major order
 	locations   []dataloader.RecordPlace
 	records     model.Records
 	predictions []float32
@@ -198,9 +198,9 @@ func (p *predictPipeline) newBatch() *recordBatch {
 // run writes all records that the output does not have yet.
 func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 	group, ctx := errgroup.WithContext(ctx)
-	goroutines := runtime.GOMAXPROCS(0)
+	parallelism := runtime.GOMAXPROCS(0)
 	// The buffers keep every goroutine busy while bounding memory. order preserves the input order for the writer.
-	work, order := make(chan *recordBatch, goroutines), make(chan *recordBatch, 2*goroutines)
+	work, order := make(chan *recordBatch, parallelism), make(chan *recordBatch, 2*parallelism)
 	group.Go(func() error {
 		defer close(work)
 		defer close(order)
@@ -215,7 +215,7 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 			return nil
 		}))
 	})
-	for range goroutines {
+	for range parallelism {
 		group.Go(func() error {
 			for next := range work {
 				if err := p.predictBatch(ctx, next); err != nil {
@@ -237,14 +237,14 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 			}
 			p.values, p.unknown = p.values+next.values, p.unknown+next.unknown
 			for i := range next.records.Count {
-				record = append(record[:0], next.kept[i*len(p.kept):(i+1)*len(p.kept)]...)
+				record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
 				values := next.predictions[i*outputs : (i+1)*outputs]
 				if record = p.appendPrediction(record, values); !kernel.Finite(values) {
 					if p.invalid++; p.invalid == 1 {
 						p.firstInvalid = next.locations[i]
 					}
 					if p.omitsInvalid {
-						clear(record[len(p.kept):])
+						clear(record[len(p.passthrough):])
 					}
 				}
 				if err := output.add(ctx, record); err != nil {
@@ -259,24 +259,24 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 
 // readRecords skips the first skip records and sends the rest in batches.
 func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
-	next, firstNumber, firstString := p.newBatch(), len(p.kept), len(p.kept)+len(p.Numeric)
-	err := p.source.Read(ctx, p.open, p.read, func(fields []string, at *dataloader.Place) error {
+	next, firstNumber, firstString := p.newBatch(), len(p.passthrough), len(p.passthrough)+len(p.Numeric)
+	err := p.source.Read(ctx, p.open, p.read, func(fields []string, location *dataloader.Place) error {
 		if skip > 0 {
 			skip--
 			return nil
 		}
-		next.kept = append(next.kept, fields[:firstNumber]...)
+		next.passthrough = append(next.passthrough, fields[:firstNumber]...)
 		for i, text := range fields[firstNumber:firstString] {
-			x, err := at.Number(firstNumber+i, text)
+			x, err := location.Number(firstNumber+i, text)
 			if err != nil {
 				return err
 			}
 			next.records.Features = append(next.records.Features, x)
 		}
 		for i, text := range fields[firstString:] {
-			next.records.Columns[i] = append(next.records.Columns[i], at.Plain(firstString+i, text))
+			next.records.Columns[i] = append(next.records.Columns[i], location.Plain(firstString+i, text))
 		}
-		next.locations = append(next.locations, at.Later())
+		next.locations = append(next.locations, location.Later())
 		if next.records.Count++; next.records.Count < batchRecords {
 			return nil
 		}

@@ -45,11 +45,11 @@ func TestPredictAgreesWithEvaluate(t *testing.T) {
 	}
 	all := testSet
 	all.Selection, all.Records = nil, 2000
-	whole, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: all, Model: good}))
+	metrics, err := operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Data: all, Model: good}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if scores["accuracy"] == whole["accuracy"] {
+	if scores["accuracy"] == metrics["accuracy"] {
 		t.Log("the test set and the whole table have the same accuracy")
 	}
 	data := testSet.Files[0].Path
@@ -65,21 +65,21 @@ func TestPredictAgreesWithEvaluate(t *testing.T) {
 		if err := os.WriteFile(path, readObject(t, store, outputs["table"]), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		right, record := 0, 0
+		correct, record := 0, 0
 		source, err := dataloader.NewSource([]dataloader.File{{Path: path}}, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		columns := []string{"a", "outcome", "prediction", "probability_0", "probability_1"}
-		if err := source.Read(t.Context(), openFile, columns, func(fields []string, at *dataloader.Place) error {
+		if err := source.Read(t.Context(), openFile, columns, func(fields []string, location *dataloader.Place) error {
 			if fields[0] != strconv.Itoa(record*7%40) {
 				return fmt.Errorf("record %d has a = %s", record, fields[0])
 			}
 			record++
 			if fields[1] == fields[2] {
-				right++
+				correct++
 			}
-			p, _ := at.Number(4, fields[4])
+			p, _ := location.Number(4, fields[4])
 			if (p > 0.5) != (fields[2] == "1") {
 				return fmt.Errorf("probability %v of %v", p, fields)
 			}
@@ -87,8 +87,8 @@ func TestPredictAgreesWithEvaluate(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if got := float64(right) / float64(record); got != whole["accuracy"] {
-			t.Errorf("%s: got accuracy %v over %d predictions, but evaluate reports %v", name, got, record, whole["accuracy"])
+		if got := float64(correct) / float64(record); got != metrics["accuracy"] {
+			t.Errorf("%s: got accuracy %v over %d predictions, but evaluate reports %v", name, got, record, metrics["accuracy"])
 		}
 	}
 }
@@ -101,16 +101,16 @@ type failingStore struct {
 
 var errBroken = errors.New("injected node failure")
 
-func (b *failingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	if b.countdown--; b.countdown == 0 {
+func (s *failingStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	if s.countdown--; s.countdown == 0 {
 		return errBroken
 	}
-	return b.Store.PutUnsynced(ctx, key, content)
+	return s.Store.PutUnsynced(ctx, key, content)
 }
 
-func (b *failingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	b.created++
-	return b.Store.Create(ctx, key, content)
+func (s *failingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	s.created++
+	return s.Store.Create(ctx, key, content)
 }
 
 func TestPredictResumesAfterInterruption(t *testing.T) {
@@ -150,12 +150,12 @@ func TestPredictResumesAfterInterruption(t *testing.T) {
 		if _, err := predict(b, name); !errors.Is(err, errBroken) || operator.IsPermanent(err) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		again, err := predict(store, name)
+		resumed, err := predict(store, name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again["table"] != whole["table"] || again["records"] != 15_000 {
-			t.Errorf("%s after an interruption: %v, without one: %v", name, again, whole)
+		if resumed["table"] != whole["table"] || resumed["records"] != 15_000 {
+			t.Errorf("%s after an interruption: %v, without one: %v", name, resumed, whole)
 		}
 		notes, err := store.List(t.Context(), "checkpoints/"+name)
 		if err != nil || len(notes) > 0 {

@@ -108,9 +108,9 @@ func InvalidPrediction(ctx context.Context, open dataloader.Opener, data dataloa
 
 // atRecord prefixes problem with the file and number of a record, given the record's index in the dataset.
 func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, record int, problem error) error {
-	left := record
+	remaining := record
 	err := dataloader.ReadTexts(ctx, open, data, []string{data.Schema.Label}, func([]string) error {
-		if left--; left < 0 {
+		if remaining--; remaining < 0 {
 			return problem
 		}
 		return nil

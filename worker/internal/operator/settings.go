@@ -104,7 +104,7 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 
 // tableFor describes a table as a dataset with a model's schema.
 func tableFor(ctx context.Context, step Step, name string, schema model.Schema) (dataloader.Dataset, error) {
-	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatim(schema)})
+	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatimColumns(schema)})
 	if err != nil {
 		return dataloader.Dataset{}, DataError(err)
 	}

@@ -30,8 +30,8 @@ func (t *transformation) sortKeys() (keys []sortKey, err error) {
 		}
 		if t.groups == nil {
 			t.needOrigin(key.index)
-		} else if key.index < len(t.groups.by.indices) {
-			t.needOrigin(t.groups.by.indices[key.index])
+		} else if key.index < len(t.groups.keyCols.indices) {
+			t.needOrigin(t.groups.keyCols.indices[key.index])
 		}
 		keys = append(keys, key)
 	}
@@ -135,8 +135,8 @@ func (s *sortedRecords) convert(k int) error {
 	return nil
 }
 
-// each sorts the records stably and calls next for each.
-func (s *sortedRecords) each(next func(record []string) error) error {
+// forEach sorts the records stably and calls next for each.
+func (s *sortedRecords) forEach(next func(record []string) error) error {
 	for k, key := range s.keys {
 		if key.isText {
 			continue

@@ -35,7 +35,7 @@ func (t *transformation) newTimeFormatCheck(setting string, advice func(column s
 
 // withTimeFormatChecks wraps next with checks of the keys of unique and group.
 func (t *transformation) withTimeFormatChecks(next func(row) error) func(row) error {
-	watch := func(setting string, columns []string, indices []int) {
+	addCheck := func(setting string, columns []string, indices []int) {
 		s, rest := t.newTimeFormatCheck(setting, timeKeyAdvice, columns), next
 		for _, index := range indices {
 			t.needOrigin(index)
@@ -46,10 +46,10 @@ func (t *transformation) withTimeFormatChecks(next func(row) error) func(row) er
 		}
 	}
 	if t.groups != nil {
-		watch("group", t.groups.by.names, t.groups.by.indices)
+		addCheck("group", t.groups.keyCols.names, t.groups.keyCols.indices)
 	}
 	if t.unique != nil {
-		watch("unique", t.unique.names, t.unique.indices)
+		addCheck("unique", t.unique.names, t.unique.indices)
 	}
 	return next
 }
@@ -66,32 +66,32 @@ func timeKeyAdvice(column string) string {
 }
 
 // add checks a key and remembers it.
-func (s *timeFormatCheck) add(r row, indices []int) {
-	if values, spelling, ok := s.check(r, indices); ok {
-		s.seen[0][values[0]], s.seen[1][values[1]] = spelling, spelling
+func (c *timeFormatCheck) add(r row, indices []int) {
+	if values, spelling, ok := c.check(r, indices); ok {
+		c.seen[0][values[0]], c.seen[1][values[1]] = spelling, spelling
 	}
 }
 
 // check warns if a key was already added in another format. ok is true if the key should be remembered under the
 // returned hashes.
-func (s *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spelling uint64, ok bool) {
-	if s == nil || s.seen[0] == nil {
+func (c *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spelling uint64, ok bool) {
+	if c == nil || c.seen[0] == nil {
 		return values, 0, false
 	}
-	var few [4][2]string
-	keys, blamed := few[:0], -1 // The first time that is not in ISO form is blamed, or else the first time.
+	var buf [4][2]string
+	keys, culprit := buf[:0], -1 // The first time that is not in ISO form is blamed, or else the first time.
 	isBlamedISO := false
 	for i, index := range indices {
-		plain := model.PlainValue(r.fields[index])
-		key, isTime := formula.Field(plain, r.origins[index]).TimeKeys()
+		canonical := model.PlainValue(r.fields[index])
+		key, isTime := formula.Field(canonical, r.origins[index]).TimeKeys()
 		if !isTime {
-			key = [2]string{plain, plain}
-		} else if blamed < 0 || isBlamedISO && key[0] != plain {
-			blamed, isBlamedISO = i, key[0] == plain
+			key = [2]string{canonical, canonical}
+		} else if culprit < 0 || isBlamedISO && key[0] != canonical {
+			culprit, isBlamedISO = i, key[0] == canonical
 		}
 		keys = append(keys, key)
 	}
-	if blamed < 0 {
+	if culprit < 0 {
 		return values, 0, false
 	}
 	spelling = xxhash.Sum64String((&keyColumns{indices: indices}).key(r.fields))
@@ -101,11 +101,11 @@ func (s *timeFormatCheck) check(r row, indices []int) (values [2]uint64, spellin
 			text = append(binary.AppendUvarint(text, uint64(len(key[order]))), key[order]...)
 		}
 		values[order] = xxhash.Sum64(text)
-		if earlier, known := s.seen[order][values[order]]; known && earlier != spelling {
-			s.notes.Notef("%s: %v", s.setting, r.wrapErr(indices[blamed], fmt.Errorf(
+		if previous, known := c.seen[order][values[order]]; known && previous != spelling {
+			c.notes.Notef("%s: %v", c.setting, r.wrapErr(indices[culprit], fmt.Errorf(
 				"the time %.40q also occurs in another format, which counts as a different key; %s",
-				r.fields[indices[blamed]], s.advice(s.columns[blamed]))))
-			s.seen = [2]map[uint64]uint64{}
+				r.fields[indices[culprit]], c.advice(c.columns[culprit]))))
+			c.seen = [2]map[uint64]uint64{}
 			return values, 0, false
 		}
 	}

@@ -33,9 +33,9 @@ func TestKeysWarnOfTimesWithSeveralSpellings(t *testing.T) {
 		text := "site,sold at\na,31.12.2020\n"
 		values, written := map[string]bool{"": true}, map[string]bool{"": true}
 		for range 8 {
-			site, at := string(rune('a'+r.IntN(2))), time.Date(2024, time.Month(1+r.IntN(4)), 1+r.IntN(4), 0, 0, 0, 0, time.UTC)
-			line := site + "," + at.Format(layouts[r.IntN(len(layouts))]) + "\n"
-			text, values[site+at.String()], written[line] = text+line, true, true
+			site, location := string(rune('a'+r.IntN(2))), time.Date(2024, time.Month(1+r.IntN(4)), 1+r.IntN(4), 0, 0, 0, 0, time.UTC)
+			line := site + "," + location.Format(layouts[r.IntN(len(layouts))]) + "\n"
+			text, values[site+location.String()], written[line] = text+line, true, true
 		}
 		data := tables.write("a.csv", text)
 		for _, setting := range []string{`"unique": ["site", "sold at"]`, `"group": ["site", "sold at"]`} {

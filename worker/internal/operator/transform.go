@@ -39,8 +39,8 @@ var errWidened = errors.New("a new column needs a wider type")
 // transform writes the table once. widened holds the types of new columns that a float64 cannot hold; transform returns
 // errWidened after it changes the map.
 func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
-	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), budget: &memoryBudget{left: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
-	t.budget.bounded = t.budget.left > 0
+	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), budget: &memoryBudget{remaining: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
+	t.budget.bounded = t.budget.remaining > 0
 	if err := t.plan(ctx); err != nil {
 		return nil, DataError(err)
 	}
@@ -59,7 +59,7 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	for _, j := range t.joins {
 		if j.matchesNothing() {
 			step.Notes.Notef("%s", j.describeMismatch())
-			unmatched = unmatched || j.otherwise == "drop"
+			unmatched = unmatched || j.onNoMatch == "drop"
 		}
 	}
 	if output.encoder.Records == 0 && !unmatched {
@@ -107,27 +107,27 @@ type computedColumn struct {
 	index int
 	// origin is the origin of values that are not copied from a field.
 	origin *formula.Origin
-	// beyondFloat and beyondInteger report that some value does not fit a float64, or an int64.
-	beyondFloat, beyondInteger bool
+	// exceedsFloat and exceedsInteger report that some value does not fit a float64, or an int64.
+	exceedsFloat, exceedsInteger bool
 }
 
 // originOf returns the origin that later formulas see for a value of the column.
-func (m *computedColumn) originOf(v formula.Value) *formula.Origin {
+func (c *computedColumn) originOf(v formula.Value) *formula.Origin {
 	if origin := v.Origin(); origin != nil {
 		return origin
 	}
-	return m.origin
+	return c.origin
 }
 
 // observe records which types can hold a value of the column.
-func (m *computedColumn) observe(v formula.Value) {
-	if !v.Is || m.Kind() != formula.Number {
+func (c *computedColumn) observe(v formula.Value) {
+	if !v.Is || c.Kind() != formula.Number {
 		return
 	}
-	m.beyondFloat = m.beyondFloat || !v.FitsFloat()
-	if small := float64(int32(v.Number)); small != v.Number && !m.beyondInteger {
-		_, err := strconv.ParseInt(m.Format(v), 10, 64)
-		m.beyondInteger = err != nil
+	c.exceedsFloat = c.exceedsFloat || !v.FitsFloat()
+	if narrowed := float64(int32(v.Number)); narrowed != v.Number && !c.exceedsInteger {
+		_, err := strconv.ParseInt(c.Format(v), 10, 64)
+		c.exceedsInteger = err != nil
 	}
 }
 
@@ -135,10 +135,10 @@ func (m *computedColumn) observe(v formula.Value) {
 func (t *transformation) widen(columns []*computedColumn) error {
 	for _, m := range columns {
 		storage := dataloader.StoreInteger
-		if m.beyondInteger {
+		if m.exceedsInteger {
 			storage = dataloader.StoreText
 		}
-		if now := t.widened[m.name]; (m.beyondFloat || now != "") && now != storage && now != dataloader.StoreText {
+		if now := t.widened[m.name]; (m.exceedsFloat || now != "") && now != storage && now != dataloader.StoreText {
 			t.widened[m.name] = storage
 			return errWidened
 		}
@@ -169,17 +169,17 @@ func (t *transformation) needOrigin(index int) {
 
 // memoryBudget is the memory that a step may still use for buffered records.
 type memoryBudget struct {
-	left    int64
-	bounded bool
+	remaining int64
+	bounded   bool
 }
 
 // charge deducts the estimated size of a record, and returns an error if the budget is exhausted.
-func (r *memoryBudget) charge(subject string, record []string) error {
+func (b *memoryBudget) charge(subject string, record []string) error {
 	bytes := int64(64)
 	for _, text := range record {
 		bytes += int64(len(text)) + 16
 	}
-	if r.left -= bytes; r.left < 0 && r.bounded {
+	if b.remaining -= bytes; b.remaining < 0 && b.bounded {
 		return Permanent(fmt.Errorf("%s needs more than half of this step's memory; raise it, for example with resources: {memory: 4GiB}", subject))
 	}
 	return nil
@@ -198,15 +198,15 @@ func (t *transformation) columnIndex(name string) (int, error) {
 }
 
 func unknownColumnError(name string, names []string) error {
-	if near := workflow.Closest(name, names); near != "" {
-		return fmt.Errorf("unknown column %q (did you mean %q?)", name, near)
+	if closest := workflow.Closest(name, names); closest != "" {
+		return fmt.Errorf("unknown column %q (did you mean %q?)", name, closest)
 	}
-	const listed = 20
-	more := ""
-	if len(names) > listed {
-		names, more = names[:listed], " …"
+	const maxListed = 20
+	suffix := ""
+	if len(names) > maxListed {
+		names, suffix = names[:maxListed], " …"
 	}
-	return fmt.Errorf("unknown column %q; available: %s%s", name, strings.Join(names, ", "), more)
+	return fmt.Errorf("unknown column %q; available: %s%s", name, strings.Join(names, ", "), suffix)
 }
 
 func (t *transformation) columnIndices(names []string) ([]int, error) {
@@ -280,11 +280,11 @@ func (t *transformation) plan(ctx context.Context) error {
 		t.unique = &distinctRecords{keyColumns: keys, seen: make(map[string]bool), budget: t.budget}
 	}
 	if t.groups != nil {
-		if t.groups.by, err = t.keyColumns("group", t.config.Group); err != nil {
+		if t.groups.keyCols, err = t.keyColumns("group", t.config.Group); err != nil {
 			return fmt.Errorf("group: %w", err)
 		}
-		grouped := make([]dataloader.Field, 0, len(t.groups.by.indices)+len(t.groups.totals))
-		for _, index := range t.groups.by.indices {
+		grouped := make([]dataloader.Field, 0, len(t.groups.keyCols.indices)+len(t.groups.totals))
+		for _, index := range t.groups.keyCols.indices {
 			grouped = append(grouped, t.columns[index])
 		}
 		for _, total := range t.groups.totals {
@@ -327,30 +327,30 @@ func (t *transformation) fieldOfFormula(name string, f *formula.Formula) dataloa
 // planColumns sorts the new columns topologically, so that each follows those that it reads. A new column with the name
 // of an existing one reads the old value and replaces it.
 func (t *transformation) planColumns() error {
-	waiting := make(map[string]*formula.Formula)
+	pending := make(map[string]*formula.Formula)
 	for name, text := range t.config.New {
 		f, err := formula.Parse(t.edition, text)
 		if err != nil {
 			return fmt.Errorf("%s: %s: %w", name, text, err)
 		}
-		waiting[name] = f
+		pending[name] = f
 	}
 	if len(t.config.Group) > 0 {
 		t.groups = &groups{budget: t.budget, markers: &t.markers, indices: make(map[string]int)}
 	}
-	for len(waiting) > 0 {
+	for len(pending) > 0 {
 		ready := ""
-		for _, name := range slices.Sorted(maps.Keys(waiting)) {
-			if !slices.ContainsFunc(waiting[name].Columns(), func(c formula.Column) bool { return c.Name != name && waiting[c.Name] != nil }) {
+		for _, name := range slices.Sorted(maps.Keys(pending)) {
+			if !slices.ContainsFunc(pending[name].Columns(), func(c formula.Column) bool { return c.Name != name && pending[c.Name] != nil }) {
 				ready = name
 				break
 			}
 		}
 		if ready == "" {
-			return fmt.Errorf("circular dependency: %s depend on each other", strings.Join(slices.Sorted(maps.Keys(waiting)), " and "))
+			return fmt.Errorf("circular dependency: %s depend on each other", strings.Join(slices.Sorted(maps.Keys(pending)), " and "))
 		}
-		f := waiting[ready]
-		delete(waiting, ready)
+		f := pending[ready]
+		delete(pending, ready)
 		bound, err := t.bind(f)
 		if err != nil {
 			return err
@@ -458,14 +458,14 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 		return err
 	}
 	if t.groups != nil {
-		if err := t.groups.each(last); err != nil {
+		if err := t.groups.forEach(last); err != nil {
 			return err
 		}
 	}
 	if sorted == nil {
 		return nil
 	}
-	return sorted.each(func(record []string) error {
+	return sorted.forEach(func(record []string) error {
 		if isUniqueLast {
 			if isNew, err := t.unique.add(record); err != nil || !isNew {
 				return err
@@ -490,19 +490,19 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 	}
 	origins := make([]*formula.Origin, len(names))
 	var nextErr error // from next, as opposed to an error in the data
-	err := t.source.Read(ctx, t.step.files().Open, t.sourceNames, func(fields []string, at *dataloader.Place) error {
+	err := t.source.Read(ctx, t.step.files().Open, t.sourceNames, func(fields []string, location *dataloader.Place) error {
 		t.read++
-		if share := t.config.Sample; share > 0 {
+		if fraction := t.config.Sample; fraction > 0 {
 			draw := float64(random.Uint64(random.Key{Seed: t.step.Spec.GetSeed(), Purpose: random.Sample}, uint64(t.read-1))>>11) / (1 << 53)
-			if draw >= share {
+			if draw >= fraction {
 				return nil
 			}
 		}
 		wrapErr := func(index int, err error) error {
 			if index < len(t.sourceNames) {
-				return at.Wrong(index, err)
+				return location.Wrong(index, err)
 			}
-			return fmt.Errorf("%s: column %s: %w", at.Later(), names[index], err)
+			return fmt.Errorf("%s: column %s: %w", location.Later(), names[index], err)
 		}
 		record = append(record[:0], fields...)
 		for _, j := range t.joins {
@@ -511,10 +511,10 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 				continue
 			}
 			j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices)
-			if j.otherwise == "keep" {
+			if j.onNoMatch == "keep" {
 				continue
 			}
-			if j.otherwise == "drop" {
+			if j.onNoMatch == "drop" {
 				return nil
 			}
 			return wrapErr(j.left.indices[0], fmt.Errorf("%q has no match in %s", record[j.left.indices[0]], j.name))

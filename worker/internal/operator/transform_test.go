@@ -41,8 +41,8 @@ func TestTransform(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	join := func(otherwise string) []workflow.JoinConfig {
-		return []workflow.JoinConfig{{Data: other, On: "customer = key", Otherwise: otherwise}}
+	join := func(onNoMatch string) []workflow.JoinConfig {
+		return []workflow.JoinConfig{{Data: other, On: "customer = key", Otherwise: onNoMatch}}
 	}
 	for name, c := range map[string]struct {
 		config workflow.TransformConfig
