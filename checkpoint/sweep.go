@@ -11,13 +11,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which are
-// keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
+// Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which
+// are keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
 // manifest is unreadable. Objects of versions after the latest kept one remain, because they may yet be committed.
 //
-// Writers need not coordinate with Sweep, and retained may be stale, provided that whenever the caller keeps a checkpoint,
-// it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint references a chunk
-// in only two cases:
+// Writers need not coordinate with Sweep, and retained may be stale, provided that whenever the caller keeps a
+// checkpoint, it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint
+// references a chunk in only two cases:
 //
 //   - The chunk was written for that version. Sweep considers it only after the version has been committed.
 //   - The writer's base references the chunk. A writer's base never moves back, so either the base is in retained, which

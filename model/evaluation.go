@@ -148,8 +148,8 @@ func (e *Evaluation) addProbabilities(b Batch, outputs []float32) {
 	}
 }
 
-// predictClass returns the most probable class, or the first of several. With two classes, it also returns the logit margin
-// of the second; a single output already is that margin.
+// predictClass returns the most probable class, or the first of several. With two classes, it also returns the logit
+// margin of the second; a single output already is that margin.
 func predictClass(outputs []float32) (class int, margin float32) {
 	switch len(outputs) {
 	case 1:

@@ -10,13 +10,13 @@ type layer interface {
 	// forward returns the Rows × outputs results, in a buffer of p or in p.in itself. It may save state for backward in
 	// p.
 	forward(p *pass) []float32
-	// backward adds the parameter gradient to grad and, unless inputGrad is nil, sets inputGrad to the gradient with respect to
-	// p.in. delta is the gradient with respect to the outputs, and may be overwritten.
+	// backward adds the parameter gradient to grad and, unless inputGrad is nil, sets inputGrad to the gradient with
+	// respect to p.in. delta is the gradient with respect to the outputs, and may be overwritten.
 	backward(p *pass, grad, delta, inputGrad []float32)
 }
 
-// overwriter is a layer that overwrites the gradient of one tensor (if pass.overwrite is set) instead of adding to it, so that the
-// tensor need not be zeroed first.
+// overwriter is a layer that overwrites the gradient of one tensor (if pass.overwrite is set) instead of adding to it,
+// so that the tensor need not be zeroed first.
 type overwriter interface{ overwrittenTensor() (tensor int) }
 
 // clearSums zeroes the gradient, except for the tensors of overwriters.

@@ -60,7 +60,8 @@ func (m *Markers) defaultLists() (general, numericOnly []string) {
 	return defaultMarkers, placeholders
 }
 
-// isMarkerFirstByte is the set of first bytes of all default markers. It is a fast filter, since every field is checked.
+// isMarkerFirstByte is the set of first bytes of all default markers. It is a fast filter, since every field is
+// checked.
 var isMarkerFirstByte = func() (first [256]bool) {
 	for _, marker := range slices.Concat(moreMarkers, morePlaceholders) {
 		first[marker[0]] = true

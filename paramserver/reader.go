@@ -476,16 +476,16 @@ func newSharedMapping(r *shm.Receiver) (*sharedMapping, error) {
 }
 
 // ref keeps the memory mapped until the returned function is called.
-func (l *sharedMapping) ref() (release func()) {
-	l.refs.Add(1)
-	return l.release
+func (sm *sharedMapping) ref() (release func()) {
+	sm.refs.Add(1)
+	return sm.release
 }
 
-func (l *sharedMapping) unref() {
-	if l.refs.Add(-1) > 0 {
+func (sm *sharedMapping) unref() {
+	if sm.refs.Add(-1) > 0 {
 		return
 	}
-	for _, m := range l.memories {
+	for _, m := range sm.memories {
 		_ = m.Close() // The contents are disposable.
 	}
 }

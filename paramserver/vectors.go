@@ -49,8 +49,8 @@ func (c *Client) SharedMemory() *shm.Memory {
 // move.
 func (c *Client) Moves() int { return c.numRemaps }
 
-// remap abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory with
-// the same contents at the same addresses.
+// remap abandons the shared memory to the servers, one of which may still use it (W3). This process gets new memory
+// with the same contents at the same addresses.
 func (c *Client) remap() error {
 	for _, p := range c.peers {
 		if p.memory != nil {

@@ -29,8 +29,8 @@ func DesiredCopies(setting int, servers []Server) int {
 }
 
 // Arrange returns the next copy lists of all partitions: one step from current toward numCopies copies, on
-// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals current when
-// placement has converged. Fences are copied from current, even for lists that changed.
+// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals current
+// when placement has converged. Fences are copied from current, even for lists that changed.
 //
 // If any partition has no listed copy left, the state of the others is unusable too. All partitions then start over,
 // with all their copies listed immediately.

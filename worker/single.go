@@ -62,40 +62,40 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 }
 
 // Records returns the number of records that Train processes over all epochs.
-func (a *Single) Records() int { return a.plan.Records * a.plan.Epochs }
+func (sg *Single) Records() int { return sg.plan.Records * sg.plan.Epochs }
 
 // Train trains to the last version and returns the model digest.
-func (a *Single) Train(ctx context.Context) (digest string, err error) {
-	replicas := make([]uint32, a.plan.Replicas)
+func (sg *Single) Train(ctx context.Context) (digest string, err error) {
+	replicas := make([]uint32, sg.plan.Replicas)
 	for i := range replicas {
 		replicas[i] = uint32(i)
 	}
-	s := newReplicaSet(&a.objective, replicas)
-	for t := uint64(0); t < a.plan.Steps(); t++ {
+	s := newReplicaSet(&sg.objective, replicas)
+	for t := uint64(0); t < sg.plan.Steps(); t++ {
 		if err := ctx.Err(); err != nil {
 			return "", err
 		}
-		if a.rows != nil {
-			a.rows.read(s.prefetch, s.prepare(t)[0].Values)
+		if sg.rows != nil {
+			sg.rows.read(s.prefetch, s.prepare(t)[0].Values)
 		}
-		contributions, err := s.compute(t, a.parameters)
+		contributions, err := s.compute(t, sg.parameters)
 		if err != nil {
 			return "", err
 		}
 		sum := &contributions[0] // All replicas are local, so there is one contribution.
 		scale := 1 / float32(sum.Records)
 		kernel.Scale(scale, sum.Gradient)
-		step := a.optimizer.Step(0, t+1)
-		step.UpdateModel(a.model.NumAverages(), a.parameters, a.state, sum.Gradient)
-		if a.rows != nil {
+		step := sg.optimizer.Step(0, t+1)
+		step.UpdateModel(sg.model.NumAverages(), sg.parameters, sg.state, sum.Gradient)
+		if sg.rows != nil {
 			kernel.Scale(scale, sum.Tables[0].Values)
-			a.rows.update(t+1, &sum.Tables[0])
+			sg.rows.update(t+1, &sum.Tables[0])
 		}
 	}
-	if a.rows == nil {
-		return a.model.Digest(a.parameters), nil
+	if sg.rows == nil {
+		return sg.model.Digest(sg.parameters), nil
 	}
-	return a.model.Digest(a.parameters, a.rows.digest()), nil
+	return sg.model.Digest(sg.parameters, sg.rows.digest()), nil
 }
 
 // denseTable holds an embedding row for every key of the dataset, in key order. A row is its values followed by the
@@ -111,15 +111,15 @@ type denseTable struct {
 	slices [][]float32 // those rows, gathered: first the values, then each slot of the optimizer state
 }
 
-func (a *Single) newDenseTable(dimension int) *denseTable {
-	keys, slots := a.table.Keys(), a.rowOptimizer.Slots()
-	width := dimension + slots*a.rowOptimizer.StateOf(dimension)
+func (sg *Single) newDenseTable(dimension int) *denseTable {
+	keys, slots := sg.table.Keys(), sg.rowOptimizer.Slots()
+	width := dimension + slots*sg.rowOptimizer.StateOf(dimension)
 	w := &denseTable{
-		keys: keys, optimizer: a.rowOptimizer, dimension: dimension, width: width, values: make([]float32, len(keys)*width),
+		keys: keys, optimizer: sg.rowOptimizer, dimension: dimension, width: width, values: make([]float32, len(keys)*width),
 		slices: make([][]float32, 1+slots),
 	}
 	for i, key := range keys {
-		a.model.InitializeRow(w.values[i*w.width:i*w.width+dimension], key, a.plan.Seed)
+		sg.model.InitializeRow(w.values[i*w.width:i*w.width+dimension], key, sg.plan.Seed)
 	}
 	return w
 }

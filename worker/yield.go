@@ -11,16 +11,16 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A preempted job yields (rule PR2 in coordinator/schedule/DESIGN.md): the lead worker requests a checkpoint of the next version and starts no further step,
-// so no other worker can pass that version either. Once the checkpoint is committed, the lead worker reports it, and
-// the coordinator stops all tasks.
+// A preempted job yields (rule PR2 in coordinator/schedule/DESIGN.md): the lead worker requests a checkpoint of the
+// next version and starts no further step, so no other worker can pass that version either. Once the checkpoint is
+// committed, the lead worker reports it, and the coordinator stops all tasks.
 
 // marksPollInterval is the polling interval while slower replicas catch up.
 const marksPollInterval = 10 * time.Millisecond
 
 // yield is called between two training steps of a preempted job. It returns nil if the worker must run another step,
-// and otherwise blocks until the worker is stopped or reassigned. checkpointStarted reports that this worker has started a
-// checkpoint of the version.
+// and otherwise blocks until the worker is stopped or reassigned. checkpointStarted reports that this worker has
+// started a checkpoint of the version.
 func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64, checkpointStarted bool) error {
 	if t.async {
 		return t.yieldAsync(ctx, taskCtx, client, s, version)
@@ -74,8 +74,8 @@ func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 	return t.awaitUnlessReassigned(ctx, func(*orderState) bool { return false })
 }
 
-// awaitUnlessReassigned waits until done returns true. It returns errReassigned if a new assignment arrives first, since that
-// may have invalidated the checkpoint.
+// awaitUnlessReassigned waits until done returns true. It returns errReassigned if a new assignment arrives first,
+// since that may have invalidated the checkpoint.
 func (t *trainer) awaitUnlessReassigned(ctx context.Context, done func(*orderState) bool) error {
 	outcome, err := await(ctx, t.orders, func(o *orderState) *error {
 		switch {

@@ -16,8 +16,8 @@ func FTRL(w, z, n, g []float32, rate, beta, l1, l2 float32) {
 	ftrl(w, z, n, g, invRate, beta, float32(beta*invRate)+l2, copySign(l1, 1), l2)
 }
 
-// ftrlPortable implements FTRL. invRate is 1/rate, initScale is the factor that derives z from a parameter's initial value,
-// and l1 is non-negative.
+// ftrlPortable implements FTRL. invRate is 1/rate, initScale is the factor that derives z from a parameter's initial
+// value, and l1 is non-negative.
 func ftrlPortable(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
 	for i, gradient := range g {
 		if n[i] == 0 && z[i] == 0 && w[i] != 0 {

@@ -85,8 +85,8 @@ func sumRows(dst, m []float32, rows, cols int) {
 	multiply(false, 1, cols, rows, ones, strided{m, cols, 1}, dst, cols)
 }
 
-// multiply adds A·B to C panel by panel; if overwrite is set, it replaces C. C carries the partial sums from one block of
-// k to the next, so blocking does not change the order of summation.
+// multiply adds A·B to C panel by panel; if overwrite is set, it replaces C. C carries the partial sums from one block
+// of k to the next, so blocking does not change the order of summation.
 func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	isa := instructionSet(activeISA.Load())
 	width := panelColumns

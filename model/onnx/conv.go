@@ -76,7 +76,8 @@ func (n *node) window(kernel, image []int) window {
 	return w
 }
 
-// inputIndex returns the input coordinate, in dimension i, of window element k at output position o. It may be in the padding.
+// inputIndex returns the input coordinate, in dimension i, of window element k at output position o. It may be in the
+// padding.
 func (w *window) inputIndex(i, o, k int) int { return o*w.stride[i] - w.padBegin[i] + k*w.dilation[i] }
 
 // span returns the range [first, end) of output positions for which window element k is inside the image.

@@ -12,8 +12,8 @@ import (
 
 // Reduction and normalization operators.
 
-// moveAxesLast transposes t so that each run of width elements reduces to one result. reducedShape is the result shape without
-// the reduced axes, and keepDimsShape is the shape with those axes set to 1.
+// moveAxesLast transposes t so that each run of width elements reduces to one result. reducedShape is the result shape
+// without the reduced axes, and keepDimsShape is the shape with those axes set to 1.
 func moveAxesLast(t tensor.Tensor, axes []int) (moved tensor.Tensor, width int, reducedShape, keepDimsShape []int) {
 	shape := t.Shape()
 	var order, last []int

@@ -215,8 +215,8 @@ func (i *Interval) timePerVersion() time.Duration {
 	return max(i.Took-i.Work, 0) / time.Duration(i.Versions)
 }
 
-// typicalTimePerVersion returns the median pace around the oldest open interval. It uses only undisturbed intervals, if there are
-// any.
+// typicalTimePerVersion returns the median pace around the oldest open interval. It uses only undisturbed intervals, if
+// there are any.
 func (l *Ledger) typicalTimePerVersion() time.Duration {
 	paces := slices.Clone(l.Paces)
 	for i := range l.Open {

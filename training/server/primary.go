@@ -24,8 +24,8 @@ type follower struct {
 	joinPosition     uint64
 	// minLag is the smallest lag of a joining copy so far, and stuckAcks counts its acknowledgments since then.
 	minLag, stuckAcks uint64
-	// known means that the copy has reported its state: it holds all updates up to position, and can serve versions from
-	// oldestVersion onward.
+	// known means that the copy has reported its state: it holds all updates up to position, and can serve versions
+	// from oldestVersion onward.
 	known                   bool
 	position, oldestVersion uint64
 	streaming               bool   // receives the update stream

@@ -71,8 +71,8 @@ func TestSoak(t *testing.T) {
 	runSeeds(t, uint64(start.Unix())<<20, func(uint64) bool { return time.Since(start) < duration })
 }
 
-// runSeeds runs the seeds after startAfter on all CPUs while shouldContinue returns true. Its argument counts the schedules
-// with at least five faults.
+// runSeeds runs the seeds after startAfter on all CPUs while shouldContinue returns true. Its argument counts the
+// schedules with at least five faults.
 func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint64) bool) {
 	var next, numHard, events, faults, rollbacks, repeated atomic.Uint64
 	next.Store(startAfter)

@@ -31,8 +31,8 @@ func (c *control) askToYield(until time.Time) {
 	}
 }
 
-// mustYield reports whether the client must stop before the next step: the job is preempted, the client has replica 0, and
-// its version is being or has been checkpointed.
+// mustYield reports whether the client must stop before the next step: the job is preempted, the client has replica 0,
+// and its version is being or has been checkpointed.
 func (c *client) mustYield() bool {
 	if !c.preempted || !slices.Contains(worker.Replicas(c.gang, c.id), 0) || c.requested != c.version && c.committed < c.version {
 		return false
@@ -52,8 +52,8 @@ func (s *simWorker) reportYielded() {
 	s.do(func() { s.control.deliver(func() { s.control.proposeYield(s.id, version) }) })
 }
 
-// proposeYield proposes the yield, which stops the processes. If preemption was the only fault, the checkpoint must include
-// every published version.
+// proposeYield proposes the yield, which stops the processes. If preemption was the only fault, the checkpoint must
+// include every published version.
 func (c *control) proposeYield(task string, version uint64) {
 	accepted := c.propose(&weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Yielded{Yielded: version},

@@ -128,8 +128,8 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 	return target, nil
 }
 
-// Sweep deletes a step's checkpoints that are not in retained and returns their number. Versions after the latest kept one
-// remain, because they may still be uploading.
+// Sweep deletes a step's checkpoints that are not in retained and returns their number. Versions after the latest kept
+// one remain, because they may still be uploading.
 func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv1.Checkpoint) (deleted int, err error) {
 	if len(retained) == 0 {
 		return 0, nil

@@ -91,8 +91,8 @@ type vectorMove func(from, to Op)
 
 func move(from, to Op) { VMOVUPS(from, to) }
 
-// repeat emits a loop that processes the given number of vectors per iteration, advancing index and decrementing remaining.
-// It jumps to next when too few elements remain.
+// repeat emits a loop that processes the given number of vectors per iteration, advancing index and decrementing
+// remaining. It jumps to next when too few elements remain.
 func repeat(label, next string, remaining, index Register, vectors int, iteration func()) {
 	Label(label)
 	CMPQ(remaining, U32(vectors*lanes))

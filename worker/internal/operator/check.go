@@ -117,7 +117,8 @@ type expectation struct {
 	totals         *formula.Totals // nil for a per-record formula
 	violations     int             // number of violating records
 	firstViolation string          // location and values of the first violation
-	// describeProblem describes what is wrong with the aggregate result, or returns "". If it is nil, the result must be true.
+	// describeProblem describes what is wrong with the aggregate result, or returns "". If it is nil, the result must
+	// be true.
 	describeProblem func(formula.Value) string
 }
 

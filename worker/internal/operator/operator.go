@@ -164,7 +164,8 @@ func (step Step) newSource(files []dataloader.File, header, missingValues []stri
 	return source, err
 }
 
-// verbatimColumns returns the columns whose numbers must not be rewritten for a model, because it learned them as written.
+// verbatimColumns returns the columns whose numbers must not be rewritten for a model, because it learned them as
+// written.
 func verbatimColumns(schema model.Schema) []string {
 	if schema.Edition.Has(edition.SniffedFiles) {
 		return nil

@@ -105,8 +105,8 @@ type predictPipeline struct {
 	*model.Predictor
 	source dataloader.Source
 	open   dataloader.Opener
-	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then the
-	// model's numeric and string inputs.
+	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then
+	// the model's numeric and string inputs.
 	passthrough, read []string
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
