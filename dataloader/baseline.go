@@ -27,7 +27,7 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 	if sample.categories == nil {
 		sample.categories, sample.starts = sampledCategories(s.categories), make([]int, len(s.categories))
 	}
-	width, sampled, next := len(b.Features)/b.Rows, min(len(s.features), drift.MaxNumbers), 0
+	width, numSampled, next := len(b.Features)/b.Rows, min(len(s.features), drift.MaxNumbers), 0
 	for row := range b.Rows {
 		for i := range sample.starts {
 			sample.starts[i] = next
@@ -39,12 +39,12 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 		}
 		record := b.Features[row*width : (row+1)*width]
 		label := record[len(s.features):] // empty unless the label is a number
-		numbers, keys, ok := sample.sampler.Next(sampled+len(label), len(sample.categories))
+		numbers, keys, ok := sample.sampler.Next(numSampled+len(label), len(sample.categories))
 		if !ok {
 			continue
 		}
-		copy(numbers, record[:sampled])
-		copy(numbers[sampled:], label)
+		copy(numbers, record[:numSampled])
+		copy(numbers[numSampled:], label)
 		for i, category := range sample.categories {
 			keys[i] = b.Keys[sample.starts[category]]
 		}
@@ -78,8 +78,8 @@ func (s *splitter) baseline(schema *model.Schema) *drift.Baseline {
 		term := category.Terms[0]
 		// Recent requests all have the same hour or month, so the frequencies of a time category would always show
 		// drift.
-		shares := !term.TakesTimes()
-		baseline.Columns = append(baseline.Columns, sample.sampler.Category(term.Column, category.String(), i, missingKeys(schema, category), shares))
+		countKeys := !term.TakesTimes()
+		baseline.Columns = append(baseline.Columns, sample.sampler.Category(term.Column, category.String(), i, missingKeys(schema, category), countKeys))
 	}
 	if s.Predict == "number" {
 		baseline.Label = sample.sampler.Moments(sampled)

@@ -32,7 +32,7 @@ type builder struct {
 	labels     column[int32]   // empty if the label is numeric
 	targets    column[float32] // empty if the label is a class
 	categories column[uint32]  // indexes into keys
-	bags       column[uint32]  // see Table.bags
+	bagOffsets column[uint32]  // see Table.bagOffsets
 	bagEnd     uint32          // last value of bags
 	keys       []uint64
 	keyIndex   sparse.Index // maps a key to its index in keys
@@ -53,7 +53,7 @@ func newBuilder(d Dataset) (*builder, error) {
 // readFiles decodes all records of the dataset.
 func (b *builder) readFiles(ctx context.Context, open Opener) error {
 	if hasLists(b.categoryDefs) {
-		if _, err := b.bags.extend(1); err != nil { // The first bag starts at offset 0.
+		if _, err := b.bagOffsets.extend(1); err != nil { // The first bag starts at offset 0.
 			return err
 		}
 	}
@@ -94,31 +94,31 @@ func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 }
 
 func (b *builder) classify(class string) (int32, error) {
-	number, found := b.classes.find(class)
+	index, found := b.classes.find(class)
 	if !found {
 		return 0, fmt.Errorf("%s is not one of the dataset's %d classes", tabular.Excerpt(class), len(b.dataset.Schema.Classes))
 	}
-	return number, nil
+	return index, nil
 }
 
 // add appends the selected records of a block to the table.
-func (b *builder) add(decoded *tabular.Block) error {
+func (b *builder) add(block *tabular.Block) error {
 	first := b.nextRecord
-	b.nextRecord += uint64(decoded.Rows)
+	b.nextRecord += uint64(block.Rows)
 	if first < b.skipTo {
-		decoded.Filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
+		block.Filter(func(row int) bool { return first+uint64(row) >= b.skipTo })
 	}
-	b.dataset.Selection.filter(decoded, max(first, b.skipTo))
-	if b.records += decoded.Rows; b.records > b.dataset.Records {
+	b.dataset.Selection.filter(block, max(first, b.skipTo))
+	if b.records += block.Rows; b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
 	}
-	if err := b.addNumbers(decoded); err != nil {
+	if err := b.addNumbers(block); err != nil {
 		return err
 	}
-	if err := b.addBags(decoded.Counts); err != nil {
+	if err := b.addBags(block.Counts); err != nil {
 		return err
 	}
-	return b.addKeys(decoded.Keys)
+	return b.addKeys(block.Keys)
 }
 
 // addNumbers normalizes and appends the features and the label.
@@ -155,7 +155,7 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 
 // addBags converts the key counts of list categories to end offsets and appends them.
 func (b *builder) addBags(counts []uint32) error {
-	bags, err := b.bags.extend(len(counts))
+	bags, err := b.bagOffsets.extend(len(counts))
 	if err != nil {
 		return err
 	}

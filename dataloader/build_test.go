@@ -11,7 +11,7 @@ func TestHeadReturnsFirstRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	whole, err := Open(t.Context(), openFile, train)
+	table, err := Open(t.Context(), openFile, train)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func TestHeadReturnsFirstRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := whole.Block(0, min(n, train.Records))
+		want := table.Block(0, min(n, train.Records))
 		if head.Rows != want.Rows || !slices.Equal(head.Features, want.Features) || !slices.Equal(head.Labels, want.Labels) {
 			t.Errorf("the first %d records differ from those of the table", n)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// flights returns CSV records in chronological order.
-func flights(records int) string {
+// flightsCSV returns CSV records in chronological order.
+func flightsCSV(records int) string {
 	var text strings.Builder
 	text.WriteString("date,delay,origin,distance\n")
 	for i := range records {
@@ -27,7 +27,7 @@ func flights(records int) string {
 func TestLastRecordsAreHeldOut(t *testing.T) {
 	threshold := float32(15)
 	train, test, err := Describe(t.Context(), openFile, Description{
-		Files: []File{writeFile(t, "a.csv", flights(200))}, Label: "delay", Threshold: &threshold, HoldOut: "last", Holdout: 0.1,
+		Files: []File{writeFile(t, "a.csv", flightsCSV(200))}, Label: "delay", Threshold: &threshold, HoldOut: "last", Holdout: 0.1,
 		Categories: []string{"origin", "hour(date)"}, Normalize: "none",
 	})
 	if err != nil {
@@ -43,9 +43,9 @@ func TestLastRecordsAreHeldOut(t *testing.T) {
 		}
 		b := table.Block(0, table.Records())
 		for r := range b.Rows {
-			number := first + r
-			if b.Features[r] != float32(100*number) || (b.Labels[r] == 1) != (number%40 >= 15) {
-				t.Fatalf("record %d has feature %v and label %d", number, b.Features[r], b.Labels[r])
+			index := first + r
+			if b.Features[r] != float32(100*index) || (b.Labels[r] == 1) != (index%40 >= 15) {
+				t.Fatalf("record %d has feature %v and label %d", index, b.Features[r], b.Labels[r])
 			}
 		}
 		if !slices.IsSorted(table.Keys()) || len(table.Keys()) < 3+20 {
@@ -70,7 +70,7 @@ func TestCategoryCannotUseReservedInputName(t *testing.T) {
 // The key indexes in a table must resolve to the keys that package model computes for the same fields.
 func TestCategoryKeysMatchModel(t *testing.T) {
 	train, _, err := Describe(t.Context(), openFile, Description{
-		Files: []File{writeFile(t, "a.csv", flights(100))}, Label: "delay", Predict: "class", Ignore: []string{"distance"}, Holdout: 0.1, HoldOut: "last",
+		Files: []File{writeFile(t, "a.csv", flightsCSV(100))}, Label: "delay", Predict: "class", Ignore: []string{"distance"}, Holdout: 0.1, HoldOut: "last",
 		Categories: []string{"origin", "origin * hour(date)"},
 	})
 	if err != nil {
@@ -223,11 +223,11 @@ func BenchmarkBatch(b *testing.B) {
 				t.features[i] = float32(i)
 			}
 			p := Plan{Records: numRecords, Replicas: 1, Batch: batch, Epochs: 1 << 20}
-			var drawn []int
-			var into model.Batch
+			var indexes []int
+			var batch model.Batch
 			for step := uint64(0); b.Loop(); step++ {
-				drawn = p.Draw(drawn, step, 0)
-				t.Batch(drawn, &into)
+				indexes = p.Draw(indexes, step, 0)
+				t.Batch(indexes, &batch)
 			}
 		})
 	}
@@ -237,7 +237,7 @@ func BenchmarkBatch(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	const records = 50_000
 	train, _, err := Describe(b.Context(), openFile, Description{
-		Files: []File{writeFile(b, "a.csv", flights(records))}, Label: "delay", HoldOut: "last", Holdout: 0.1, Predict: "number",
+		Files: []File{writeFile(b, "a.csv", flightsCSV(records))}, Label: "delay", HoldOut: "last", Holdout: 0.1, Predict: "number",
 		Categories: []string{"origin", "hour(date)", "weekday(date)", "month(date)", "origin * hour(date)", "bin(distance, 500)"},
 	})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 // classIndex maps label strings to class indexes. From edition.EqualValues on, a label matches the class with an equal
 // value (see model.PlainValue), or else the only class that differs from it in case alone.
 type classIndex struct {
-	byText      map[string]int32 // class names, and other spellings seen so far
+	byName      map[string]int32 // class names, and other spellings seen so far
 	byValue     map[string]int32 // nil if every distinct string is a separate class
 	byLowercase map[string]int32 // by lowercase value; ambiguousClass if several classes match
 }
@@ -25,43 +25,43 @@ const (
 )
 
 func newClassIndex(e edition.Edition, names []string) *classIndex {
-	f := &classIndex{byText: make(map[string]int32, len(names))}
+	index := &classIndex{byName: make(map[string]int32, len(names))}
 	for i, name := range names {
-		f.byText[name] = int32(i)
+		index.byName[name] = int32(i)
 	}
 	if !e.Has(edition.EqualValues) {
-		return f
+		return index
 	}
-	f.byValue, f.byLowercase = make(map[string]int32, len(names)), make(map[string]int32, len(names))
+	index.byValue, index.byLowercase = make(map[string]int32, len(names)), make(map[string]int32, len(names))
 	for i, name := range names {
 		value := model.PlainValue(name)
-		f.byValue[value] = int32(i)
+		index.byValue[value] = int32(i)
 		lower := strings.ToLower(value)
-		if _, taken := f.byLowercase[lower]; taken {
+		if _, exists := index.byLowercase[lower]; exists {
 			i = ambiguousClass
 		}
-		f.byLowercase[lower] = int32(i)
+		index.byLowercase[lower] = int32(i)
 	}
-	return f
+	return index
 }
 
 // mergesSpellings reports whether equal values, such as 1 and 1.0, are the same class.
 func (f *classIndex) mergesSpellings() bool { return f.byValue != nil }
 
 // find returns the index of the class that matches text.
-func (f *classIndex) find(text string) (number int32, found bool) {
-	if number, found = f.byText[text]; found || !f.mergesSpellings() {
-		return number, found
+func (f *classIndex) find(text string) (index int32, found bool) {
+	if index, found = f.byName[text]; found || !f.mergesSpellings() {
+		return index, found
 	}
 	value := model.PlainValue(text)
-	if number, found = f.byValue[value]; !found {
-		number, found = f.byLowercase[strings.ToLower(value)]
-		found = found && number != ambiguousClass
+	if index, found = f.byValue[value]; !found {
+		index, found = f.byLowercase[strings.ToLower(value)]
+		found = found && index != ambiguousClass
 	}
-	if found && len(f.byText) < maxSpellings {
-		f.byText[strings.Clone(text)] = number
+	if found && len(f.byName) < maxSpellings {
+		f.byName[strings.Clone(text)] = index
 	}
-	return number, found
+	return index, found
 }
 
 // classNames returns the distinct classes among labels, in the order of the model's outputs: numerically if all are
@@ -75,7 +75,7 @@ func classNames(e edition.Edition, labels []string) (names []string, merged [][2
 	}
 	var classes []class
 	indexes := make(map[string]int, len(labels)) // index in classes, by value
-	integers := true
+	allIntegers := true
 	for _, text := range labels {
 		value := text
 		if e.Has(edition.EqualValues) {
@@ -88,11 +88,11 @@ func classNames(e edition.Edition, labels []string) (names []string, merged [][2
 		}
 		indexes[value] = len(classes)
 		number, err := strconv.ParseInt(value, 10, 64)
-		integers = integers && err == nil
+		allIntegers = allIntegers && err == nil
 		classes = append(classes, class{name: text, value: value, number: number})
 	}
 	slices.SortFunc(classes, func(a, b class) int {
-		if integers && a.number != b.number {
+		if allIntegers && a.number != b.number {
 			return cmp.Compare(a.number, b.number)
 		}
 		return cmp.Compare(a.value, b.value)

@@ -44,8 +44,8 @@ func (s *splitter) discoverColumns(ctx context.Context, open Opener, files []Fil
 }
 
 // collectColumns reads headerless files and returns the union of the columns that their records name.
-func collectColumns(ctx context.Context, open Opener, files []File, rules tabular.Rules, allowed int) (names []string, lists map[int]*tabular.ListStats, err error) {
-	bad := &tabular.BadRecords{Allowed: allowed}
+func collectColumns(ctx context.Context, open Opener, files []File, rules tabular.Rules, maxBadRecords int) (names []string, lists map[int]*tabular.ListStats, err error) {
+	bad := &tabular.BadRecords{Allowed: maxBadRecords}
 	for _, f := range files {
 		var l *tabular.Layout
 		bind := func(layout *tabular.Layout) error {
@@ -92,9 +92,9 @@ func (s *splitter) findUnusable(ctx context.Context, open Opener, files []File) 
 	if first < 0 {
 		return nil, nil
 	}
-	named := slices.Concat(model.Columns(s.categories), s.Ignore, []string{s.Label})
+	configured := slices.Concat(model.Columns(s.categories), s.Ignore, []string{s.Label})
 	for _, c := range files[first].options().Constants {
-		if slices.Contains(named, c.Name) || s.Missing[c.Name] != "" {
+		if slices.Contains(configured, c.Name) || s.Missing[c.Name] != "" {
 			continue
 		}
 		numbers, hasMissing, err := s.sampleColumn(ctx, open, files, c.Name)
@@ -116,12 +116,12 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 	l := tabular.Layout{Rules: s.rules(), Markers: s.rules().MissingMarkers()}
 	format, _ := files[0].format() // already validated
 	isParquet := format == formatParquet
-	values, others, sampled := 0, 0, 0
+	values, nonNumbers, sampled := 0, 0, 0
 	add := func(text string) {
 		if _, err := l.Number(text); errors.Is(err, tabular.ErrMissing) {
 			hasMissing = true
 		} else if values++; err != nil && !(isParquet && (text == "true" || text == "false")) {
-			others++
+			nonNumbers++
 		}
 	}
 	for _, f := range files {
@@ -134,9 +134,9 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 			continue
 		}
 		err := readStrings(ctx, open, f, s.rules(), nil, []string{name}, func(fields []string, _ int64, _ *fieldLocator) error {
-			before := values
+			prevValues := values
 			add(strings.TrimSpace(fields[0]))
-			if sampled += values - before; sampled == sampleRecords {
+			if sampled += values - prevValues; sampled == sampleRecords {
 				return errSampled
 			}
 			return nil
@@ -145,7 +145,7 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 			return false, false, err
 		}
 	}
-	return values > 0 && others == 0, hasMissing, nil
+	return values > 0 && nonNumbers == 0, hasMissing, nil
 }
 
 // dropUnusable removes from the features the columns that findUnusable returned.

@@ -110,14 +110,14 @@ func (s *Selection) contains(record uint64) bool {
 	if s == nil {
 		return true
 	}
-	wanted := trainingSet
+	want := trainingSet
 	switch {
 	case s.Test:
-		wanted = testSet
+		want = testSet
 	case s.Validates:
-		wanted = validationSet
+		want = validationSet
 	}
-	return s.subsetOf(record) == wanted
+	return s.subsetOf(record) == want
 }
 
 func (s *Selection) subsetOf(record uint64) subset {
@@ -131,11 +131,11 @@ func (s *Selection) subsetOf(record uint64) subset {
 		return trainingSet
 	}
 	// A float64 represents 53 bits exactly, so the comparison is deterministic.
-	draw := float64(random.Uint64(random.Key{Seed: s.Seed, Purpose: random.Split}, record)>>11) / (1 << 53)
+	u := float64(random.Uint64(random.Key{Seed: s.Seed, Purpose: random.Split}, record)>>11) / (1 << 53)
 	switch {
-	case draw < s.Holdout:
+	case u < s.Holdout:
 		return testSet
-	case draw < s.Holdout+s.Validation:
+	case u < s.Holdout+s.Validation:
 		return validationSet
 	}
 	return trainingSet

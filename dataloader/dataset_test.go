@@ -109,19 +109,19 @@ func TestStandardizesOverTrainingSet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var sum, squares float64
+	var sum, sumSquares float64
 	all := table.Block(0, table.Records())
 	for r := range all.Rows {
 		x, constant := float64(all.Features[2*r]), all.Features[2*r+1]
-		sum, squares = sum+x, squares+x*x
+		sum, sumSquares = sum+x, sumSquares+x*x
 		if constant != 0 {
 			t.Fatalf("a constant column became %v", constant)
 		}
 	}
 	n := float64(all.Rows)
 	// Offset and scale are float32, so each value is off by some 1e-7.
-	if mean, deviation := sum/n, math.Sqrt(squares/n); math.Abs(mean) > 1e-6 || math.Abs(deviation-1) > 1e-6 {
-		t.Errorf("mean %v, deviation %v", mean, deviation)
+	if mean, stddev := sum/n, math.Sqrt(sumSquares/n); math.Abs(mean) > 1e-6 || math.Abs(stddev-1) > 1e-6 {
+		t.Errorf("mean %v, deviation %v", mean, stddev)
 	}
 }
 
@@ -181,9 +181,9 @@ func TestBatchCopiesRecordsAndReusesMemory(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	for i, r := range records {
-		one := table.Block(r, r+1)
-		if !slices.Equal(one.Features, b.Features[2*i:2*i+2]) || one.Labels[0] != b.Labels[i] {
-			t.Errorf("record %d: %v %v, want %v %v", r, b.Features[2*i:2*i+2], b.Labels[i], one.Features, one.Labels)
+		record := table.Block(r, r+1)
+		if !slices.Equal(record.Features, b.Features[2*i:2*i+2]) || record.Labels[0] != b.Labels[i] {
+			t.Errorf("record %d: %v %v, want %v %v", r, b.Features[2*i:2*i+2], b.Labels[i], record.Features, record.Labels)
 		}
 	}
 	if b.Rows != 3 || len(b.Features) != 6 || len(b.Labels) != 3 {
@@ -264,8 +264,8 @@ func TestTruncatedFileIsRejected(t *testing.T) {
 }
 
 func TestInvalidDescriptionsAreRejected(t *testing.T) {
-	good := Description{Files: []File{writeFile(t, "a.csv", tableCSV(10))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
-	for message, change := range map[string]func(*Description){
+	valid := Description{Files: []File{writeFile(t, "a.csv", tableCSV(10))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.5}
+	for message, mutate := range map[string]func(*Description){
 		"no files to read":                   func(d *Description) { d.Files = nil },
 		"no such file":                       func(d *Description) { d.Files = []File{{Path: "missing.csv"}} },
 		"is listed twice":                    func(d *Description) { d.Files = append(d.Files, d.Files[0]) },
@@ -277,15 +277,15 @@ func TestInvalidDescriptionsAreRejected(t *testing.T) {
 		`unknown 'normalize' value "minmax"`: func(d *Description) { d.Normalize = "minmax" },
 		`unknown 'predict' value "numbr"`:    func(d *Description) { d.Predict = "numbr" },
 	} {
-		d := good
-		change(&d)
+		d := valid
+		mutate(&d)
 		if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("error %v, want %q", err, message)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := Describe(ctx, openFile, good); !errors.Is(err, context.Canceled) {
+	if _, _, err := Describe(ctx, openFile, valid); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
 }

@@ -197,7 +197,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, err
 	}
 	s := newSplitter(d, categories, numericLabels, &tabular.BadRecords{Allowed: d.BadRecords, Report: d.LeftOut})
-	if formatNamed(format).is(headerless) {
+	if formatNamed(format).has(headerless) {
 		if err := s.discoverColumns(ctx, open, files, format); err != nil {
 			return Parts{}, err
 		}
@@ -218,19 +218,19 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 			return Parts{}, fmt.Errorf("data: %s is listed twice", f.Path)
 		}
 		s.inTestFiles, s.file = i >= len(files), nil
-		before := s.records
+		prevRecords := s.records
 		if all[i], err = scan(ctx, open, f, s.rules(), s.bindLayout, s.add); err != nil {
 			return Parts{}, err
 		}
 		if d.Edition.Has(edition.ChainedJobs) {
-			all[i].Records = s.records - before
+			all[i].Records = s.records - prevRecords
 		}
 		if s.file == nil && s.Empty != nil && !numericLabels {
 			s.Empty(f.Path)
 		}
 		s.reportEncoding()
 	}
-	maps.DeleteFunc(s.classes.byText, func(_ string, number int32) bool { return !s.seen[number] })
+	maps.DeleteFunc(s.classes.byName, func(_ string, index int32) bool { return !s.seen[index] })
 	if s.hasPlaceholderClass() {
 		return Parts{}, errNumericLabels
 	}
@@ -256,14 +256,14 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if len(testFiles) > 0 {
 		parts.Test.Files, parts.Test.Selection = all[len(files):], nil
 	} else {
-		held := *s.training
-		held.Test = true
-		parts.Test.Selection = &held
+		testSelection := *s.training
+		testSelection.Test = true
+		parts.Test.Selection = &testSelection
 	}
 	if d.Validation > 0 {
-		validation, chosen := train, *s.training
-		chosen.Validates = true
-		validation.Selection, validation.Records = &chosen, s.validationRecords
+		validation, validationSelection := train, *s.training
+		validationSelection.Validates = true
+		validation.Selection, validation.Records = &validationSelection, s.validationRecords
 		parts.Validation = &validation
 	}
 	return parts, nil
@@ -276,12 +276,12 @@ type splitter struct {
 	discovered []string   // columns found in headerless files
 	unusable   []string   // see findUnusable
 	training   *Selection // nil if all records of Files are training records
-	bad        *tabular.BadRecords
+	badRecords *tabular.BadRecords
 
 	numericLabels bool                             // All labels are numbers or times.
 	traits        map[string]*tabular.ColumnTraits // by categorical column
 
-	bound    bool // The features have been determined.
+	isBound  bool // The features have been determined.
 	features []string
 	// For each feature: how to impute a missing value, and whether one is allowed.
 	imputations       []imputation
@@ -305,7 +305,7 @@ type splitter struct {
 
 func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *tabular.BadRecords) *splitter {
 	return &splitter{
-		Description: d, categories: categories, numericLabels: numericLabels, bad: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
+		Description: d, categories: categories, numericLabels: numericLabels, badRecords: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
 		perClass:  make([]int, len(d.Classes)),
 		spellings: make(map[string]*model.Spellings),
 	}
@@ -315,9 +315,9 @@ func newSplitter(d Description, categories []model.Category, numericLabels bool,
 func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) error {
 	bind := func(*tabular.Layout) error { return nil } // Counting records needs no columns.
 	if s.BadRecords > 0 {                              // Which records are invalid does depend on the columns.
-		counted := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-		counted.discovered, counted.unusable = s.discovered, s.unusable
-		bind = counted.bindLayout
+		counter := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
+		counter.discovered, counter.unusable = s.discovered, s.unusable
+		bind = counter.bindLayout
 	}
 	records := 0
 	for _, f := range files {
@@ -326,8 +326,8 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 		}
 	}
 	// Do not change how these products are computed or rounded: existing splits depend on the resulting boundaries.
-	if share := s.holdout(); share > 0 {
-		s.training.From = uint64(max(math.Round(float64(records)*(1-share)), 1))
+	if fraction := s.holdout(); fraction > 0 {
+		s.training.From = uint64(max(math.Round(float64(records)*(1-fraction)), 1))
 	}
 	if s.Validation > 0 {
 		s.training.Middle = uint64(max(math.Round(float64(records)*(1-s.holdout()-s.Validation)), 1))
@@ -338,7 +338,7 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 // bindLayout selects the columns to read from a file. The first file determines the features; later files must have the
 // same columns, in any order.
 func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
-	if !s.bound {
+	if !s.isBound {
 		if l.OpenEnded {
 			l.Header, l.OpenEnded = s.discovered, false
 		}
@@ -358,10 +358,10 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if err := s.planImputation(l); err != nil {
 			return err
 		}
-		s.columns, s.bound = make([]moments, len(s.features)+1), true
+		s.columns, s.isBound = make([]moments, len(s.features)+1), true
 		s.extents = newExtents(len(s.columns))
 	}
-	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.bad, s.optional
+	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.badRecords, s.optional
 	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
 	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindCategories(s.categories)); err != nil {
 		return err
@@ -413,10 +413,10 @@ func (s *splitter) add(b *tabular.Block) error {
 // check returns an error if a set is empty or the label is unsuitable for training.
 func (s *splitter) check() error {
 	switch {
-	case !s.bound:
+	case !s.isBound:
 		return errAllEmpty(s.Files[0].Path)
 	case s.records == 0:
-		return errNoRecords(s.bad, s.Files[0].Path)
+		return errNoRecords(s.badRecords, s.Files[0].Path)
 	case s.hasConstantLabel() && !s.Edition.Has(edition.IncrementalData):
 		return fmt.Errorf("column %q has the same value in all %d records, so there is nothing to learn", s.Label, s.records)
 	case s.Validation > 0 && s.validationRecords == 0:
@@ -434,7 +434,7 @@ func (s *splitter) check() error {
 
 func (s *splitter) hasConstantLabel() bool {
 	if s.Predict == "number" {
-		return s.trainRecords > 0 && s.columns[len(s.features)].squares == 0
+		return s.trainRecords > 0 && s.columns[len(s.features)].sumSquares == 0
 	}
 	return len(s.classNames) < 2
 }
@@ -470,17 +470,17 @@ func (s *splitter) schema() model.Schema {
 // the between-feature sum.
 func (s *splitter) poolMoments() {
 	features := s.columns[:len(s.features)]
-	n, mean, squares := float64(len(features)), 0.0, 0.0
+	n, mean, sumSquares := float64(len(features)), 0.0, 0.0
 	for _, m := range features {
 		mean += m.mean
 	}
 	mean /= n
 	for _, m := range features {
-		distance := m.mean - mean
-		squares += m.squares + float64(float64(s.trainRecords)*float64(distance*distance))
+		delta := m.mean - mean
+		sumSquares += m.sumSquares + float64(float64(s.trainRecords)*float64(delta*delta))
 	}
 	for i := range features {
-		features[i] = moments{mean: mean, squares: squares / n}
+		features[i] = moments{mean: mean, sumSquares: sumSquares / n}
 	}
 }
 

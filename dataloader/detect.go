@@ -29,8 +29,8 @@ var (
 
 // signatures identifies files that are often mistaken for text, with a description and a fix for each.
 var signatures = []struct {
-	begin, within string // magic bytes, and a substring that must follow them in the head
-	what          string
+	magic, marker string // magic bytes, and a substring that must follow them in the head
+	description   string
 }{
 	{"PK\x03\x04", "opendocument", "a spreadsheet; save the sheet as UTF-8 CSV"},
 	{"PK\x03\x04", "[Content_Types].xml", "an Excel file; rename it to end in .xlsx"},
@@ -55,8 +55,8 @@ var signatures = []struct {
 // checkText returns an error if the head of a text file has the signature of another format.
 func checkText(name string, head []byte) error {
 	for _, s := range signatures {
-		if rest, found := bytes.CutPrefix(head, []byte(s.begin)); found && bytes.Contains(rest, []byte(s.within)) {
-			return fmt.Errorf("%s is %s", name, s.what)
+		if rest, found := bytes.CutPrefix(head, []byte(s.magic)); found && bytes.Contains(rest, []byte(s.marker)) {
+			return fmt.Errorf("%s is %s", name, s.description)
 		}
 	}
 	return nil
@@ -72,26 +72,26 @@ func errAllEmpty(path string) error {
 
 // decompress returns the content of a file, decompressed if it is gzip or zstd, and its first bytes.
 func decompress(name string, content io.Reader) (*bufio.Reader, []byte, error) {
-	stored := bufio.NewReaderSize(content, headBytes) // Larger reads bypass the buffer.
-	head, err := stored.Peek(headBytes)
+	raw := bufio.NewReaderSize(content, headBytes) // Larger reads bypass the buffer.
+	head, err := raw.Peek(headBytes)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return nil, nil, err
 	case len(head) == 0:
 		return nil, nil, &tabular.EmptyFileError{Text: name + " is empty"}
 	case bytes.HasPrefix(head, gzipMagic):
-		content, err = gzip.NewReader(bufio.NewReaderSize(stored, 64<<10))
+		content, err = gzip.NewReader(bufio.NewReaderSize(raw, 64<<10))
 	case bytes.HasPrefix(head, zstdMagic):
-		content, err = zstd.NewReader(stored, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
+		content, err = zstd.NewReader(raw, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindowBytes))
 	default:
-		return stored, head, nil
+		return raw, head, nil
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
-	plain := bufio.NewReaderSize(content, headBytes)
-	head, _ = plain.Peek(headBytes) // The next read returns the error again.
-	return plain, head, nil
+	decompressed := bufio.NewReaderSize(content, headBytes)
+	head, _ = decompressed.Peek(headBytes) // The next read returns the error again.
+	return decompressed, head, nil
 }
 
 // errNoRecords returns the error for a dataset without any valid record. path is its first file.

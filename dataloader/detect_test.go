@@ -43,7 +43,7 @@ func TestContentOverridesExtension(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(content)
+	utf16Content, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(content)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +53,8 @@ func TestContentOverridesExtension(t *testing.T) {
 	}
 	want := load(t, d)
 	for name, content := range map[string][]byte{
-		"compressed.csv": gzipped(t, content), "plain.csv.gz": content, "zstd.csv": zstandard(t, content), "GZIP.CSV.GZ": gzipped(t, content), "A.TSV": content,
-		"parquet.csv": columns, "wide.csv": wide, "bare.csv": wide[2:], "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": gzipped(t, lines),
+		"compressed.csv": gzipped(t, content), "plain.csv.gz": content, "zstd.csv": zstdCompress(t, content), "GZIP.CSV.GZ": gzipped(t, content), "A.TSV": content,
+		"parquet.csv": columns, "wide.csv": utf16Content, "bare.csv": utf16Content[2:], "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": gzipped(t, lines),
 	} {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, content, 0o600); err != nil {
@@ -134,16 +134,16 @@ func TestGivenHeader(t *testing.T) {
 func TestSeparators(t *testing.T) {
 	d := Description{Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Categories: []string{"note"}, Holdout: 0.3, Seed: 1}
 	want := load(t, d)
-	with := func(separator string) string { return strings.ReplaceAll(tableCSV(100), ",", separator) }
+	withSeparator := func(separator string) string { return strings.ReplaceAll(tableCSV(100), ",", separator) }
 	for name, file := range map[string]File{
-		"semicolons":         writeFile(t, "a.csv", with(";")),
-		"tabs":               writeFile(t, "a.csv.gz", with("\t")),
-		"bars":               writeFile(t, "a.csv", with("|")),
-		"named as tabs":      writeFile(t, "a.tsv", with("\t")),
-		"named otherwise":    writeFile(t, "a.tsv", with(",")),
-		"quotes":             writeFile(t, "a.csv", strings.Replace(with(";"), "x;constant", `"x";"constant"`, 1)),
-		"mark before quotes": writeFile(t, "a.csv", "\ufeff"+strings.Replace(with(","), "x", `"x"`, 1)),
-		"ends of lines":      writeFile(t, "a.csv", strings.ReplaceAll(with(";"), "\n", "\r\n")+"\r\n\r\n"),
+		"semicolons":         writeFile(t, "a.csv", withSeparator(";")),
+		"tabs":               writeFile(t, "a.csv.gz", withSeparator("\t")),
+		"bars":               writeFile(t, "a.csv", withSeparator("|")),
+		"named as tabs":      writeFile(t, "a.tsv", withSeparator("\t")),
+		"named otherwise":    writeFile(t, "a.tsv", withSeparator(",")),
+		"quotes":             writeFile(t, "a.csv", strings.Replace(withSeparator(";"), "x;constant", `"x";"constant"`, 1)),
+		"mark before quotes": writeFile(t, "a.csv", "\ufeff"+strings.Replace(withSeparator(","), "x", `"x"`, 1)),
+		"ends of lines":      writeFile(t, "a.csv", strings.ReplaceAll(withSeparator(";"), "\n", "\r\n")+"\r\n\r\n"),
 	} {
 		d.Files = []File{file}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
@@ -154,17 +154,17 @@ func TestSeparators(t *testing.T) {
 
 // A table reads the same in UTF-8 and in Windows-1252, even if the first accented letter is late in the file.
 func TestWindows1252IsDecoded(t *testing.T) {
-	for _, before := range []int{0, 100_000} {
-		plain := "größe,stadt,heizung\n" + strings.Repeat("1,Oslo,gas\n2,Rom,öl\n", before/2) + "3,Zürich,öl\n4,Köln,gas\n5,Zürich,öl\n6,Köln,gas\n"
-		windows := strings.NewReplacer("ö", "\xf6", "ß", "\xdf", "ü", "\xfc").Replace(plain)
+	for _, leadingRecords := range []int{0, 100_000} {
+		utf8Text := "größe,stadt,heizung\n" + strings.Repeat("1,Oslo,gas\n2,Rom,öl\n", leadingRecords/2) + "3,Zürich,öl\n4,Köln,gas\n5,Zürich,öl\n6,Köln,gas\n"
+		cp1252Text := strings.NewReplacer("ö", "\xf6", "ß", "\xdf", "ü", "\xfc").Replace(utf8Text)
 		// Concatenated files may mix encodings.
-		mixed := strings.Replace(plain, "5,Zürich", "5,Z\xfcrich", 1)
+		mixed := strings.Replace(utf8Text, "5,Zürich", "5,Z\xfcrich", 1)
 		var want *Table
-		for content, line := range map[string]int{plain: 0, windows: 1, mixed: before + 4} {
-			foreign := 0
+		for content, line := range map[string]int{utf8Text: 0, cp1252Text: 1, mixed: leadingRecords + 4} {
+			reportedLine := 0
 			d := Description{
 				Edition: edition.Newest, Files: []File{{Path: "a.csv"}}, Label: "heizung", Categories: []string{"stadt"}, Holdout: 0.3, HoldOut: "last",
-				Foreign: func(file string, first int) { foreign = first },
+				Foreign: func(file string, line int) { reportedLine = line },
 			}
 			train, _, err := Describe(t.Context(), openBytes([]byte(content)), d)
 			if err != nil {
@@ -180,8 +180,8 @@ func TestWindows1252IsDecoded(t *testing.T) {
 			if !slices.Equal(table.keys, want.keys) || !slices.Equal(table.categories, want.categories) || !slices.Equal(train.Schema.Classes, []string{"gas", "öl"}) {
 				t.Errorf("the table that starts with %.40q differs; classes %q", content, train.Schema.Classes)
 			}
-			if foreign != line {
-				t.Errorf("%.20q: first non-UTF-8 line is %d, want %d", content, foreign, line)
+			if reportedLine != line {
+				t.Errorf("%.20q: first non-UTF-8 line is %d, want %d", content, reportedLine, line)
 			}
 		}
 	}

@@ -72,39 +72,39 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	if err := CheckFields(fields); err != nil {
 		return nil, err
 	}
-	e := &Encoder{fields: fields}
+	w := &Encoder{fields: fields}
 	format, err := FormatOf(name)
 	switch format {
 	case formatParquet:
-		e.writer = parquet.NewWriter(fields, markers)
+		w.writer = parquet.NewWriter(fields, markers)
 	case formatJSON:
-		e.writer = newJSONWriter(name, fields, markers)
+		w.writer = newJSONWriter(name, fields, markers)
 	default:
-		e.writer = newCSVWriter(name, fields)
+		w.writer = newCSVWriter(name, fields)
 	}
-	return e, err
+	return w, err
 }
 
 // Add appends a record. Its values are strings as a Source returns them; numbers may be in any notation.
-func (e *Encoder) Add(record []string) error {
-	if len(record) != len(e.fields) {
-		panic(fmt.Sprintf("dataloader: a record has %d fields, but there are %d columns", len(record), len(e.fields)))
+func (w *Encoder) Add(record []string) error {
+	if len(record) != len(w.fields) {
+		panic(fmt.Sprintf("dataloader: a record has %d fields, but there are %d columns", len(record), len(w.fields)))
 	}
-	e.Records++
-	return e.writer.Add(record)
+	w.Records++
+	return w.writer.Add(record)
 }
 
 // sectionBytes is the minimum size of every section but the last. It is a reasonable size for a Parquet row group.
 const sectionBytes = 16 << 20
 
 // IsFull reports whether the caller should call Section.
-func (e *Encoder) IsFull() bool { return e.writer.Size() >= sectionBytes }
+func (w *Encoder) IsFull() bool { return w.writer.Size() >= sectionBytes }
 
 // Section returns the encoding of the records added since the last call. It is valid until the next call.
-func (e *Encoder) Section() ([]byte, error) { return e.writer.Section() }
+func (compressor *Encoder) Section() ([]byte, error) { return compressor.writer.Section() }
 
 // End returns the bytes that follow the last section.
-func (e *Encoder) End() ([]byte, error) { return e.writer.End() }
+func (w *Encoder) End() ([]byte, error) { return w.writer.End() }
 
 // encoderState is the serialized form of State.
 type encoderState struct {
@@ -113,22 +113,22 @@ type encoderState struct {
 }
 
 // State returns the encoder's state after a section, to be restored in an encoder with the same name and fields.
-func (e *Encoder) State() ([]byte, error) {
-	body, err := e.writer.State()
+func (w *Encoder) State() ([]byte, error) {
+	body, err := w.writer.State()
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(encoderState{e.Records, body})
+	return json.Marshal(encoderState{w.Records, body})
 }
 
 // Restore makes a new encoder continue from the State of another.
-func (e *Encoder) Restore(state []byte) error {
+func (w *Encoder) Restore(state []byte) error {
 	var s encoderState
 	if err := json.Unmarshal(state, &s); err != nil {
 		return err
 	}
-	e.Records = s.Records
-	return e.writer.Restore(s.Body)
+	w.Records = s.Records
+	return w.writer.Restore(s.Body)
 }
 
 // textWriter implements the parts of formatWriter that the text formats share.
@@ -137,30 +137,30 @@ type textWriter struct {
 	text bytes.Buffer
 }
 
-func (e *textWriter) Size() int { return e.text.Len() }
+func (w *textWriter) Size() int { return w.text.Len() }
 
 // Section compresses each section separately. Concatenated gzip or zstd streams decompress to the concatenation of
 // their contents.
-func (e *textWriter) Section() ([]byte, error) {
+func (w *textWriter) Section() ([]byte, error) {
 	var section bytes.Buffer
-	w, err := Compressed(e.name, &section)
+	compressor, err := Compressed(w.name, &section)
 	if err != nil {
 		return nil, err
 	}
-	if _, err = w.Write(e.text.Bytes()); err != nil {
+	if _, err = compressor.Write(w.text.Bytes()); err != nil {
 		return nil, err
 	}
-	e.text.Reset()
-	err = w.Close()
+	w.text.Reset()
+	err = compressor.Close()
 	return section.Bytes(), err
 }
 
-func (e *textWriter) End() ([]byte, error) { return nil, nil }
+func (w *textWriter) End() ([]byte, error) { return nil, nil }
 
-func (e *textWriter) State() ([]byte, error) { return []byte{1}, nil }
+func (w *textWriter) State() ([]byte, error) { return []byte{1}, nil }
 
-func (e *textWriter) Restore([]byte) error {
-	e.text.Reset()
+func (w *textWriter) Restore([]byte) error {
+	w.text.Reset()
 	return nil
 }
 
@@ -171,36 +171,36 @@ type csvWriter struct {
 }
 
 func newCSVWriter(name string, fields []Field) *csvWriter {
-	e := &csvWriter{textWriter: textWriter{name: name}}
-	e.lines = stdcsv.NewWriter(&e.text)
+	w := &csvWriter{textWriter: textWriter{name: name}}
+	w.lines = stdcsv.NewWriter(&w.text)
 	if csv.IsTSV(name) {
-		e.lines.Comma = '\t'
+		w.lines.Comma = '\t'
 	}
 	header := make([]string, len(fields))
 	for i, f := range fields {
 		header[i] = f.Name
 	}
-	_ = e.Add(header) // Writing to memory cannot fail.
-	return e
+	_ = w.Add(header) // Writing to memory cannot fail.
+	return w
 }
 
-func (e *csvWriter) Add(record []string) error {
+func (w *csvWriter) Add(record []string) error {
 	if len(record) == 1 && record[0] == "" { // Readers skip empty lines.
-		e.lines.Flush()
-		e.text.WriteString("\"\"\n")
+		w.lines.Flush()
+		w.text.WriteString("\"\"\n")
 		return nil
 	}
-	return e.lines.Write(record)
+	return w.lines.Write(record)
 }
 
-func (e *csvWriter) Section() ([]byte, error) {
-	e.lines.Flush()
-	return e.textWriter.Section()
+func (compressor *csvWriter) Section() ([]byte, error) {
+	compressor.lines.Flush()
+	return compressor.textWriter.Section()
 }
 
-func (e *csvWriter) Restore(state []byte) error {
-	e.lines.Flush() // Discard the header, which the previous encoder wrote.
-	return e.textWriter.Restore(state)
+func (w *csvWriter) Restore(state []byte) error {
+	w.lines.Flush() // Discard the header, which the previous encoder wrote.
+	return w.textWriter.Restore(state)
 }
 
 // jsonWriter writes one object per line. Missing values are null.
@@ -212,32 +212,32 @@ type jsonWriter struct {
 }
 
 func newJSONWriter(name string, fields []Field, markers model.Markers) *jsonWriter {
-	e := &jsonWriter{textWriter: textWriter{name: name}, markers: markers}
+	w := &jsonWriter{textWriter: textWriter{name: name}, markers: markers}
 	for i, f := range fields {
-		before := byte(',')
+		delimiter := byte(',')
 		if i == 0 {
-			before = '{'
+			delimiter = '{'
 		}
-		e.names = append(e.names, append(appendJSON([]byte{before}, f.Name), ':'))
-		e.unquoted = append(e.unquoted, f.Quantity || f.Storage == StoreBoolean)
+		w.names = append(w.names, append(appendJSON([]byte{delimiter}, f.Name), ':'))
+		w.unquoted = append(w.unquoted, f.Quantity || f.Storage == StoreBoolean)
 	}
-	return e
+	return w
 }
 
-func (e *jsonWriter) Add(record []string) error {
-	line := e.text.AvailableBuffer()
+func (w *jsonWriter) Add(record []string) error {
+	line := w.text.AvailableBuffer()
 	for i, text := range record {
-		line = append(line, e.names[i]...)
+		line = append(line, w.names[i]...)
 		switch {
-		case text == "", e.unquoted[i] && e.markers.Missing(strings.TrimSpace(text), true):
+		case text == "", w.unquoted[i] && w.markers.Missing(strings.TrimSpace(text), true):
 			line = append(line, "null"...)
-		case e.unquoted[i] && (tabular.IsJSONNumber(text) || text == "true" || text == "false"):
+		case w.unquoted[i] && (tabular.IsJSONNumber(text) || text == "true" || text == "false"):
 			line = append(line, text...)
 		default:
 			line = appendJSON(line, text)
 		}
 	}
-	e.text.Write(append(line, "}\n"...))
+	w.text.Write(append(line, "}\n"...))
 	return nil
 }
 

@@ -53,13 +53,13 @@ func isLabelFile(path string) bool {
 // labelPath returns the path of the label file that belongs to an IDX image file.
 func labelPath(path string) (string, error) {
 	name := baseName(path)
-	at := strings.LastIndex(name, "images")
-	if at < 0 {
+	pos := strings.LastIndex(name, "images")
+	if pos < 0 {
 		return "", fmt.Errorf("data: no label file found for %s; name the files …images-idx3-ubyte and …labels-idx1-ubyte", path)
 	}
-	labels := name[:at] + "labels" + name[at+len("images"):]
-	dimensions := idxName.FindStringSubmatchIndex(labels)[2]
-	labels = labels[:dimensions] + "1" + labels[dimensions+1:]
+	labels := name[:pos] + "labels" + name[pos+len("images"):]
+	dimensionsPos := idxName.FindStringSubmatchIndex(labels)[2]
+	labels = labels[:dimensionsPos] + "1" + labels[dimensionsPos+1:]
 	dir := strings.LastIndex(path, name)
 	return path[:dir] + labels + path[dir+len(name):], nil
 }
@@ -84,15 +84,15 @@ func joinLabels(files []File) ([]File, error) {
 		if err != nil {
 			return nil, err
 		}
-		found, listed := labels[path]
-		if !listed {
+		found, isListed := labels[path]
+		if !isListed {
 			found = File{Path: path}
 		}
 		joined[i].Labels = &found
 		delete(labels, path)
 	}
 	for _, f := range files {
-		if _, alone := labels[f.Path]; alone {
+		if _, isUnpaired := labels[f.Path]; isUnpaired {
 			return nil, fmt.Errorf("data: %s contains only labels; specify the image file too", f.Path)
 		}
 	}

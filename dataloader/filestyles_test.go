@@ -65,22 +65,22 @@ type fileStyle struct {
 
 func randomStyle(random *rand.Rand) fileStyle {
 	pick := func(values ...string) string { return values[random.IntN(len(values))] }
-	w := fileStyle{
+	style := fileStyle{
 		separator: pick(",", ";", "\t"), lineEnd: pick("\n", "\r\n"), quoteAll: random.IntN(3) == 0, bareQuotes: random.IntN(2) == 0,
 		marker: pick("", "NA", "null", "?", "-", "N/A"), stringMarker: pick("", "NA", "<NA>", "NULL"), prefix: pick("", "\ufeff"), compressed: random.IntN(3) == 0, utf16: random.IntN(5) == 0,
 	}
 	if random.IntN(3) == 0 {
-		w.suffix = strings.Repeat(w.separator, 1+random.IntN(3))
+		style.suffix = strings.Repeat(style.separator, 1+random.IntN(3))
 	}
-	return w
+	return style
 }
 
-func (w fileStyle) csv(table []sampleRow) []byte {
+func (s fileStyle) csv(table []sampleRow) []byte {
 	var text strings.Builder
-	text.WriteString(w.prefix)
+	text.WriteString(s.prefix)
 	field := func(value string) string {
-		needsQuotes := strings.Contains(value, w.separator) || strings.Contains(value, "\n") || strings.HasPrefix(value, `"`)
-		if w.quoteAll || needsQuotes || !w.bareQuotes && strings.Contains(value, `"`) {
+		needsQuotes := strings.Contains(value, s.separator) || strings.Contains(value, "\n") || strings.HasPrefix(value, `"`)
+		if s.quoteAll || needsQuotes || !s.bareQuotes && strings.Contains(value, `"`) {
 			return `"` + strings.ReplaceAll(value, `"`, `""`) + `"`
 		}
 		return value
@@ -89,11 +89,11 @@ func (w fileStyle) csv(table []sampleRow) []byte {
 		for i := range values {
 			values[i] = field(values[i])
 		}
-		text.WriteString(strings.Join(values, w.separator) + w.suffix + w.lineEnd)
+		text.WriteString(strings.Join(values, s.separator) + s.suffix + s.lineEnd)
 	}
 	line("size", "code", "label", "item")
 	for _, r := range table {
-		size, code, label, item := w.marker, w.marker, w.stringMarker, w.stringMarker
+		size, code, label, item := s.marker, s.marker, s.stringMarker, s.stringMarker
 		if r.Size != nil {
 			size = strconv.FormatFloat(*r.Size, 'f', -1, 64)
 		}
@@ -111,15 +111,15 @@ func (w fileStyle) csv(table []sampleRow) []byte {
 	return []byte(text.String())
 }
 
-func (w fileStyle) jsonLines(table []sampleRow) []byte {
+func (s fileStyle) jsonLines(table []sampleRow) []byte {
 	var text bytes.Buffer
-	text.WriteString(w.prefix)
+	text.WriteString(s.prefix)
 	for _, r := range table {
 		record := map[string]any{"size": r.Size, "code": r.Code, "label": r.Label, "item": r.Item}
 		for _, column := range []string{"size", "code", "label", "item"} {
-			if value := reflect.ValueOf(record[column]); value.IsNil() && w.marker != "" && (column == "size" || column == "code") {
-				record[column] = w.marker
-			} else if value.IsNil() && w.stringMarker == "" {
+			if value := reflect.ValueOf(record[column]); value.IsNil() && s.marker != "" && (column == "size" || column == "code") {
+				record[column] = s.marker
+			} else if value.IsNil() && s.stringMarker == "" {
 				delete(record, column)
 			}
 		}
@@ -143,7 +143,7 @@ func TestFileStylesYieldIdenticalTables(t *testing.T) {
 			Edition: edition.Newest, Label: "label", Categories: []string{"item", "code"}, Missing: map[string]string{"size": "mean"}, MissingIndicator: true,
 			Holdout: 0.3, Seed: seed, BadRecords: len(table),
 		}
-		read := func(name string, content []byte) loaded {
+		read := func(name string, content []byte) loadedData {
 			path := filepath.Join(dir, fmt.Sprintf("%d-%s", seed, name))
 			if err := os.WriteFile(path, content, 0o600); err != nil {
 				t.Fatal(err)
@@ -163,7 +163,7 @@ func TestFileStylesYieldIdenticalTables(t *testing.T) {
 		if err := parquet.Write(&columns, table); err != nil {
 			t.Fatal(err)
 		}
-		for name, got := range map[string]loaded{
+		for name, got := range map[string]loadedData{
 			"a.parquet": read("a.parquet", columns.Bytes()), "a.jsonl": read("a.jsonl", randomStyle(random).jsonLines(table)),
 		} {
 			if !reflect.DeepEqual(got, want) {

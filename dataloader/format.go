@@ -16,9 +16,9 @@ import (
 
 // formats lists the supported file formats, in the order in which Endings names them. To add one, see CONTRIBUTING.md.
 var formats = []fileFormat{
-	{formatCSV, []string{".csv", ".tsv", ".txt"}, textual | hasHeader, (*input).openCSV},
-	{formatJSON, []string{".json", ".jsonl", ".ndjson"}, textual | headerless, (*input).openJSON},
-	{formatLibSVM, []string{".libsvm", ".svm"}, textual | headerless, openStream(libsvm.NewReader)},
+	{formatCSV, []string{".csv", ".tsv", ".txt"}, isTextual | hasHeader, (*input).openCSV},
+	{formatJSON, []string{".json", ".jsonl", ".ndjson"}, isTextual | headerless, (*input).openJSON},
+	{formatLibSVM, []string{".libsvm", ".svm"}, isTextual | headerless, openStream(libsvm.NewReader)},
 	{"tfrecord", []string{".tfrecord", ".tfrecords"}, headerless, openStream(tfrecord.NewReader)},
 	{"npy", []string{".npy"}, 0, openStream(npy.NewReader)},
 	{"npz", []string{".npz"}, randomAccess, (*input).openNPZ},
@@ -54,7 +54,7 @@ type fileFormat struct {
 type formatTraits uint8
 
 const (
-	textual      formatTraits = 1 << iota // Files are text, so the magic bytes of another format are an error.
+	isTextual    formatTraits = 1 << iota // Files are text, so the magic bytes of another format are an error.
 	randomAccess                          // Files are read with ReadAt, and cannot have the suffix .gz or .zst.
 	hasHeader                             // Each file has its own header. The reader must append Layout.Constants.
 	headerless                            // Records name their columns, so finding all columns takes a full pass.
@@ -65,7 +65,7 @@ func formatNamed(name string) fileFormat {
 	return formats[max(slices.IndexFunc(formats, func(f fileFormat) bool { return f.name == name }), 0)]
 }
 
-func (f fileFormat) is(trait formatTraits) bool { return f.traits&trait != 0 }
+func (f fileFormat) has(trait formatTraits) bool { return f.traits&trait != 0 }
 
 // fallbackExtensions are also common for files that are not tables, or are not meant to be read.
 var fallbackExtensions = []string{".txt", ".json", ".xlsx", ".zip"}
@@ -80,10 +80,10 @@ func FormatOf(path string) (string, error) {
 		return formatIDX, nil
 	}
 	name := strings.ToLower(baseName(path))
-	bare, _ := tabular.CutCompression(name)
-	extension := filepath.Ext(shardSuffix.ReplaceAllString(bare, ""))
+	base, _ := tabular.CutCompression(name)
+	extension := filepath.Ext(shardSuffix.ReplaceAllString(base, ""))
 	for _, f := range formats {
-		if slices.Contains(f.extensions, extension) && (bare == name || !f.is(randomAccess)) {
+		if slices.Contains(f.extensions, extension) && (base == name || !f.has(randomAccess)) {
 			return f.name, nil
 		}
 	}
@@ -119,7 +119,7 @@ func hasExtension(name string, extensions ...string) bool {
 func Endings() string {
 	var compressed, plain []string
 	for _, f := range formats {
-		if f.is(randomAccess) {
+		if f.has(randomAccess) {
 			plain = append(plain, f.extensions...)
 		} else {
 			compressed = append(compressed, f.extensions...)

@@ -20,19 +20,19 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// loaded is everything that a training job gets from its files: the schema, and the training and test sets.
-type loaded struct {
+// loadedData is everything that a training job gets from its files: the schema, and the training and test sets.
+type loadedData struct {
 	schema model.Schema
 	sets   [2]*Table
 }
 
-func load(t *testing.T, d Description) loaded {
+func load(t *testing.T, d Description) loadedData {
 	t.Helper()
 	train, test, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := loaded{schema: train.Schema}
+	l := loadedData{schema: train.Schema}
 	for i, set := range []Dataset{train, test} {
 		if l.sets[i], err = Open(t.Context(), openFile, set); err != nil {
 			t.Fatal(err)
@@ -48,7 +48,7 @@ func firstStrings(t *testing.T, path string, records int) (columns []string, row
 	if err != nil {
 		t.Fatal(err)
 	}
-	in, err := openInput(t.Context(), openFile, files[0], newest)
+	in, err := openInput(t.Context(), openFile, files[0], newestRules)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestFormatsYieldIdenticalTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	compressed := filepath.Join(t.TempDir(), "types.csv.zst")
-	if err := os.WriteFile(compressed, zstandard(t, content), 0o600); err != nil {
+	if err := os.WriteFile(compressed, zstdCompress(t, content), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	inOrder, byName := File{Path: "testdata/types.csv"}, writeFile(t, "types.csv", sortedColumns(t, content))
@@ -84,13 +84,13 @@ func TestFormatsYieldIdenticalTables(t *testing.T) {
 		"integers as classes": {Label: "int8", Predict: "class", Categories: []string{"bin(float, 0.1)", "uint32"}, Ignore: []string{"city", "when", "day", "label", "bool"}},
 	} {
 		d.Holdout, d.Seed = 0.3, 5
-		for path, same := range map[string]File{
+		for path, equivalent := range map[string]File{
 			compressed: inOrder, "testdata/types.jsonl": inOrder, "testdata/types.npz": inOrder, "testdata/types.npy.gz": inOrder,
 			"testdata/types.tfrecord.gz": byName, // The features of an example are unordered.
 		} {
 			t.Run(name+"/"+filepath.Base(path), func(t *testing.T) {
 				d := d
-				d.Files = []File{same}
+				d.Files = []File{equivalent}
 				want := load(t, d)
 				d.Files = []File{{Path: path}}
 				if got := load(t, d); !reflect.DeepEqual(got, want) {
@@ -101,7 +101,7 @@ func TestFormatsYieldIdenticalTables(t *testing.T) {
 	}
 }
 
-func zstandard(t testing.TB, content []byte) []byte {
+func zstdCompress(t testing.TB, content []byte) []byte {
 	t.Helper()
 	w, err := zstd.NewWriter(nil)
 	if err != nil {
@@ -136,7 +136,7 @@ func TestListsAreCategories(t *testing.T) {
 	examples := frame(example(feature("x", 2, floats(1)), feature("genres", 1, slices.Concat(message(1, []byte("comedy")), message(1, []byte("drama")))))) +
 		frame(example(feature("x", 2, floats(2)), feature("genres", 1, message(1, []byte("drama"))))) +
 		frame(example(feature("x", 2, floats(3))))
-	var want loaded
+	var want loadedData
 	for i, c := range []invalidFile{
 		{name: "a.csv", content: "x,genres\n1,comedy|drama\n2,drama\n3,\n"},
 		{name: "a.jsonl", content: `{"x": 1, "genres": ["comedy", "drama"]}` + "\n" + `{"x": 2, "genres": ["drama"]}` + "\n" + `{"x": 3, "genres": []}`},
@@ -194,14 +194,14 @@ func checkRejected(t *testing.T, files []invalidFile) {
 // but must not panic or return a non-finite value. It returns the number of records.
 func checkRows(t *testing.T, open func() (*tabular.RowReader, error)) (records int) {
 	t.Helper()
-	named := func(err error) {
+	checkError := func(err error) {
 		if !errors.Is(err, io.EOF) && !strings.HasPrefix(err.Error(), "fuzz") {
 			t.Errorf("the error does not name the file: %v", err)
 		}
 	}
 	r, err := open()
 	if err != nil {
-		named(err)
+		checkError(err)
 		return 0
 	}
 	var values []string
@@ -213,7 +213,7 @@ func checkRows(t *testing.T, open func() (*tabular.RowReader, error)) (records i
 			}
 		}
 	}
-	named(err)
+	checkError(err)
 	columns := r.Header
 	if len(columns) < 2 {
 		return records
@@ -228,7 +228,7 @@ func checkRows(t *testing.T, open func() (*tabular.RowReader, error)) (records i
 	for {
 		label, err := r.ReadRecord(features)
 		if err != nil {
-			named(err)
+			checkError(err)
 			return records
 		}
 		if label == "" || !kernel.Finite(features) {
@@ -237,5 +237,5 @@ func checkRows(t *testing.T, open func() (*tabular.RowReader, error)) (records i
 	}
 }
 
-// newest holds the rules of new runs.
-var newest = tabular.Rules{Edition: edition.Newest}
+// newestRules holds the rules of new runs.
+var newestRules = tabular.Rules{Edition: edition.Newest}

@@ -29,22 +29,22 @@ type groupOrder struct {
 func (t *Table) GroupBy(category int) *Groups {
 	valueOf := func(record int) uint32 {
 		i := record*t.numCategories + category
-		if t.bags != nil {
-			i = int(t.bags[i])
+		if t.bagOffsets != nil {
+			i = int(t.bagOffsets[i])
 		}
 		return t.categories[i]
 	}
 	// Groups are numbered in the order of their first records.
 	const unseen = ^uint32(0)
-	numbers := slices.Repeat([]uint32{unseen}, len(t.keys))
+	groupIDs := slices.Repeat([]uint32{unseen}, len(t.keys))
 	var sizes []uint32
 	for r := range t.records {
-		number := &numbers[valueOf(r)]
-		if *number == unseen {
-			*number = uint32(len(sizes))
+		groupID := &groupIDs[valueOf(r)]
+		if *groupID == unseen {
+			*groupID = uint32(len(sizes))
 			sizes = append(sizes, 0)
 		}
-		sizes[*number]++
+		sizes[*groupID]++
 	}
 	g := &Groups{records: make([]uint32, t.records), starts: make([]uint32, len(sizes)+1)}
 	for i, size := range sizes {
@@ -52,9 +52,9 @@ func (t *Table) GroupBy(category int) *Groups {
 	}
 	next := slices.Clone(g.starts)
 	for r := range t.records {
-		number := numbers[valueOf(r)]
-		g.records[next[number]] = uint32(r)
-		next[number]++
+		groupID := groupIDs[valueOf(r)]
+		g.records[next[groupID]] = uint32(r)
+		next[groupID]++
 	}
 	return g
 }

@@ -17,7 +17,7 @@ func TestGroupsStayTogether(t *testing.T) {
 		}
 		if seed%2 == 1 { // the same records, in the layout for list categories
 			for i := range 2*n + 1 {
-				table.bags = append(table.bags, uint32(i))
+				table.bagOffsets = append(table.bagOffsets, uint32(i))
 			}
 		}
 		groups := table.GroupBy(1)
@@ -26,21 +26,21 @@ func TestGroupsStayTogether(t *testing.T) {
 		for step := range plan.Steps() {
 			for replica := range plan.Replicas {
 				records := groups.Draw(plan, nil, step, replica)
-				if again := table.GroupBy(1).Draw(plan, nil, step, replica); !slices.Equal(records, again) {
-					t.Fatalf("seed %d: step %d has records %v, but %v when computed independently", seed, step, records, again)
+				if redrawn := table.GroupBy(1).Draw(plan, nil, step, replica); !slices.Equal(records, redrawn) {
+					t.Fatalf("seed %d: step %d has records %v, but %v when computed independently", seed, step, records, redrawn)
 				}
 				epochs[plan.Epoch(step)] = append(epochs[plan.Epoch(step)], records...)
 			}
 		}
 		for epoch, records := range epochs {
-			left := make(map[uint32]bool) // groups that the epoch has finished
+			finished := make(map[uint32]bool) // groups that the epoch has finished
 			last := table.categories[2*records[0]+1]
 			for _, r := range records {
 				group := table.categories[2*r+1]
 				if group != last {
-					left[last], last = true, group
+					finished[last], last = true, group
 				}
-				if left[group] {
+				if finished[group] {
 					t.Fatalf("seed %d: epoch %d returns to group %d: %v", seed, epoch, group, records)
 				}
 			}

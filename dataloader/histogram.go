@@ -61,13 +61,13 @@ func (s *evenSample) histogram(integers bool) *Histogram {
 	last := len(sorted) - 1
 	low, high := sorted[0], sorted[last]
 	// Exclude a tail that extends farther than the inner range is wide.
-	cut := int(math.Ceil(tailFraction * float64(last)))
-	if inner := sorted[last-cut] - sorted[cut]; inner > 0 {
-		if low < sorted[cut]-inner {
-			low = sorted[cut]
+	numTrimmed := int(math.Ceil(tailFraction * float64(last)))
+	if innerRange := sorted[last-numTrimmed] - sorted[numTrimmed]; innerRange > 0 {
+		if low < sorted[numTrimmed]-innerRange {
+			low = sorted[numTrimmed]
 		}
-		if high > sorted[last-cut]+inner {
-			high = sorted[last-cut]
+		if high > sorted[last-numTrimmed]+innerRange {
+			high = sorted[last-numTrimmed]
 		}
 	}
 	h := &Histogram{From: low, To: high}

@@ -15,10 +15,10 @@ func sampleOf(n int, value func(i int) float64) *evenSample {
 
 func TestHistogram(t *testing.T) {
 	for name, c := range map[string]struct {
-		spread   *evenSample
-		whole    bool
+		sample   *evenSample
+		integers bool
 		from, to float64
-		bars     int
+		bins     int
 	}{
 		"one bin per integer in a small range": {sampleOf(100_000, func(i int) float64 { return float64(i % 5) }), true, -0.5, 4.5, 5},
 		"equal number of integers per bin":     {sampleOf(900, func(i int) float64 { return float64(20 + i%40) }), true, 19.5, 59.5, 20},
@@ -31,8 +31,8 @@ func TestHistogram(t *testing.T) {
 			return float64(i % 100)
 		}), false, 0, 99, maxBins},
 	} {
-		h := c.spread.histogram(c.whole)
-		if h.From != c.from || h.To != c.to || len(h.Shares) != c.bars {
+		h := c.sample.histogram(c.integers)
+		if h.From != c.from || h.To != c.to || len(h.Shares) != c.bins {
 			t.Errorf("%s: %+v", name, h)
 		}
 		sum := 0.0

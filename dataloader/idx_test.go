@@ -25,8 +25,8 @@ func idxFile(values []byte, dimensions ...uint32) string {
 func writeIDX(t testing.TB, part, images, labels string) string {
 	t.Helper()
 	path := writeFile(t, part+"-images-idx3-ubyte.gz", images).Path
-	moved := filepath.Join(filepath.Dir(path), part+"-labels-idx1-ubyte.gz")
-	if err := os.Rename(writeFile(t, "labels.gz", labels).Path, moved); err != nil {
+	labelsPath := filepath.Join(filepath.Dir(path), part+"-labels-idx1-ubyte.gz")
+	if err := os.Rename(writeFile(t, "labels.gz", labels).Path, labelsPath); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -34,7 +34,7 @@ func writeIDX(t testing.TB, part, images, labels string) string {
 
 func TestIDXImagesArePairedWithLabels(t *testing.T) {
 	images := writeIDX(t, "train", idxFile([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 250, 255}, 3, 2, 2), idxFile([]byte{7, 10, 7}, 3))
-	held := writeIDX(t, "t10k", idxFile([]byte{9, 9, 9, 9}, 1, 2, 2), idxFile([]byte{10}, 1))
+	testFile := writeIDX(t, "t10k", idxFile([]byte{9, 9, 9, 9}, 1, 2, 2), idxFile([]byte{10}, 1))
 	labels, err := labelPath(images)
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestIDXImagesArePairedWithLabels(t *testing.T) {
 	// The label file is found whether or not it is listed.
 	for _, files := range [][]File{{{Path: images}}, {{Path: labels}, {Path: images}}} {
 		train, test, err := Describe(t.Context(), openFile, Description{
-			Files: files, Test: []File{{Path: held}}, Label: "label", Ignore: []string{"pixel1"}, Normalize: "none",
+			Files: files, Test: []File{{Path: testFile}}, Label: "label", Ignore: []string{"pixel1"}, Normalize: "none",
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -73,7 +73,7 @@ func TestIDXImagesArePairedWithLabels(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	columns, rows := firstStrings(t, held, 5)
+	columns, rows := firstStrings(t, testFile, 5)
 	if !slices.Equal(columns, []string{"pixel0", "pixel1", "pixel2", "pixel3", "label"}) ||
 		len(rows) != 1 || !slices.Equal(rows[0], []string{"9", "9", "9", "9", "10"}) {
 		t.Errorf("%v %v", columns, rows)

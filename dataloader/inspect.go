@@ -39,7 +39,7 @@ type Profile struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	Columns       []Column `json:"columns"`
 
-	first string // name of the first file with a header
+	firstFile string // name of the first file with a header
 }
 
 // Column summarizes the values of a column.
@@ -199,12 +199,12 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 			return nil, err
 		}
 	}
-	if len(p.Empty) == len(files) && !formatNamed(p.Format).is(headerless) {
+	if len(p.Empty) == len(files) && !formatNamed(p.Format).has(headerless) {
 		return nil, errAllEmpty(files[0].Path)
 	}
 	for i := range p.columns {
 		column := p.columns[i].describe(p.Records)
-		column.Without, column.Foreign = p.columns[i].without, p.columns[i].foreign
+		column.Without, column.Foreign = p.columns[i].missingFrom, p.columns[i].foreign
 		column.Appended = slices.ContainsFunc(files[0].options().Constants, func(c Constant) bool { return c.Name == column.Name })
 		p.Columns = append(p.Columns, column)
 	}
@@ -270,16 +270,16 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 // compareHeader records which columns a file lacks, and which of its columns the first file lacks. known is the number
 // of columns before this file was read.
 func (p *profiler) compareHeader(file string, found int, indexes []int) {
-	if p.first == "" {
-		p.first = file
+	if p.firstFile == "" {
+		p.firstFile = file
 		return
 	}
 	for i := range p.columns {
 		switch c := &p.columns[i]; {
 		case i >= found:
-			c.without, c.foreign = p.first, true
-		case c.without == "" && !slices.Contains(indexes, i):
-			c.without = file
+			c.missingFrom, c.foreign = p.firstFile, true
+		case c.missingFrom == "" && !slices.Contains(indexes, i):
+			c.missingFrom = file
 		}
 	}
 }
@@ -379,7 +379,7 @@ type valueCounter struct {
 	limit      int
 	counts     map[uint64]*ValueCount // by hash
 	sample     map[uint64]struct{}    // sampled hashes; nil while counts is exact
-	zeros      uint                   // trailing zero bits of every hash in sample
+	zeroBits   uint                   // trailing zero bits of every hash in sample
 	decrements int                    // how often all counts were decremented
 }
 
@@ -422,23 +422,23 @@ func (c *valueCounter) addMany(text string, records int) {
 
 // sampleHash adds a hash to the sample if it qualifies, and halves the sample if it is too large.
 func (c *valueCounter) sampleHash(hash uint64) {
-	if hash&(1<<c.zeros-1) != 0 {
+	if hash&(1<<c.zeroBits-1) != 0 {
 		return
 	}
 	c.sample[hash] = struct{}{}
 	for len(c.sample) > 4*c.limit {
-		c.zeros++
+		c.zeroBits++
 		for found := range c.sample {
-			if found&(1<<c.zeros-1) != 0 {
+			if found&(1<<c.zeroBits-1) != 0 {
 				delete(c.sample, found)
 			}
 		}
 	}
 }
 
-// summary returns the number of distinct values, whether that is an estimate, and at most listed of the most frequent
+// summary returns the number of distinct values, whether that is an estimate, and at most limit of the most frequent
 // values.
-func (c *valueCounter) summary(listed int) (distinct int, estimated bool, frequent []ValueCount) {
+func (c *valueCounter) summary(limit int) (distinct int, estimated bool, frequent []ValueCount) {
 	for _, value := range c.counts {
 		if value.Records > c.decrements { // A lower count may only mean that the value arrived late.
 			frequent = append(frequent, *value)
@@ -450,11 +450,11 @@ func (c *valueCounter) summary(listed int) (distinct int, estimated bool, freque
 		}
 		return strings.Compare(a.Value, b.Value)
 	})
-	frequent = frequent[:min(len(frequent), listed)]
+	frequent = frequent[:min(len(frequent), limit)]
 	if c.sample == nil {
 		return len(c.counts), false, frequent
 	}
-	return len(c.sample) << c.zeros, true, frequent
+	return len(c.sample) << c.zeroBits, true, frequent
 }
 
 // Names returns the column names, or nil if the first line of the files appears to be a record.
@@ -483,10 +483,10 @@ func (p *profiler) sample(indexes []int, values []string) {
 	if p.Records%p.stride != 0 {
 		return
 	}
-	at := p.Records / p.stride
+	slot := p.Records / p.stride
 	for i, text := range values {
 		c := &p.columns[indexes[i]]
-		for len(c.sample) < at { // Earlier records lacked this column.
+		for len(c.sample) < slot { // Earlier records lacked this column.
 			c.sample, c.sampleNumbers = append(c.sample, 0), append(c.sampleNumbers, math.NaN())
 		}
 		hash, number := uint64(0), math.NaN()
@@ -498,7 +498,7 @@ func (p *profiler) sample(indexes []int, values []string) {
 		}
 		c.sample, c.sampleNumbers = append(c.sample, hash), append(c.sampleNumbers, number)
 	}
-	if at+1 < max(min(maxSampled, maxSampledValues/len(p.columns)), 2) {
+	if slot+1 < max(min(maxSampled, maxSampledValues/len(p.columns)), 2) {
 		return
 	}
 	for i := range p.columns {

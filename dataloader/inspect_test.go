@@ -184,7 +184,7 @@ func TestInspectNoRecords(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if hasHeader := !formatNamed(p.Format).is(headerless); p.Records != 0 || hasHeader != (len(p.Columns) == 2) {
+		if hasHeader := !formatNamed(p.Format).has(headerless); p.Records != 0 || hasHeader != (len(p.Columns) == 2) {
 			t.Errorf("%s: %+v", name, p)
 		}
 	}
@@ -229,7 +229,7 @@ func BenchmarkInspect(b *testing.B) {
 
 // 1/5/2023 alone is ambiguous, but other values in its column may determine the order.
 func TestInspectTimes(t *testing.T) {
-	forms := []struct {
+	formats := []struct {
 		column, layout string
 		want           Column
 	}{
@@ -248,22 +248,22 @@ func TestInspectTimes(t *testing.T) {
 		{"version", "", Column{Type: TypeText}},
 	}
 	var header, text []string
-	for _, f := range forms {
+	for _, f := range formats {
 		header = append(header, f.column)
 	}
 	for i := range 200 {
-		at := time.Date(2026, 1, 1, 5+i, 30, 0, 0, time.UTC).AddDate(0, 0, i)
+		ts := time.Date(2026, 1, 1, 5+i, 30, 0, 0, time.UTC).AddDate(0, 0, i)
 		var fields []string
-		for _, f := range forms {
+		for _, f := range formats {
 			switch f.column {
 			case "seconds":
-				fields = append(fields, fmt.Sprint(at.Unix()))
+				fields = append(fields, fmt.Sprint(ts.Unix()))
 			case "early":
 				fields = append(fields, time.Date(2026, time.Month(1+i%12), 1+i%5, 0, 0, 0, 0, time.UTC).Format(f.layout))
 			case "version":
 				fields = append(fields, fmt.Sprintf("%d.%d.%d", i%3, i%20, i))
 			default:
-				fields = append(fields, at.Format(f.layout))
+				fields = append(fields, ts.Format(f.layout))
 			}
 		}
 		text = append(text, strings.Join(fields, ";"))
@@ -273,7 +273,7 @@ func TestInspectTimes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, f := range forms {
+	for i, f := range formats {
 		c := p.Columns[i]
 		if c.Type != f.want.Type || c.Sorted != f.want.Sorted || c.Stamps != f.want.Stamps || !slices.Equal(c.Orders, f.want.Orders) || c.Odd > 0 {
 			t.Errorf("%s: %+v", f.column, c)
@@ -337,13 +337,13 @@ func TestSampleIsSpreadOverAllRecords(t *testing.T) {
 	if len(x) < maxSampled/2-1 || len(x) > maxSampled || len(double) != len(x) || len(gap) != len(x) {
 		t.Fatalf("%d, %d and %d values", len(x), len(double), len(gap))
 	}
-	late := 0
+	numLate := 0
 	for _, hash := range gap {
 		if hash != 0 {
-			late++
+			numLate++
 		}
 	}
-	if share := float64(late) / float64(len(gap)); share < 0.49 || share > 0.51 {
-		t.Errorf("fraction with a value is %v, want 0.5", share)
+	if fraction := float64(numLate) / float64(len(gap)); fraction < 0.49 || fraction > 0.51 {
+		t.Errorf("fraction with a value is %v, want 0.5", fraction)
 	}
 }

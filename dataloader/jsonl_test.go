@@ -62,20 +62,20 @@ func TestJSONNaNIsMissing(t *testing.T) {
 }
 
 func TestInvalidJSONLinesAreRejected(t *testing.T) {
-	good := `{"x": 1, "y": "a"}` + "\n"
+	valid := `{"x": 1, "y": "a"}` + "\n"
 	checkRejected(t, []invalidFile{
-		{"a.jsonl", good + `{"x": [1], "y": "b"}`, "a.jsonl:2: column x: expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'"},
-		{"a.jsonl", good + `{"x": {"a": [1]}, "y": "b"}`, "a.jsonl:2: column x: the value is a struct, not a scalar; add the column to 'ignore'"},
-		{"a.jsonl", good + `{"x": [1 2], "y": "b"}`, "a.jsonl:2:10: expected a comma or ] after a list element"},
-		{"a.jsonl", good + `{"y": "b"}`, "a.jsonl:2: column x: the value is missing"},
-		{"a.jsonl", good + `{"x": 1 "y": "b"}`, `a.jsonl:2:9: expected a comma or } after the value of field "x"`},
-		{"a.jsonl", good + `{"x": 1, "x": 2}`, "a.jsonl:2: duplicate column x"},
-		{"a.jsonl", good + `{"x": 01}`, `a.jsonl:2:7: "01" is not a JSON value`},
-		{"a.jsonl", good + `{"x": "1`, `a.jsonl:2:7: unterminated string`},
-		{"a.jsonl", good + `{"x": "a", "y": "b"}`, `a.jsonl:2: column x: "a" is not a number`},
+		{"a.jsonl", valid + `{"x": [1], "y": "b"}`, "a.jsonl:2: column x: expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'"},
+		{"a.jsonl", valid + `{"x": {"a": [1]}, "y": "b"}`, "a.jsonl:2: column x: the value is a struct, not a scalar; add the column to 'ignore'"},
+		{"a.jsonl", valid + `{"x": [1 2], "y": "b"}`, "a.jsonl:2:10: expected a comma or ] after a list element"},
+		{"a.jsonl", valid + `{"y": "b"}`, "a.jsonl:2: column x: the value is missing"},
+		{"a.jsonl", valid + `{"x": 1 "y": "b"}`, `a.jsonl:2:9: expected a comma or } after the value of field "x"`},
+		{"a.jsonl", valid + `{"x": 1, "x": 2}`, "a.jsonl:2: duplicate column x"},
+		{"a.jsonl", valid + `{"x": 01}`, `a.jsonl:2:7: "01" is not a JSON value`},
+		{"a.jsonl", valid + `{"x": "1`, `a.jsonl:2:7: unterminated string`},
+		{"a.jsonl", valid + `{"x": "a", "y": "b"}`, `a.jsonl:2: column x: "a" is not a number`},
 		{"a.jsonl", `[{"x": 1}]`, `a.jsonl:1:1: "[{\"x\": 1}]" is not an object; JSON Lines needs one object per line, such as {"a": 1}`},
-		{"a.jsonl", good + strings.Repeat(" ", 2*tabular.MaxRecordBytes) + good, "a.jsonl, after line 1: the line is longer than 1 MiB"},
-		{"a.jsonl", good + `{"late": 1}`, "a.jsonl:1: column late: the value is missing"},
+		{"a.jsonl", valid + strings.Repeat(" ", 2*tabular.MaxRecordBytes) + valid, "a.jsonl, after line 1: the line is longer than 1 MiB"},
+		{"a.jsonl", valid + `{"late": 1}`, "a.jsonl:1: column late: the value is missing"},
 		{"a.jsonl", `{"x": 1, "Y": "a"}`, `a.jsonl has no column "y" (did you mean "Y"?`},
 		{"a.jsonl", "", "a.jsonl: no records"},
 	})

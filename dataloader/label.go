@@ -18,9 +18,9 @@ const MinDistinctNumbers = 20
 
 // HoldsNumbers reports whether a label looks like a regression target, given its number of distinct values and whether
 // all are integers. A label looks like a class if it has few distinct values, or integers that mostly repeat.
-func HoldsNumbers(distinct, records int, whole bool) bool {
+func HoldsNumbers(distinct, records int, allIntegers bool) bool {
 	const manyRecords = 1000 // Beyond this, more records do not imply more classes.
-	return distinct >= MinDistinctNumbers && (!whole || distinct >= min(records, manyRecords)/3)
+	return distinct >= MinDistinctNumbers && (!allIntegers || distinct >= min(records, manyRecords)/3)
 }
 
 // validateClasses validates Classes.
@@ -47,12 +47,12 @@ func (d Description) validateClasses() error {
 // classify returns the index of a label in Classes if that is set. Otherwise it numbers each spelling in order of
 // appearance: spellings can only be merged into classes after all records have been read and the invalid ones skipped.
 func (s *splitter) classify(class string) (int32, error) {
-	if number, found := s.classes.find(class); found {
-		return number, nil
+	if index, found := s.classes.find(class); found {
+		return index, nil
 	}
 	if s.Classes != nil {
-		const listed = 8
-		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), listed)], ", "))}
+		const maxListed = 8
+		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", "))}
 	}
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &tabular.ClassError{Err: errManyClasses}
@@ -75,7 +75,7 @@ func (s *splitter) maxSpellings() int {
 
 func (s *splitter) addClass(class string) int32 {
 	number := int32(len(s.seen))
-	s.classes.byText[strings.Clone(class)], s.seen, s.perClass = number, append(s.seen, false), append(s.perClass, 0)
+	s.classes.byName[strings.Clone(class)], s.seen, s.perClass = number, append(s.seen, false), append(s.perClass, 0)
 	return number
 }
 
@@ -90,7 +90,7 @@ func (s *splitter) collectClasses() []string {
 		}
 		return values
 	}
-	for text, number := range s.classes.byText {
+	for text, number := range s.classes.byName {
 		if s.seen[number] {
 			values = append(values, text)
 		}
@@ -108,7 +108,7 @@ func (s *splitter) classRecords() []int {
 		return s.perClass
 	}
 	records, classes := make([]int, len(s.classNames)), newClassIndex(s.Edition, s.classNames)
-	for text, number := range s.classes.byText {
+	for text, number := range s.classes.byName {
 		if class, found := classes.find(text); found {
 			records[class] += s.perClass[number]
 		}
@@ -125,12 +125,12 @@ func (s *splitter) checkClasses() error {
 		return nil
 	}
 	if merged, variants := mergeCase(s.classNames, s.classRecords()); len(variants) > 0 && s.classes.mergesSpellings() {
-		const listed = 20
+		const maxListed = 20
 		var list []string
-		for _, class := range merged[:min(len(merged), listed)] {
+		for _, class := range merged[:min(len(merged), maxListed)] {
 			list = append(list, class.Value)
 		}
-		if len(merged) > listed {
+		if len(merged) > maxListed {
 			list = append(list, "…")
 		}
 		return fmt.Errorf("column %q has classes that differ only in case: %s; to merge them, set 'classes: [%s]'; to keep them separate, set 'predict: class'",

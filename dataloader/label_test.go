@@ -28,7 +28,7 @@ func labelCSV(records int, label func(i int) string) string {
 func TestNumericLookingLabelRequiresPredict(t *testing.T) {
 	for name, c := range map[string]struct {
 		label   func(i int) string
-		refused string
+		wantErr string
 	}{
 		"prices":       {func(i int) string { return fmt.Sprint(float64(i) + 0.5) }, `column "y" has 900 distinct numbers; set 'predict: number'`},
 		"whole prices": {func(i int) string { return fmt.Sprint(i * i) }, "'threshold' for binary classification"},
@@ -40,8 +40,8 @@ func TestNumericLookingLabelRequiresPredict(t *testing.T) {
 		content := []byte(labelCSV(900, c.label))
 		d := Description{Files: []File{{Path: "a.csv"}}, Label: "y", Holdout: 0.5}
 		_, _, err := Describe(t.Context(), openBytes(content), d)
-		if (err != nil) != (c.refused != "") || err != nil && !strings.Contains(err.Error(), c.refused) {
-			t.Errorf("%s: error %v, want %q", name, err, c.refused)
+		if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: error %v, want %q", name, err, c.wantErr)
 		}
 		d.Predict = "class"
 		if _, _, err := Describe(t.Context(), openBytes(content), d); err != nil {
@@ -118,9 +118,9 @@ func TestClassesThatDifferOnlyInCase(t *testing.T) {
 	if _, _, err := Describe(t.Context(), openBytes(content), d); err == nil || !strings.Contains(err.Error(), message) {
 		t.Errorf("error %v, want %q", err, message)
 	}
-	apart := d
-	apart.Predict = "class"
-	train, _, err := Describe(t.Context(), openBytes(content), apart)
+	caseSensitive := d
+	caseSensitive.Predict = "class"
+	train, _, err := Describe(t.Context(), openBytes(content), caseSensitive)
 	if err != nil || !slices.Equal(train.Schema.Classes, []string{"No", "YES", "Yes", "no", "yes"}) {
 		t.Errorf("kept apart: %q, %v", train.Schema.Classes, err)
 	}

@@ -50,7 +50,7 @@ func TestLibSVMIndexesAreAList(t *testing.T) {
 	d.Files = []File{writeFile(t, "a.csv", "label,qid,features\n1,7,20000|9999999999\n0,7,\n1,8,3\n0,9,20000\n")}
 	want := load(t, d)
 	d.Files = []File{writeFile(t, "a.svm", sparse)}
-	if got := load(t, d); !reflect.DeepEqual(got, want) || !slices.Equal(want.sets[0].bags, []uint32{0, 2, 3, 5, 5, 6, 6, 7, 8, 9}) {
+	if got := load(t, d); !reflect.DeepEqual(got, want) || !slices.Equal(want.sets[0].bagOffsets, []uint32{0, 2, 3, 5, 5, 6, 6, 7, 8, 9}) {
 		t.Errorf("%+v\n%+v, want\n%+v\n%+v", got.schema, got.sets[0], want.schema, want.sets[0])
 	}
 	train, _, err := Describe(t.Context(), openFile, d)

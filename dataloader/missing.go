@@ -66,8 +66,8 @@ func (s *splitter) planImputation(l *tabular.Layout) error {
 	}
 	s.imputations, s.optional = make([]imputation, len(s.features)), make([]bool, len(s.features))
 	for i, name := range s.features {
-		text, named := s.Missing[name]
-		if !named {
+		text, isSet := s.Missing[name]
+		if !isSet {
 			text = s.Missing[AllColumns]
 		}
 		if text != "" {
@@ -83,15 +83,15 @@ func (s *splitter) planImputation(l *tabular.Layout) error {
 func (s *splitter) finishImputation() error {
 	for i, r := range s.imputations {
 		m := &s.columns[i]
-		present := s.trainRecords - m.missing
-		if r.isMean && present == 0 {
+		numPresent := s.trainRecords - m.missing
+		if r.isMean && numPresent == 0 {
 			return fmt.Errorf("column %q is missing in all %d training records, so it has no mean; add it to 'ignore', or set a fill value for it in 'missing'", s.features[i], s.trainRecords)
 		}
 		if r.isMean {
 			s.imputations[i].number = float32(m.mean)
 		}
-		if m.missing > 0 && present > 0 {
-			m.squares = float64(m.squares/float64(present)) * float64(s.trainRecords)
+		if m.missing > 0 && numPresent > 0 {
+			m.sumSquares = float64(m.sumSquares/float64(numPresent)) * float64(s.trainRecords)
 		}
 	}
 	return nil
@@ -164,7 +164,7 @@ func (s *splitter) labelsAreQuantities() bool {
 		return false
 	}
 	found := false
-	for class := range s.classes.byText {
+	for class := range s.classes.byName {
 		if markers.Placeholder(class) {
 			continue
 		}
@@ -179,7 +179,7 @@ func (s *splitter) labelsAreQuantities() bool {
 // times.
 func (s *splitter) hasPlaceholderClass() bool {
 	markers := s.rules().MissingMarkers()
-	for class := range s.classes.byText {
+	for class := range s.classes.byName {
 		if markers.Placeholder(class) {
 			return !s.numericLabels && s.labelsAreQuantities()
 		}

@@ -154,15 +154,15 @@ func TestDefaultMissingValueMarkers(t *testing.T) {
 		if slices.Contains([]string{"None", "?", "-", "."}, marker) {
 			word = "" // In a string column, these are ordinary values.
 		}
-		unlabelled := 0
+		unlabeled := 0
 		d := markedDescription(writeFile(t, "a.csv", markedCSV(marker, word)))
 		d.LeftOut = func(err error) {
 			if IsUnlabelled(err) {
-				unlabelled++
+				unlabeled++
 			}
 		}
-		if got := load(t, d); !reflect.DeepEqual(got, want) || unlabelled != 20 {
-			t.Errorf("%s: %d records without a label, and %+v, want %+v", marker, unlabelled, got.schema, want.schema)
+		if got := load(t, d); !reflect.DeepEqual(got, want) || unlabeled != 20 {
+			t.Errorf("%s: %d records without a label, and %+v, want %+v", marker, unlabeled, got.schema, want.schema)
 		}
 	}
 	if got := load(t, markedDescription(writeFile(t, "a.csv", markedCSV("", "?")))); len(got.sets[0].Keys()) != len(want.sets[0].Keys()) || reflect.DeepEqual(got, want) {
@@ -207,7 +207,7 @@ func TestMarkersInAllFormats(t *testing.T) {
 	if err := parquet.Write(&columns, rows); err != nil {
 		t.Fatal(err)
 	}
-	var want loaded
+	var want loadedData
 	for i, c := range []invalidFile{{name: "a.csv", content: text.String()}, {name: "a.jsonl", content: lines.String()}, {name: "a.parquet", content: columns.String()}} {
 		got := load(t, Description{
 			Edition: edition.Newest, Files: []File{writeFile(t, c.name, c.content)}, Label: "y", Categories: []string{"c"}, HoldOut: "last", Holdout: 0.2,

@@ -9,15 +9,15 @@ import (
 
 // extent tracks the range of a feature or a numeric label.
 type extent struct {
-	rangeSketch             // over the training set
-	least, greatest float32 // over all records
-	clip            *[2]float32
+	rangeSketch         // over the training set
+	lo, hi      float32 // over all records
+	clip        *[2]float32
 }
 
 func newExtents(columns int) []extent {
 	extents := make([]extent, columns)
 	for i := range extents {
-		extents[i] = extent{rangeSketch: newRangeSketch(columns), least: math.MaxFloat32, greatest: -math.MaxFloat32}
+		extents[i] = extent{rangeSketch: newRangeSketch(columns), lo: math.MaxFloat32, hi: -math.MaxFloat32}
 	}
 	return extents
 }
@@ -28,11 +28,11 @@ func (s *splitter) updateExtents(b *tabular.Block) {
 	for row := range b.Rows {
 		for i, v := range b.Features[row*width : (row+1)*width] {
 			e := &s.extents[i]
-			if v < e.least { // false for a missing value
-				e.least = v
+			if v < e.lo { // false for a missing value
+				e.lo = v
 			}
-			if v > e.greatest {
-				e.greatest = v
+			if v > e.hi {
+				e.hi = v
 			}
 		}
 	}
@@ -50,21 +50,21 @@ func (s *splitter) reportOutliers() {
 			name = s.features[i]
 		}
 		e, m := &s.extents[i], &s.columns[i]
-		deviation := math.Sqrt(m.squares / float64(max(s.trainRecords-m.missing, 1)))
-		if o := e.outlier(e.least, e.greatest, deviation, s.records); o != nil {
+		stddev := math.Sqrt(m.sumSquares / float64(max(s.trainRecords-m.missing, 1)))
+		if o := e.outlier(e.lo, e.hi, stddev, s.records); o != nil {
 			s.Outlier(name, *o)
 		}
 	}
 }
 
-// tally holds the moments and the range of a set of values.
-type tally struct {
+// summaryStats holds the moments and the range of a set of values.
+type summaryStats struct {
 	moments
 	count    float64
 	min, max float32
 }
 
-func (t *tally) add(v float32) {
+func (t *summaryStats) add(v float32) {
 	if t.count++; t.count == 1 {
 		t.min, t.max = v, v
 	}
@@ -72,22 +72,22 @@ func (t *tally) add(v float32) {
 	t.moments.add(float64(v), t.count)
 }
 
-// merge adds the values of another tally. Source: Chan, Golub and LeVeque 1979.
-func (t *tally) merge(other tally) {
+// merge adds the values of other. Source: Chan, Golub and LeVeque 1979.
+func (t *summaryStats) merge(other summaryStats) {
 	if other.count == 0 {
 		return
 	}
-	count, distance := t.count+other.count, other.mean-t.mean
-	t.squares += other.squares + float64(distance*distance*t.count*other.count/count)
-	t.mean += float64(distance * other.count / count)
+	count, delta := t.count+other.count, other.mean-t.mean
+	t.sumSquares += other.sumSquares + float64(delta*delta*t.count*other.count/count)
+	t.mean += float64(delta * other.count / count)
 	t.count, t.min, t.max = count, min(t.min, other.min), max(t.max, other.max)
 }
 
 // tails partitions the training values of a feature at its fences.
 type tails struct {
-	usualRange
+	typicalRange
 	feature              int
-	below, within, above tally
+	below, marker, above summaryStats
 }
 
 // winsorize chooses the clipping bounds of each feature for normalize: robust, and replaces its moments with those of
@@ -97,8 +97,8 @@ func (s *splitter) winsorize(ctx context.Context, open Opener, files []File) err
 	var columns []tails
 	for i := range s.features {
 		e := &s.extents[i]
-		if u := e.usual(); float64(e.min) < u.lowFence || float64(e.max) > u.highFence {
-			columns = append(columns, tails{usualRange: u, feature: i})
+		if u := e.typicalRange(); float64(e.min) < u.lowFence || float64(e.max) > u.highFence {
+			columns = append(columns, tails{typicalRange: u, feature: i})
 		} else if e.min < e.max {
 			e.setClip(u, e.min, e.max, [2]bool{})
 		}
@@ -110,41 +110,41 @@ func (s *splitter) winsorize(ctx context.Context, open Opener, files []File) err
 		return err
 	}
 	for _, t := range columns {
-		all := t.within
+		all := t.marker
 		var isClipped [2]bool
-		for end, tail := range []tally{t.below, t.above} {
-			if isClipped[end] = tail.count > 0 && s.extents[t.feature].areFew(tail.count); isClipped[end] {
-				bound := [2]float32{t.within.min, t.within.max}[end]
-				tail = tally{moments{mean: float64(bound)}, tail.count, bound, bound}
+		for side, tail := range []summaryStats{t.below, t.above} {
+			if isClipped[side] = tail.count > 0 && s.extents[t.feature].areFew(tail.count); isClipped[side] {
+				bound := [2]float32{t.marker.min, t.marker.max}[side]
+				tail = summaryStats{moments{mean: float64(bound)}, tail.count, bound, bound}
 			}
 			all.merge(tail)
 		}
 		if all.min == all.max {
 			continue // Clipping would leave a constant.
 		}
-		s.extents[t.feature].setClip(t.usualRange, all.min, all.max, isClipped)
-		s.columns[t.feature].mean, s.columns[t.feature].squares = all.mean, all.squares
+		s.extents[t.feature].setClip(t.typicalRange, all.min, all.max, isClipped)
+		s.columns[t.feature].mean, s.columns[t.feature].sumSquares = all.mean, all.sumSquares
 	}
 	return nil
 }
 
 // setClip sets the clipping bounds from the range of the clipped training values. It widens the range by its width at
 // each end, so that a model can extrapolate, except at an end where training or held-out records have extreme values.
-func (e *extent) setClip(u usualRange, low, high float32, isClipped [2]bool) {
+func (e *extent) setClip(u typicalRange, low, high float32, isClipped [2]bool) {
 	width := high - low
 	e.clip = &[2]float32{max(low-width, -math.MaxFloat32), min(high+width, math.MaxFloat32)}
-	if isClipped[0] || e.least < e.min && float64(e.least) < u.lowFence {
+	if isClipped[0] || e.lo < e.min && float64(e.lo) < u.lowFence {
 		e.clip[0] = low
 	}
-	if isClipped[1] || e.greatest > e.max && float64(e.greatest) > u.highFence {
+	if isClipped[1] || e.hi > e.max && float64(e.hi) > u.highFence {
 		e.clip[1] = high
 	}
 }
 
 // tallyTails fills in the tallies of columns by reading the training set again.
 func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, columns []tails) error {
-	again := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-	again.discovered, again.unusable = s.discovered, s.unusable
+	secondPass := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
+	secondPass.discovered, secondPass.unusable = s.discovered, s.unusable
 	first := uint64(0)
 	visit := func(b *tabular.Block) error {
 		rows := uint64(b.Rows)
@@ -160,14 +160,14 @@ func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, co
 				case float64(v) > t.highFence:
 					t.above.add(v)
 				case v == v:
-					t.within.add(v)
+					t.marker.add(v)
 				}
 			}
 		}
 		return nil
 	}
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), again.bindLayout, visit); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), secondPass.bindLayout, visit); err != nil {
 			return err
 		}
 	}
@@ -177,21 +177,21 @@ func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, co
 // moments computes the running mean and sum of squared deviations of a column, in record order (Welford 1962). The
 // product is rounded explicitly to prevent the compiler from fusing it with the addition (rule N1).
 type moments struct {
-	mean, squares float64
-	missing       int // number of missing values, which are excluded
+	mean, sumSquares float64
+	missing          int // number of missing values, which are excluded
 }
 
 // add adds the nth value, counting from 1.
 func (m *moments) add(v, n float64) {
 	d := v - m.mean
 	m.mean += d / n
-	m.squares += float64(d * (v - m.mean))
+	m.sumSquares += float64(d * (v - m.mean))
 }
 
 // standardize returns the offset and scale that give n values mean 0 and deviation 1. A constant column maps to 0.
 func (m *moments) standardize(n float64) (offset, scale float32) {
-	scale = float32(1 / math.Sqrt(m.squares/n))
-	if m.squares <= 0 || math.IsInf(float64(scale), 0) {
+	scale = float32(1 / math.Sqrt(m.sumSquares/n))
+	if m.sumSquares <= 0 || math.IsInf(float64(scale), 0) {
 		scale = 1
 	}
 	return float32(m.mean), scale

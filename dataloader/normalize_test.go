@@ -12,37 +12,37 @@ import (
 )
 
 func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
-	const records, trained = 1000, 800
+	const records, trainRecords = 1000, 800
 	r := rand.New(rand.NewPCG(3, 4))
-	unless := func(is bool, x, otherwise float64) float64 {
-		if is {
+	ifElse := func(cond bool, x, otherwise float64) float64 {
+		if cond {
 			return x
 		}
 		return otherwise
 	}
 	for name, c := range map[string]struct {
-		value          func(i int) float64
-		clips, isNamed bool // Training values are clipped; an outlier is reported.
+		value                     func(i int) float64
+		wantClipped, wantReported bool // Training values are clipped; an outlier is reported.
 	}{
 		"normal":            {func(int) float64 { return r.NormFloat64() }, false, false},
 		"constant":          {func(int) float64 { return 3 }, false, false},
-		"rare flag":         {func(i int) float64 { return unless(i == 5, 1, 0) }, false, false},
-		"sparse amounts":    {func(i int) float64 { return unless(i%90 == 0, 1000+900*r.Float64(), 0) }, false, false},
+		"rare flag":         {func(i int) float64 { return ifElse(i == 5, 1, 0) }, false, false},
+		"sparse amounts":    {func(i int) float64 { return ifElse(i%90 == 0, 1000+900*r.Float64(), 0) }, false, false},
 		"powers of two":     {func(i int) float64 { return float64(int(1) << (i % 11)) }, false, false},
-		"one typo":          {func(i int) float64 { return unless(i == 5, 8888888, 20+r.Float64()) }, true, true},
-		"both ends":         {func(i int) float64 { return unless(i < 4, float64(2*i-3)*1e9, r.NormFloat64()) }, true, true},
-		"typo among few":    {func(i int) float64 { return unless(i == 5, 9999, float64(i%2)) }, true, true},
-		"typo among gaps":   {func(i int) float64 { return unless(i == 5, 1e30, unless(i%3 == 0, math.NaN(), r.Float64())) }, true, true},
+		"one typo":          {func(i int) float64 { return ifElse(i == 5, 8888888, 20+r.Float64()) }, true, true},
+		"both ends":         {func(i int) float64 { return ifElse(i < 4, float64(2*i-3)*1e9, r.NormFloat64()) }, true, true},
+		"typo among few":    {func(i int) float64 { return ifElse(i == 5, 9999, float64(i%2)) }, true, true},
+		"typo among gaps":   {func(i int) float64 { return ifElse(i == 5, 1e30, ifElse(i%3 == 0, math.NaN(), r.Float64())) }, true, true},
 		"long tail":         {func(int) float64 { return math.Exp(4 * r.NormFloat64()) }, true, true},
-		"frequent sentinel": {func(i int) float64 { return unless(i%4 == 0, 99999, r.Float64()) }, false, false},
-		"typo in test set":  {func(i int) float64 { return unless(i == records-1, 1e7, r.Float64()) }, false, true},
+		"frequent sentinel": {func(i int) float64 { return ifElse(i%4 == 0, 99999, r.Float64()) }, false, false},
+		"typo in test set":  {func(i int) float64 { return ifElse(i == records-1, 1e7, r.Float64()) }, false, true},
 	} {
 		var text strings.Builder
 		var values []float32
 		text.WriteString("x,label\nbroken,0\n")
 		for i := range records {
 			x := float32(c.value(i))
-			if fmt.Fprintf(&text, "%v,%d\n", x, i%2); i < trained && x == x {
+			if fmt.Fprintf(&text, "%v,%d\n", x, i%2); i < trainRecords && x == x {
 				values = append(values, x)
 			}
 		}
@@ -54,25 +54,25 @@ func TestRobustScalingClipsOnlyExtremeValues(t *testing.T) {
 		}
 		loaded := load(t, d)
 		f := loaded.schema.Features[0]
-		clips := f.Clip != nil && (slices.Min(values) < f.Clip[0] || slices.Max(values) > f.Clip[1])
-		if clips != c.clips || reported != c.isNamed || leftOut != 1 {
-			t.Errorf("%s: clipped %v by %v, reported %v, %d records skipped", name, clips, f.Clip, reported, leftOut)
+		clipped := f.Clip != nil && (slices.Min(values) < f.Clip[0] || slices.Max(values) > f.Clip[1])
+		if clipped != c.wantClipped || reported != c.wantReported || leftOut != 1 {
+			t.Errorf("%s: clipped %v by %v, reported %v, %d records skipped", name, clipped, f.Clip, reported, leftOut)
 		}
-		var sum, squares float64
+		var sum, sumSquares float64
 		for _, x := range values {
 			z := float64(f.Normalize(x))
-			sum, squares = sum+z, squares+z*z
+			sum, sumSquares = sum+z, sumSquares+z*z
 		}
 		// The tolerance is the float32 rounding error for an offset of 70 deviations.
-		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || name != "constant" && math.Abs(squares/n-1) > 1e-4 {
-			t.Errorf("%s: scaled values have mean %v and variance %v", name, sum/n, squares/n)
+		if n := float64(len(values)); math.Abs(sum/n) > 1e-4 || name != "constant" && math.Abs(sumSquares/n-1) > 1e-4 {
+			t.Errorf("%s: scaled values have mean %v and variance %v", name, sum/n, sumSquares/n)
 		}
-		if worst := slices.Max(loaded.sets[1].features); worst > 100 || name == "typo in test set" && worst > 2 {
-			t.Errorf("%s: a test value is %v deviations from the mean", name, worst)
+		if largest := slices.Max(loaded.sets[1].features); largest > 100 || name == "typo in test set" && largest > 2 {
+			t.Errorf("%s: a test value is %v deviations from the mean", name, largest)
 		}
 		d.Normalize = normalizeStandard
-		if plain := load(t, d).schema.Features[0]; plain.Clip != nil || !clips && math.Abs(float64(plain.Scale/f.Scale)-1) > 1e-6 {
-			t.Errorf("%s: standard gives %+v, robust %+v", name, plain, f)
+		if standard := load(t, d).schema.Features[0]; standard.Clip != nil || !clipped && math.Abs(float64(standard.Scale/f.Scale)-1) > 1e-6 {
+			t.Errorf("%s: standard gives %+v, robust %+v", name, standard, f)
 		}
 	}
 }

@@ -44,20 +44,20 @@ func npzFile(t testing.TB, arrays ...string) string {
 
 func TestNumPyArrays(t *testing.T) {
 	rows, columns := "\x01\x02\x03\x04\x05\x06\x07\x08", "\x01\x05\x02\x06\x03\x07\x04\x08"
-	apart := npzFile(t, "X", npyFile("'|u1'", "2, 3", false, "\x01\x02\x03\x05\x06\x07"), "n", npyFile("'<i8'", "", false, "12345678"), "y", npyFile("'<i2'", "2, 1", false, "\x04\x00\x08\x00"))
+	separateArrays := npzFile(t, "X", npyFile("'|u1'", "2, 3", false, "\x01\x02\x03\x05\x06\x07"), "n", npyFile("'<i8'", "", false, "12345678"), "y", npyFile("'<i2'", "2, 1", false, "\x04\x00\x08\x00"))
 	for name, c := range map[string]struct {
-		ending, content string
-		label           string
-		header          []string
+		extension, content string
+		label              string
+		header             []string
 	}{
 		"rows":                 {".npy", npyFile("'|u1'", "2, 4", false, rows), "f3", []string{"f0", "f1", "f2"}},
 		"columns":              {".npy.gz", npyFile("'|u1'", "2, 4", true, columns), "f3", []string{"f0", "f1", "f2"}},
 		"three dimensions":     {".npy", npyFile("'|i1'", "2, 2, 2", false, rows), "f3", []string{"f0", "f1", "f2"}},
 		"structures":           {".npy", npyFile("[('a', '|u1'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1')]", "2,", false, rows), "d", []string{"a", "b", "c"}},
 		"padded structures":    {".npy", npyFile("[('a', '|u1'), ('', '|V3'), ('b', '|i1'), ('c', '|u1'), ('d', '|u1'), ('', '|V2')]", "2,", false, "\x01xxx\x02\x03\x04xx\x05xxx\x06\x07\x08xx"), "d", []string{"a", "b", "c"}},
-		"features and a label": {".npz", apart, "y", []string{"X0", "X1", "X2"}},
+		"features and a label": {".npz", separateArrays, "y", []string{"X0", "X1", "X2"}},
 	} {
-		train, test := writeFile(t, "train"+c.ending, c.content), writeFile(t, "test"+c.ending, c.content)
+		train, test := writeFile(t, "train"+c.extension, c.content), writeFile(t, "test"+c.extension, c.content)
 		got := load(t, Description{Files: []File{train}, Test: []File{test}, Label: c.label, Normalize: "none"})
 		var header []string
 		for _, f := range got.schema.Features {
@@ -70,14 +70,14 @@ func TestNumPyArrays(t *testing.T) {
 }
 
 func TestInvalidNumPyArraysAreRejected(t *testing.T) {
-	one := npyFile("'|u1'", "2", false, "\x01\x02")
+	vector := npyFile("'|u1'", "2", false, "\x01\x02")
 	checkRejected(t, []invalidFile{
 		{"a.npy", "x,y\n1,2\n1,2\n", "a.npy is not a NumPy array"},
-		{"a.npy", one[:30], "a.npy is truncated in the header; copy or download the file again"},
-		{"a.npz", npzFile(t, "y", one[:len(one)-1], "x", one), "a.npz, array y is truncated in record 1 of 2; copy or download the file again"},
-		{"a.npz", npzFile(t, "y", one+"x", "x", one), "a.npz, array y has extra data after the 2 records that its header declares"},
-		{"a.npz", npzFile(t, "y", one, "x", npyFile("'|u1'", "3", false, "abc")), "a.npz, array y has 2 records, but a.npz, array x has 3; save arrays of different lengths"},
-		{"a.npz", one, "a.npz is not an .npz archive"},
+		{"a.npy", vector[:30], "a.npy is truncated in the header; copy or download the file again"},
+		{"a.npz", npzFile(t, "y", vector[:len(vector)-1], "x", vector), "a.npz, array y is truncated in record 1 of 2; copy or download the file again"},
+		{"a.npz", npzFile(t, "y", vector+"x", "x", vector), "a.npz, array y has extra data after the 2 records that its header declares"},
+		{"a.npz", npzFile(t, "y", vector, "x", npyFile("'|u1'", "3", false, "abc")), "a.npz, array y has 2 records, but a.npz, array x has 3; save arrays of different lengths"},
+		{"a.npz", vector, "a.npz is not an .npz archive"},
 		{"a.npz", npzFile(t), "a.npz has no array"},
 		{"a.npy", npyFile("'|O'", "2", false, ""), `a.npy: element type "|O" is not supported; use numbers, booleans or strings`},
 		{"a.npy", npyFile("'<f4'", "2, 99999999999", false, ""), "invalid record size 1 × 99999999999: a record must have between 1 and 16384 values"},

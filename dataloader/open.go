@@ -46,7 +46,7 @@ func unzip(p payload) (payload, error) {
 		return p, err
 	}
 	inner := payload{name: p.name + "/" + path.Base(member.Name), format: formatNamed(format), file: p.file}
-	if inner.format.is(randomAccess) {
+	if inner.format.has(randomAccess) {
 		var content []byte
 		content, err = archive.Load(member)
 		inner.file = memoryInput{bytes.NewReader(content)}
@@ -71,7 +71,7 @@ func inBlocks(r tabular.RecordReader, err error) (tabular.Reader, error) {
 // openStream returns the open function of a row format that needs nothing but the decompressed content of a file.
 func openStream(newReader func(name string, content io.Reader) (*tabular.RowReader, error)) func(*input, payload) (tabular.Reader, error) {
 	return func(in *input, p payload) (tabular.Reader, error) {
-		if p.format.is(textual) {
+		if p.format.has(isTextual) {
 			return inBlocks(newReader(p.name, in.DecodeText(p.content)))
 		}
 		return inBlocks(newReader(p.name, p.content))

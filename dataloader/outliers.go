@@ -77,49 +77,50 @@ func (r *rangeSketch) areFew(values float64) bool {
 	return values <= max(1, maxOutlierShare*float64(r.count))
 }
 
-// usualRange is the range of a column's distinct values without the outer 2% at each end. Values beyond the fences are
-// extreme.
-type usualRange struct {
+// typicalRange is the range of a column's distinct values without the outer 2% at each end. Values beyond the fences
+// are extreme.
+type typicalRange struct {
 	low, high           float64
 	lowFence, highFence float64
 }
 
-// usual returns the usual range. Its fences are infinite if the column has fewer than three distinct values.
-func (r *rangeSketch) usual() usualRange {
+// typicalRange returns the range of typical values. Its fences are infinite if the column has fewer than three distinct
+// values.
+func (r *rangeSketch) typicalRange() typicalRange {
 	values := slices.DeleteFunc(slices.Clone(r.slots), func(x float32) bool { return x != x })
 	if len(values) > 0 {
 		values = append(values, r.min, r.max)
 	}
 	slices.Sort(values)
 	if values = slices.Compact(values); len(values) < 3 {
-		return usualRange{float64(r.min), float64(r.max), math.Inf(-1), math.Inf(1)}
+		return typicalRange{float64(r.min), float64(r.max), math.Inf(-1), math.Inf(1)}
 	}
 	last := len(values) - 1
-	cut := max(len(values)/50, min(last/3, 3), 1)
-	u := usualRange{low: float64(values[cut]), high: float64(values[last-cut])}
-	below, above := u.high-u.low, u.high-u.low
-	if below == 0 { // With three values, each end is measured against the other two.
-		below, above = float64(r.max)-u.low, u.high-float64(r.min)
+	numTrimmed := max(len(values)/50, min(last/3, 3), 1)
+	u := typicalRange{low: float64(values[numTrimmed]), high: float64(values[last-numTrimmed])}
+	lowWidth, highWidth := u.high-u.low, u.high-u.low
+	if lowWidth == 0 { // With three values, each end is measured against the other two.
+		lowWidth, highWidth = float64(r.max)-u.low, u.high-float64(r.min)
 	}
-	u.lowFence, u.highFence = u.low-float64(fenceWidths*below), u.high+float64(fenceWidths*above)
+	u.lowFence, u.highFence = u.low-float64(fenceWidths*lowWidth), u.high+float64(fenceWidths*highWidth)
 	return u
 }
 
 // outlier returns whichever of the two extremes is farther beyond its fence, or nil. The tail of a distribution can
 // cross the fences too, so a value counts only if the deviation is inflated, or if the value alone would inflate it.
-func (r *rangeSketch) outlier(least, greatest float32, deviation float64, records int) *Outlier {
-	u := r.usual()
-	if least == r.min && !r.areFew(float64(r.atMin)) {
-		least = float32(u.low)
+func (r *rangeSketch) outlier(minValue, maxValue float32, stddev float64, records int) *Outlier {
+	u := r.typicalRange()
+	if minValue == r.min && !r.areFew(float64(r.atMin)) {
+		minValue = float32(u.low)
 	}
-	if greatest == r.max && !r.areFew(float64(r.atMax)) {
-		greatest = float32(u.high)
+	if maxValue == r.max && !r.areFew(float64(r.atMax)) {
+		maxValue = float32(u.high)
 	}
-	value, beyond, width := greatest, float64(greatest)-u.highFence, (u.highFence-u.high)/fenceWidths
-	if other := u.lowFence - float64(least); other > beyond {
-		value, beyond, width = least, other, (u.low-u.lowFence)/fenceWidths
+	value, excess, width := maxValue, float64(maxValue)-u.highFence, (u.highFence-u.high)/fenceWidths
+	if other := u.lowFence - float64(minValue); other > excess {
+		value, excess, width = minValue, other, (u.low-u.lowFence)/fenceWidths
 	}
-	if !(beyond > 0) || 2*max(deviation, beyond/math.Sqrt(float64(records))) <= width {
+	if !(excess > 0) || 2*max(stddev, excess/math.Sqrt(float64(records))) <= width {
 		return nil
 	}
 	return &Outlier{value, float32(u.low), float32(u.high)}

@@ -72,7 +72,7 @@ func TestReadTextsMatchesAcrossFormats(t *testing.T) {
 }
 
 func TestInvalidParquetIsRejected(t *testing.T) {
-	whole, err := os.ReadFile("testdata/types.parquet")
+	valid, err := os.ReadFile("testdata/types.parquet")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,14 +83,14 @@ func TestInvalidParquetIsRejected(t *testing.T) {
 		ignore  []string
 		message string
 	}{
-		{"no end", whole[:len(whole)-100], ignored, "a.parquet: not a Parquet file, or truncated"},
+		{"no end", valid[:len(valid)-100], ignored, "a.parquet: not a Parquet file, or truncated"},
 		{"empty", nil, ignored, "a.parquet is empty"},
-		{"no middle", append(slices.Clip(whole[:500]), whole[2000:]...), ignored, "a.parquet, row group 0, column "},
-		{"text", whole, ignored[1:], `a.parquet, row 0 (row group 0): column city: "Oslo" is not a number`},
+		{"no middle", append(slices.Clip(valid[:500]), valid[2000:]...), ignored, "a.parquet, row group 0, column "},
+		{"text", valid, ignored[1:], `a.parquet, row 0 (row group 0): column city: "Oslo" is not a number`},
 		{"missing value", numbersFile(t, 100, 70), nil, "a.parquet, row 70 (row group 2): column x: the value is missing"},
-		{"time", whole, slices.Concat(ignored[:1], ignored[2:]), "column when: expected a number, got a timestamp"},
-		{"list", whole, slices.Concat(ignored[:3], ignored[4:]), "a.parquet: column list: expected a number, got a list; add the column to 'ignore', or add"},
-		{"no such column", whole, []string{"cty"}, `a.parquet has no column "cty" (did you mean "city"?`},
+		{"time", valid, slices.Concat(ignored[:1], ignored[2:]), "column when: expected a number, got a timestamp"},
+		{"list", valid, slices.Concat(ignored[:3], ignored[4:]), "a.parquet: column list: expected a number, got a list; add the column to 'ignore', or add"},
+		{"no such column", valid, []string{"cty"}, `a.parquet has no column "cty" (did you mean "city"?`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := Description{Files: []File{{Path: "a.parquet"}}, Label: "label", Ignore: c.ignore, Holdout: 0.5}

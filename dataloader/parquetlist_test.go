@@ -38,7 +38,7 @@ func TestParquetListsMatchTextFormats(t *testing.T) {
 				d.Label = "label"
 			}
 			d.Holdout, d.Seed = 0.3, 5
-			var want loaded
+			var want loadedData
 			for _, path := range []string{table, "testdata/lists.jsonl", "testdata/lists.parquet"} {
 				d.Files = []File{{Path: path}}
 				got := load(t, d)
@@ -56,10 +56,10 @@ func TestParquetListsMatchTextFormats(t *testing.T) {
 	}
 }
 
-// annotated is a group with the LIST annotation, regardless of its structure.
-type annotated struct{ parquet.Group }
+// listGroup is a group with the LIST annotation, regardless of its structure.
+type listGroup struct{ parquet.Group }
 
-func (annotated) Type() parquet.Type { return parquet.List(parquet.String()).Type() }
+func (listGroup) Type() parquet.Type { return parquet.List(parquet.String()).Type() }
 
 // listFile returns a Parquet file with the columns label and tags, in pages of a few hundred bytes and row groups of
 // 400 rows. The label is the row index.
@@ -67,7 +67,7 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 	t.Helper()
 	schema := parquet.NewSchema("lists", parquet.Group{"tags": tags, "label": parquet.Leaf(parquet.DoubleType)})
 	leaf, _ := schema.Lookup(schema.Columns()[1]...)
-	present := leaf.Node.Optional()
+	isOptional := leaf.Node.Optional()
 	var content bytes.Buffer
 	w := parquet.NewWriter(&content, append([]parquet.WriterOption{schema, parquet.PageBufferSize(300), parquet.MaxRowsPerRowGroup(400)}, options...)...)
 	for i, list := range lists {
@@ -76,11 +76,11 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 			row = append(row, parquet.ByteArrayValue([]byte(text)).Level(min(j, 1), leaf.MaxDefinitionLevel, 1))
 		}
 		if len(list) == 0 {
-			empty := leaf.MaxDefinitionLevel - 1
-			if present {
-				empty--
+			emptyLevel := leaf.MaxDefinitionLevel - 1
+			if isOptional {
+				emptyLevel--
 			}
-			row = append(row, parquet.NullValue().Level(0, empty, 1))
+			row = append(row, parquet.NullValue().Level(0, emptyLevel, 1))
 		}
 		if _, err := w.WriteRows([]parquet.Row{row}); err != nil {
 			t.Fatal(err)
@@ -118,8 +118,8 @@ func TestParquetListSchemas(t *testing.T) {
 			"three levels":             parquet.Optional(parquet.List(parquet.Optional(words))),
 			"without missing values":   parquet.List(words),
 			"with a dictionary":        parquet.Optional(parquet.List(parquet.Encoded(words, &parquet.RLEDictionary))),
-			"names of Hive":            parquet.Optional(annotated{parquet.Group{"bag": parquet.Repeated(parquet.Group{"array_element": parquet.Optional(words)})}}),
-			"two levels":               parquet.Optional(annotated{parquet.Group{"array": parquet.Repeated(words)}}),
+			"names of Hive":            parquet.Optional(listGroup{parquet.Group{"bag": parquet.Repeated(parquet.Group{"array_element": parquet.Optional(words)})}}),
+			"two levels":               parquet.Optional(listGroup{parquet.Group{"array": parquet.Repeated(words)}}),
 			"a field that is repeated": parquet.Repeated(words),
 		} {
 			for _, version := range []int{1, 2} {
@@ -139,7 +139,7 @@ func TestParquetListSchemas(t *testing.T) {
 func TestUnsupportedNestedTypesAreRejected(t *testing.T) {
 	text, number := parquet.String(), parquet.Leaf(parquet.Int64Type)
 	structure := parquet.Group{"a": text, "b": text}
-	const useless = ", but only scalars and lists of scalars are supported; list the column under 'ignore'"
+	const unsupported = ", but only scalars and lists of scalars are supported; list the column under 'ignore'"
 	for _, c := range []struct {
 		column     parquet.Node
 		categories []string
@@ -147,15 +147,15 @@ func TestUnsupportedNestedTypesAreRejected(t *testing.T) {
 	}{
 		{parquet.List(number), nil, "expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'"},
 		{parquet.Repeated(number), nil, "expected a number, got a list"},
-		{structure, []string{"each(tags)"}, "contains structs" + useless},
+		{structure, []string{"each(tags)"}, "contains structs" + unsupported},
 		{parquet.Group{"a": parquet.Repeated(text)}, []string{"tags"}, "contains structs"},
-		{parquet.Map(text, text), []string{"each(tags)"}, "contains maps" + useless},
-		{parquet.Map(text, text), nil, "contains maps" + useless},
-		{parquet.List(parquet.List(text)), []string{"each(tags)"}, "contains lists of lists or structs" + useless},
+		{parquet.Map(text, text), []string{"each(tags)"}, "contains maps" + unsupported},
+		{parquet.Map(text, text), nil, "contains maps" + unsupported},
+		{parquet.List(parquet.List(text)), []string{"each(tags)"}, "contains lists of lists or structs" + unsupported},
 		{parquet.List(structure), []string{"each(tags)"}, "contains lists of lists or structs"},
 		{parquet.Repeated(structure), []string{"each(tags)"}, "contains structs"},
-		{annotated{parquet.Group{"array": parquet.Repeated(parquet.Group{"a": text})}}, []string{"each(tags)"}, "contains lists of lists or structs"},
-		{annotated{structure}, []string{"each(tags)"}, "contains lists with an unknown layout"},
+		{listGroup{parquet.Group{"array": parquet.Repeated(parquet.Group{"a": text})}}, []string{"each(tags)"}, "contains lists of lists or structs"},
+		{listGroup{structure}, []string{"each(tags)"}, "contains lists with an unknown layout"},
 	} {
 		var content bytes.Buffer
 		w := parquet.NewWriter(&content, parquet.NewSchema("", parquet.Group{"tags": c.column, "x": number}))
@@ -172,13 +172,13 @@ func TestUnsupportedNestedTypesAreRejected(t *testing.T) {
 
 // An oversized list invalidates only its record, as in the other formats.
 func TestListsAreBounded(t *testing.T) {
-	long := func(values int, text string) []string { return slices.Repeat([]string{text}, values) }
+	repeat := func(values int, text string) []string { return slices.Repeat([]string{text}, values) }
 	lists := [][]string{
-		long(1100, strings.Repeat("a", 1000)), long(model.MaxListValues, "b"), long(model.MaxListValues+1, "c"), {strings.Repeat("d|", model.MaxListValues+1)}, {"e"}, {"f"},
+		repeat(1100, strings.Repeat("a", 1000)), repeat(model.MaxListValues, "b"), repeat(model.MaxListValues+1, "c"), {strings.Repeat("d|", model.MaxListValues+1)}, {"e"}, {"f"},
 	}
 	for _, c := range []struct {
 		category string
-		bad      int
+		numBad   int
 		message  string
 	}{
 		{"each(tags)", 2, "a.parquet, row 2 (row group 0): column tags: the list has more than 10000 values"},
@@ -191,9 +191,9 @@ func TestListsAreBounded(t *testing.T) {
 		if err == nil || err.Error() != c.message {
 			t.Errorf("error %v, want %s", err, c.message)
 		}
-		d.BadRecords = c.bad
+		d.BadRecords = c.numBad
 		train, test, err := Describe(t.Context(), openBytes(content), d)
-		if err != nil || train.Records+test.Records != len(lists)-c.bad {
+		if err != nil || train.Records+test.Records != len(lists)-c.numBad {
 			t.Errorf("%d and %d records, error %v", train.Records, test.Records, err)
 		}
 	}

@@ -89,10 +89,10 @@ func (p Plan) shuffleKey(stream uint64) random.Key {
 // drawChunks appends the records at positions [from, to) of an epoch with two-level shuffling. Records after the last
 // full chunk are in the last window.
 func (p Plan) drawChunks(dst []int, epoch uint64, from, to int) []int {
-	size, whole := windowChunks*p.Chunk, p.Records/p.Chunk
+	size, fullChunks := windowChunks*p.Chunk, p.Records/p.Chunk
 	var chunks permutation
-	if whole > 0 {
-		chunks = newPermutation(whole, p.shuffleKey(epoch))
+	if fullChunks > 0 {
+		chunks = newPermutation(fullChunks, p.shuffleKey(epoch))
 	}
 	for i := from; i < to; {
 		window := i / size
@@ -102,7 +102,7 @@ func (p Plan) drawChunks(dst []int, epoch uint64, from, to int) []int {
 		for ; i < min(to, end); i++ {
 			index := first + order.at(i-first)
 			chunk := index / p.Chunk
-			if chunk < whole {
+			if chunk < fullChunks {
 				chunk = chunks.at(chunk)
 			}
 			dst = append(dst, chunk*p.Chunk+index%p.Chunk)

@@ -20,24 +20,24 @@ func TestEveryRecordOncePerEpoch(t *testing.T) {
 			Seed:     rapid.Uint64().Draw(t, "seed"),
 			Chunk:    rapid.IntRange(0, 4).Draw(t, "chunk"),
 		}
-		used := make([]int, p.Records)
+		useCount := make([]int, p.Records)
 		var records []int
 		for step := range p.Steps() {
-			least, most, count := math.MaxInt, 0, 0
+			minSize, maxSize, count := math.MaxInt, 0, 0
 			for replica := range p.Replicas {
 				records = p.Draw(records, step, replica)
 				for _, r := range records {
-					used[r]++
+					useCount[r]++
 				}
-				least, most, count = min(least, len(records)), max(most, len(records)), count+len(records)
+				minSize, maxSize, count = min(minSize, len(records)), max(maxSize, len(records)), count+len(records)
 			}
-			if count != p.Count(step) || count == 0 || most > p.Batch || most-least > 1 {
-				t.Fatalf("step %d: %d records, Count returns %d; replicas have %d to %d", step, count, p.Count(step), least, most)
+			if count != p.Count(step) || count == 0 || maxSize > p.Batch || maxSize-minSize > 1 {
+				t.Fatalf("step %d: %d records, Count returns %d; replicas have %d to %d", step, count, p.Count(step), minSize, maxSize)
 			}
 			if last := step+1 == p.Steps() || p.Epoch(step+1) != p.Epoch(step); !last {
 				continue
 			}
-			for r, n := range used {
+			for r, n := range useCount {
 				if n != p.Epoch(step)+1 {
 					t.Fatalf("epoch %d: record %d was used %d times in all", p.Epoch(step), r, n)
 				}
@@ -57,18 +57,18 @@ func TestWindowsAreMadeOfChunks(t *testing.T) {
 		if p.Count(step) < p.Batch {
 			continue // the remainder after the last full window
 		}
-		drawn := p.Draw(nil, step, 0)
-		if slices.IsSorted(drawn) {
+		indexes := p.Draw(nil, step, 0)
+		if slices.IsSorted(indexes) {
 			t.Errorf("step %d is not shuffled", step)
 		}
-		slices.Sort(drawn)
-		for i, r := range drawn {
-			if r%chunk != i%chunk || r-r%chunk != drawn[i-i%chunk] {
+		slices.Sort(indexes)
+		for i, r := range indexes {
+			if r%chunk != i%chunk || r-r%chunk != indexes[i-i%chunk] {
 				t.Fatalf("step %d has record %d, but not all of its chunk", step, r)
 			}
 		}
-		if spread := drawn[len(drawn)-1] - drawn[0]; spread < p.Records*9/10 {
-			t.Errorf("step %d has its records from %d to %d", step, drawn[0], drawn[len(drawn)-1])
+		if spread := indexes[len(indexes)-1] - indexes[0]; spread < p.Records*9/10 {
+			t.Errorf("step %d has its records from %d to %d", step, indexes[0], indexes[len(indexes)-1])
 		}
 	}
 }
@@ -90,9 +90,9 @@ func TestDrawIsPinned(t *testing.T) {
 // All permutations of a few records are about equally likely. This is the hardest case for a Feistel network.
 func TestPermutationsAreUniform(t *testing.T) {
 	for n, orders := range map[int]int{2: 2, 3: 6, 4: 24, 5: 120} {
-		const each = 50
+		const expectedCount = 50
 		seen := make(map[[5]int]int, orders)
-		for key := range orders * each {
+		for key := range orders * expectedCount {
 			p := newPermutation(n, random.Key{Seed: 1, Purpose: random.Shuffle, Stream: uint64(key)})
 			var order [5]int
 			for i := range n {
@@ -100,15 +100,15 @@ func TestPermutationsAreUniform(t *testing.T) {
 			}
 			seen[order]++
 		}
-		chi := 0.0
+		chiSquared := 0.0
 		for _, count := range seen {
-			d := float64(count - each)
-			chi += d * d / each
+			d := float64(count - expectedCount)
+			chiSquared += d * d / expectedCount
 		}
-		chi += float64(orders-len(seen)) * each
+		chiSquared += float64(orders-len(seen)) * expectedCount
 		// Mean and deviation of chi-squared with orders-1 degrees of freedom; the draws are fixed, so this cannot flake.
-		if free := float64(orders - 1); chi > free+5*math.Sqrt(2*free) {
-			t.Errorf("%d records: %d of %d orders, chi-squared %.0f", n, len(seen), orders, chi)
+		if degreesOfFreedom := float64(orders - 1); chiSquared > degreesOfFreedom+5*math.Sqrt(2*degreesOfFreedom) {
+			t.Errorf("%d records: %d of %d orders, chi-squared %.0f", n, len(seen), orders, chiSquared)
 		}
 	}
 }

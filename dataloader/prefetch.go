@@ -10,9 +10,9 @@ import (
 type prefetcher struct {
 	shift uint // A chunk has 1<<shift records.
 	fetch func(memory []byte)
-	// fetched holds, for each chunk, the value of count after it was last fetched, or 0 if it never was.
-	fetched []atomic.Uint32
-	count   atomic.Uint32
+	// fetchedAt holds, for each chunk, the value of count after it was last fetched, or 0 if it never was.
+	fetchedAt []atomic.Uint32
+	count     atomic.Uint32
 }
 
 // residentChunks is the number of later fetches after which a chunk is assumed to have been evicted from the page
@@ -34,32 +34,32 @@ func (t *Table) ReadOnDemand(fetch func(memory []byte)) bool {
 }
 
 func (t *Table) enablePrefetch(chunk int, fetch func(memory []byte)) {
-	t.prefetcher = &prefetcher{shift: uint(bits.TrailingZeros(uint(chunk))), fetch: fetch, fetched: make([]atomic.Uint32, (t.records+chunk-1)/chunk)}
+	t.prefetcher = &prefetcher{shift: uint(bits.TrailingZeros(uint(chunk))), fetch: fetch, fetchedAt: make([]atomic.Uint32, (t.records+chunk-1)/chunk)}
 }
 
 // prefetch fetches a chunk unless it was fetched recently.
-func (r *prefetcher) prefetch(t *Table, chunk int) {
-	if at := r.fetched[chunk].Load(); at != 0 && r.count.Load()-at < residentChunks {
+func (p *prefetcher) prefetch(t *Table, chunk int) {
+	if fetchedAt := p.fetchedAt[chunk].Load(); fetchedAt != 0 && p.count.Load()-fetchedAt < residentChunks {
 		return
 	}
-	r.fetched[chunk].Store(r.count.Add(1))
-	first := chunk << r.shift
-	end := min(first+1<<r.shift, t.records)
-	fetchPart(r, t.features, first*t.width, end*t.width)
-	fetchPart(r, t.labels, first, min(end, len(t.labels)))
-	fetchPart(r, t.targets, first, min(end, len(t.targets)))
+	p.fetchedAt[chunk].Store(p.count.Add(1))
+	first := chunk << p.shift
+	end := min(first+1<<p.shift, t.records)
+	fetchPart(p, t.features, first*t.width, end*t.width)
+	fetchPart(p, t.labels, first, min(end, len(t.labels)))
+	fetchPart(p, t.targets, first, min(end, len(t.targets)))
 	first, end = first*t.numCategories, end*t.numCategories
-	if t.bags != nil {
-		fetchPart(r, t.bags, first, end+1)
-		first, end = int(t.bags[first]), int(t.bags[end])
+	if t.bagOffsets != nil {
+		fetchPart(p, t.bagOffsets, first, end+1)
+		first, end = int(t.bagOffsets[first]), int(t.bagOffsets[end])
 	}
-	fetchPart(r, t.categories, first, end)
+	fetchPart(p, t.categories, first, end)
 }
 
 // prefetchRange fetches the chunks of the records [first, end), and the chunks that follow them.
-func (r *prefetcher) prefetchRange(t *Table, first, end int) {
-	for chunk := first >> r.shift; chunk < min(end>>r.shift+readAheadChunks, len(r.fetched)); chunk++ {
-		r.prefetch(t, chunk)
+func (p *prefetcher) prefetchRange(t *Table, first, end int) {
+	for chunk := first >> p.shift; chunk < min(end>>p.shift+readAheadChunks, len(p.fetchedAt)); chunk++ {
+		p.prefetch(t, chunk)
 	}
 }
 

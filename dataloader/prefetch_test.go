@@ -12,7 +12,7 @@ import (
 func TestRecordsArePrefetched(t *testing.T) {
 	const records, chunk = 5000, 8
 	random := rand.New(rand.NewPCG(5, 6))
-	file := writeFile(t, "films.csv", films(records, random))
+	file := writeFile(t, "films.csv", filmsCSV(records, random))
 	for name, d := range map[string]Description{
 		"numbers": {Label: "length", Predict: "number", Ignore: []string{"genres"}},
 		"lists":   {Label: "stars", Categories: []string{"country", "each(genres)"}},
@@ -51,25 +51,25 @@ func TestRecordsArePrefetched(t *testing.T) {
 					}
 				}
 			}
-			var copied model.Batch
+			var batch model.Batch
 			for range 100 {
 				r := random.IntN(table.Records())
-				table.Batch([]int{r}, &copied)
-				disk := table.prefetcher
+				table.Batch([]int{r}, &batch)
+				p := table.prefetcher
 				table.prefetcher = nil // Inspect the record without prefetching it.
 				b := table.Block(r, r+1)
-				table.prefetcher = disk
+				table.prefetcher = p
 				check(b)
 			}
 			check(table.Block(100, 900))
-			before := calls
+			prevCalls := calls
 			check(table.Block(100, 900))
-			if calls != before {
-				t.Errorf("%d ranges were prefetched again immediately", calls-before)
+			if calls != prevCalls {
+				t.Errorf("%d ranges were prefetched again immediately", calls-prevCalls)
 			}
 			// After many other fetches, the chunks may have been evicted.
 			table.prefetcher.count.Add(residentChunks)
-			if table.Block(100, 900); calls == before {
+			if table.Block(100, 900); calls == prevCalls {
 				t.Error("old chunks were not prefetched again")
 			}
 		})

@@ -74,14 +74,14 @@ func (l *noteLog) add(format string, args ...any) {
 // fileSample holds what is inferred from the start of one file.
 type fileSample struct {
 	Preparation
-	name      string
-	options   FileOptions
-	header    []string // nil for an empty file, and for formats without a header
-	separator byte
-	columns   []dialect.Column // set for text files
-	log       *noteLog
-	sampled   int  // number of records added to columns
-	budget    *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
+	name       string
+	options    FileOptions
+	header     []string // nil for an empty file, and for formats without a header
+	separator  byte
+	columns    []dialect.Column // set for text files
+	log        *noteLog
+	numSampled int  // number of records added to columns
+	budget     *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
 }
 
 // read samples a file, if its format needs that, and validates the user's options against the format.
@@ -93,8 +93,8 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 	needsHeader := format == formatParquet && (hasSiblings || s.options.Schema != nil)
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
-		bare := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet}}
-		in, err := openInput(ctx, open, bare, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
+		rawFile := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet}}
+		in, err := openInput(ctx, open, rawFile, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
 		if err != nil {
 			return err
 		}
@@ -105,16 +105,16 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 			return err
 		}
 		if format == formatZip {
-			format, s.options.Format = in.unpacked, in.unpacked
+			format, s.options.Format = in.innerFormat, in.innerFormat
 		}
-		if formatNamed(format).is(hasHeader) {
+		if formatNamed(format).has(hasHeader) {
 			s.header = slices.Clone(r.Columns().Header)
 		}
 		if s.budget != nil && s.columns != nil && s.separator != ',' {
 			s.searchMark(ctx, r)
 		}
 	}
-	if s.options.Constants != nil && format != formatJSON && !formatNamed(format).is(hasHeader) {
+	if s.options.Constants != nil && format != formatJSON && !formatNamed(format).has(hasHeader) {
 		s.log.add("%s: key=value directories are not read as columns for the format %s; store the values in the files", s.name, format)
 		s.options.Constants = nil
 	}
@@ -142,10 +142,10 @@ func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
 			}
 		}
 		fields, err := r.ReadStrings()
-		if bad := (*tabular.RecordError)(nil); err != nil && !errors.As(err, &bad) {
+		if recordErr := (*tabular.RecordError)(nil); err != nil && !errors.As(err, &recordErr) {
 			return // The full pass reports the error.
 		}
-		if n < s.sampled {
+		if n < s.numSampled {
 			continue
 		}
 		*s.budget -= len(s.columns)
@@ -203,7 +203,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isS
 	for i := range s.columns {
 		s.columns[i].Separator = s.separator
 	}
-	for ; s.sampled < sampleRecords; s.sampled++ {
+	for ; s.numSampled < sampleRecords; s.numSampled++ {
 		fields, err := r.ReadStrings()
 		if bad := (*tabular.RecordError)(nil); err != nil && !errors.As(err, &bad) {
 			break
@@ -269,12 +269,12 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 
 // columnsAre formats names as the subject and verb of a note, such as: column "a" is.
 func columnsAre(names []string) string {
-	const listed = 5
+	const maxListed = 5
 	switch {
 	case len(names) == 1:
 		return fmt.Sprintf("column %q is", names[0])
-	case len(names) > listed:
-		return fmt.Sprintf("columns %s and %d more are", strings.Join(names[:listed], ", "), len(names)-listed)
+	case len(names) > maxListed:
+		return fmt.Sprintf("columns %s and %d more are", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
 	}
 	return fmt.Sprintf("columns %s are", strings.Join(names, ", "))
 }
@@ -283,7 +283,7 @@ func columnsAre(names []string) string {
 // lacks a column of the first file remains an error, because that usually indicates a renamed column or a broken
 // export. The files of a Delta Lake table get all columns of its schema.
 func addLaterColumns(samples []fileSample) error {
-	var later []Field
+	var extra []Field
 	var found map[string]bool
 	for _, s := range samples {
 		isFirst := found == nil && s.header != nil
@@ -292,7 +292,7 @@ func addLaterColumns(samples []fileSample) error {
 		}
 		for _, name := range s.names() {
 			if !isFirst && !found[name] && s.options.Schema == nil {
-				later = append(later, Field{Name: name})
+				extra = append(extra, Field{Name: name})
 			}
 			found[name] = true
 		}
@@ -302,19 +302,19 @@ func addLaterColumns(samples []fileSample) error {
 	}
 	for i := range samples {
 		s := &samples[i]
-		if s.header == nil || later == nil && s.options.Schema == nil {
+		if s.header == nil || extra == nil && s.options.Schema == nil {
 			continue
 		}
-		has, folded := make(map[string]bool), make(map[string]string)
+		seen, folded := make(map[string]bool), make(map[string]string)
 		for _, name := range s.names() {
-			has[name], folded[strings.ToLower(name)] = true, name
+			seen[name], folded[strings.ToLower(name)] = true, name
 		}
 		var added []string
-		for _, f := range slices.Concat(later, s.options.Schema) {
-			if has[f.Name] {
+		for _, f := range slices.Concat(extra, s.options.Schema) {
+			if seen[f.Name] {
 				continue
 			}
-			if other, is := folded[strings.ToLower(f.Name)]; is {
+			if other, ok := folded[strings.ToLower(f.Name)]; ok {
 				if s.options.Schema != nil {
 					return fmt.Errorf("%s: column %q is spelled %q in the Delta Lake schema; rewrite the table so that the names match in case", s.name, other, f.Name)
 				}

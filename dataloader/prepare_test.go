@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// FuzzPrepare checks that sampling any content, and reading it with the inferred options, does not panic.
-func FuzzPrepare(f *testing.F) {
+// FuzzInspect checks that Inspect does not panic on any content.
+func FuzzInspect(f *testing.F) {
 	names := []string{"a.csv", "a.json", "a.zip", "a.xlsx"}
 	f.Add(uint8(0), "sep=;\nTitle\n\na;b\n1.234,5;\"x\"\r")
 	f.Add(uint8(1), `[{"a": "}", "b": [1, {"c": 2}]}, {}]`)

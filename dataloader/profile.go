@@ -17,27 +17,27 @@ import (
 // columnProfiler collects the statistics of one column. Each value is classified independently, so the inferred type
 // does not depend on their order.
 type columnProfiler struct {
-	name    string
-	without string // see Column.Without
-	foreign bool
-	markers *model.Markers
-	// marked counts the missing-value markers. placeholders counts the strings that denote a missing value only among
-	// numbers and times, and are ordinary values in a string column.
-	marked, placeholders map[string]int
-	isText               bool
-	values               valueCounter
-	present              int // records with a value
-	numbers              int // records with a number
-	misformatted         int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
-	notation             notation
-	times                timeProfiler
-	stamps               timeProfiler // numbers that are also times, such as 20060102
-	words                int          // total words in all strings
-	lists                int          // records with a string that contains |
-	vectors              tabular.ListStats
-	allIntegers          bool         // All numbers are integers.
-	padded               bool         // Some number has a leading zero.
-	shape                tabular.Kind // List or Nested, if the file declares it
+	name        string
+	missingFrom string // see Column.Without
+	foreign     bool
+	markers     *model.Markers
+	// markerCounts counts the missing-value markers. placeholderCounts counts the strings that denote a missing value
+	// only among numbers and times, and are ordinary values in a string column.
+	markerCounts, placeholderCounts map[string]int
+	isText                          bool
+	values                          valueCounter
+	numPresent                      int // records with a value
+	numNumbers                      int // records with a number
+	numMisformatted                 int // records with a number in a notation that ParseNumber rejects, such as 1.234,5
+	notation                        notation
+	times                           timeProfiler
+	timestamps                      timeProfiler // numbers that are also times, such as 20060102
+	words                           int          // total words in all strings
+	numLists                        int          // records with a string that contains |
+	vectors                         tabular.ListStats
+	allIntegers                     bool         // All numbers are integers.
+	hasLeadingZero                  bool         // Some number has a leading zero.
+	shape                           tabular.Kind // List or Nested, if the file declares it
 	// Errors for the first value that is not a number, and the first that is not a time.
 	firstNonNumber, firstNonTime string
 	decimalAdvice                string // see tabular.Layout.DecimalAdvice
@@ -54,42 +54,42 @@ type columnProfiler struct {
 func newColumnProfiler(name string, columns int, markers *model.Markers) columnProfiler {
 	limit := min(maxHistogramSample, maxSampledValues/columns)
 	return columnProfiler{
-		histogram: evenSample{limit: limit}, times: newTimeProfiler(limit), stamps: newTimeProfiler(limit),
-		markers: markers, marked: make(map[string]int), placeholders: make(map[string]int),
+		histogram: evenSample{limit: limit}, times: newTimeProfiler(limit), timestamps: newTimeProfiler(limit),
+		markers: markers, markerCounts: make(map[string]int), placeholderCounts: make(map[string]int),
 		name: name, allIntegers: true, extent: newRangeSketch(columns),
 		min: math.Inf(1), max: math.Inf(-1), values: newValueCounter(columns),
 	}
 }
 
 // add adds the next value. at formats an error with the value's position.
-func (c *columnProfiler) add(text string, at func(error) string) {
+func (c *columnProfiler) add(text string, locate func(error) string) {
 	text = strings.TrimSpace(text)
 	switch {
 	case text == "":
 		return
 	case c.markers.Missing(text, false):
-		increment(c.marked, text)
+		increment(c.markerCounts, text)
 		return
 	case c.markers.Placeholder(text):
-		increment(c.placeholders, text)
+		increment(c.placeholderCounts, text)
 		return
 	}
-	c.present++
+	c.numPresent++
 	c.values.add(text)
-	isTime := c.times.count() > c.numbers && c.times.add(text) // A value of only digits follows the majority of the column.
+	isTime := c.times.count() > c.numNumbers && c.times.add(text) // A value of only digits follows the majority of the column.
 	isNumber := !isTime && c.addNumber(text)
 	if !isNumber {
-		c.addNonNumber(text, at)
+		c.addNonNumber(text, locate)
 		isTime = isTime || c.times.add(text)
 	}
 	if !isTime && c.firstNonTime == "" {
 		_, err := datetime.Parse(text, datetime.Plain)
-		c.firstNonTime = at(err)
+		c.firstNonTime = locate(err)
 	}
 	if !isTime && !isNumber {
 		c.words += strings.Count(text, " ") + 1
 		if strings.Contains(text, tabular.ListSeparator) {
-			c.lists++
+			c.numLists++
 			c.vectors.Add(text)
 		}
 	}
@@ -124,30 +124,30 @@ func (c *columnProfiler) addNumber(text string) bool {
 	if !ok {
 		return false
 	}
-	c.numbers++
+	c.numNumbers++
 	c.notation.add(text)
 	c.allIntegers = c.allIntegers && x == math.Trunc(x)
-	c.padded = c.padded || len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9'
+	c.hasLeadingZero = c.hasLeadingZero || len(text) > 1 && text[0] == '0' && text[1] >= '0' && text[1] <= '9'
 	c.min, c.max = min(c.min, x), max(c.max, x)
-	c.moments.add(x, float64(c.numbers))
+	c.moments.add(x, float64(c.numNumbers))
 	c.histogram.add(x)
 	c.extent.add(float32(x))
-	if n := len(text); c.allIntegers && c.stamps.count() == c.numbers-1 && (n == 8 || n == 12 || n == 14) {
-		c.stamps.add(text)
+	if n := len(text); c.allIntegers && c.timestamps.count() == c.numNumbers-1 && (n == 8 || n == 12 || n == 14) {
+		c.timestamps.add(text)
 	}
 	return true
 }
 
 // addNonNumber records a value that is not a number.
-func (c *columnProfiler) addNonNumber(text string, at func(error) string) {
+func (c *columnProfiler) addNonNumber(text string, locate func(error) string) {
 	if strings.Contains(text, ",") && model.NumberAdvice(text) != "" {
-		c.misformatted++
+		c.numMisformatted++
 	}
 	if c.firstNonNumber != "" {
 		return
 	}
 	_, err := tabular.ParseNumber(text)
-	c.firstNonNumber = at(err)
+	c.firstNonNumber = locate(err)
 	if value := (*tabular.ValueError)(nil); errors.As(err, &value) && value.Advice != "" {
 		c.firstNonNumber += ": " + value.Advice + c.decimalAdvice
 	}
@@ -161,56 +161,56 @@ func (c *columnProfiler) describe(records int) Column {
 	if c.shape == tabular.Nested {
 		return Column{Name: c.name, Type: TypeStructure}
 	}
-	if limit := c.present / valuesPerMismatch; c.present-c.numbers > limit && c.present-c.times.count() > limit {
+	if limit := c.numPresent / valuesPerMismatch; c.numPresent-c.numNumbers > limit && c.numPresent-c.times.count() > limit {
 		c.isText = true
-		for text, records := range c.placeholders {
-			c.present += records
+		for text, records := range c.placeholderCounts {
+			c.numPresent += records
 			c.values.addMany(text, records)
 		}
 	}
-	column := Column{Name: c.name, Missing: records - c.present, Sample: c.sample}
+	column := Column{Name: c.name, Missing: records - c.numPresent, Sample: c.sample}
 	column.Distinct, column.Estimated, column.Frequent = c.values.summary(maxListedValues)
 	c.values.describeSpellings(&column)
-	if c.shape == tabular.List && c.present > 0 {
+	if c.shape == tabular.List && c.numPresent > 0 {
 		column.Type = TypeList
-		if c.lists == c.present {
+		if c.numLists == c.numPresent {
 			column.Length = c.vectors.VectorLength()
 		}
 		return column
 	}
 	switch {
-	case 2*(c.numbers+c.misformatted) > c.present:
-		column.Odd, column.FirstOdd = c.present-c.numbers, c.firstNonNumber
-	case 2*c.times.count() > c.present:
-		column.Odd, column.FirstOdd = c.present-c.times.count(), c.firstNonTime
+	case 2*(c.numNumbers+c.numMisformatted) > c.numPresent:
+		column.Odd, column.FirstOdd = c.numPresent-c.numNumbers, c.firstNonNumber
+	case 2*c.times.count() > c.numPresent:
+		column.Odd, column.FirstOdd = c.numPresent-c.times.count(), c.firstNonTime
 	}
 	if column.Odd == 0 {
 		column.FirstOdd = ""
 	}
-	limit := c.present / valuesPerMismatch
+	limit := c.numPresent / valuesPerMismatch
 	switch {
-	case c.present == 0:
-	case c.present-c.numbers <= limit && c.stamps.count() == c.numbers:
-		c.stamps.describe(&column)
-	case c.present-c.numbers <= limit:
+	case c.numPresent == 0:
+	case c.numPresent-c.numNumbers <= limit && c.timestamps.count() == c.numNumbers:
+		c.timestamps.describe(&column)
+	case c.numPresent-c.numNumbers <= limit:
 		column.Type = TypeNumber
 		if c.allIntegers {
-			column.Type, column.Padded = TypeInteger, c.padded
+			column.Type, column.Padded = TypeInteger, c.hasLeadingZero
 		}
-		column.Numbers = &Numbers{Min: c.min, Mean: c.moments.mean, Max: c.max, Deviation: math.Sqrt(c.moments.squares / float64(c.numbers))}
-		column.Outlier = c.extent.outlier(c.extent.min, c.extent.max, column.Numbers.Deviation, c.numbers)
+		column.Numbers = &Numbers{Min: c.min, Mean: c.moments.mean, Max: c.max, Deviation: math.Sqrt(c.moments.sumSquares / float64(c.numNumbers))}
+		column.Outlier = c.extent.outlier(c.extent.min, c.extent.max, column.Numbers.Deviation, c.numNumbers)
 		column.SampleNumbers = c.sampleNumbers
 		column.Stamps = column.Numbers.mayBeTimes()
-		column.Thousands = c.notation.thousands()
+		column.Thousands = c.notation.thousandsExample()
 		column.Histogram = c.histogram.histogram(c.allIntegers)
-	case c.present-c.times.count() <= limit:
+	case c.numPresent-c.times.count() <= limit:
 		c.times.describe(&column)
 	default:
-		column.Type, column.MissingCodes = TypeText, c.marked[model.AmbiguousMarker]
-		if 4*c.lists > c.present {
+		column.Type, column.MissingCodes = TypeText, c.markerCounts[model.AmbiguousMarker]
+		if 4*c.numLists > c.numPresent {
 			column.Type = TypeList
 		} else {
-			column.Words = float64(c.words) / float64(c.present)
+			column.Words = float64(c.words) / float64(c.numPresent)
 		}
 	}
 	return column
@@ -222,11 +222,11 @@ func missingValues(columns []columnProfiler) []string {
 	values := make(map[string]int)
 	for i := range columns {
 		c := &columns[i]
-		if c.isText && len(c.placeholders) > 0 {
+		if c.isText && len(c.placeholderCounts) > 0 {
 			return nil
 		}
-		maps.Copy(values, c.marked)
-		maps.Copy(values, c.placeholders)
+		maps.Copy(values, c.markerCounts)
+		maps.Copy(values, c.placeholderCounts)
 	}
 	return slices.Sorted(maps.Keys(values))
 }
@@ -237,34 +237,34 @@ const minGrouped = 20
 
 // notation tracks how a column writes its numbers, to distinguish thousands separators from decimal points.
 type notation struct {
-	grouped            string // the first number with one point followed by three digits
-	groups             int    // count of such numbers
-	short, contradicts bool   // There is an integer below 1000; there is a number that rules out points as thousands separators.
+	groupedExample                     string // the first number with one point followed by three digits
+	groups                             int    // count of such numbers
+	hasSmallInteger, hasCounterexample bool   // There is an integer below 1000; there is a number that rules out points as thousands separators.
 }
 
 func (n *notation) add(text string) {
 	digits := strings.TrimLeft(text, "+-")
-	whole, fraction, hasPoint := strings.Cut(digits, ".")
-	if !model.IsDigits(whole) || hasPoint && !model.IsDigits(fraction) {
-		n.contradicts = true
+	intPart, fraction, hasPoint := strings.Cut(digits, ".")
+	if !model.IsDigits(intPart) || hasPoint && !model.IsDigits(fraction) {
+		n.hasCounterexample = true
 		return
 	}
 	switch {
-	case !hasPoint && len(whole) <= 3:
-		n.short = true
-	case hasPoint && len(fraction) == 3 && len(whole) <= 3 && whole != "0":
-		if n.groups++; n.grouped == "" {
-			n.grouped = strings.Clone(text)
+	case !hasPoint && len(intPart) <= 3:
+		n.hasSmallInteger = true
+	case hasPoint && len(fraction) == 3 && len(intPart) <= 3 && intPart != "0":
+		if n.groups++; n.groupedExample == "" {
+			n.groupedExample = strings.Clone(text)
 		}
 	default:
-		n.contradicts = true
+		n.hasCounterexample = true
 	}
 }
 
-// thousands returns an example number if the column's points are probably thousands separators, or else "".
-func (n *notation) thousands() string {
-	if n.contradicts || !n.short || n.groups < minGrouped {
+// thousandsExample returns an example number if the column's points are probably thousands separators, or else "".
+func (n *notation) thousandsExample() string {
+	if n.hasCounterexample || !n.hasSmallInteger || n.groups < minGrouped {
 		return ""
 	}
-	return n.grouped
+	return n.groupedExample
 }

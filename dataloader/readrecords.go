@@ -22,16 +22,16 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 	for i, name := range columns {
 		inNumbers[i] = slices.Contains(d.Schema.Quantities, name) || slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
 	}
-	number := uint64(0)
+	index := uint64(0)
 	for _, f := range d.Files {
-		bad, err := d.invalidRecords(ctx, open, f)
+		invalid, err := d.invalidRecords(ctx, open, f)
 		if err != nil {
 			return err
 		}
-		skipTo := number + uint64(f.Skip)
-		if err := readStrings(ctx, open, f, d.rules(), bad, columns, func(fields []string, record int64, _ *fieldLocator) error {
-			number++
-			if number <= skipTo || !d.Selection.contains(number-1) {
+		skipTo := index + uint64(f.Skip)
+		if err := readStrings(ctx, open, f, d.rules(), invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
+			index++
+			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
 			}
 			for i, field := range fields {
@@ -97,13 +97,13 @@ type fieldLocator struct {
 	columns []int // column index of each requested field
 }
 
-func (p *fieldLocator) wrapError(field int, err error) error {
-	return p.reader.WrapError(p.columns[field], err)
+func (l *fieldLocator) wrapError(field int, err error) error {
+	return l.reader.WrapError(l.columns[field], err)
 }
 
 // readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
-// in bad.
-func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error) error {
+// in invalid.
+func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, invalid []int64, columns []string, visit func(fields []string, recordNumber int64, at *fieldLocator) error) error {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return err
@@ -118,11 +118,11 @@ func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, 
 	}
 	if in.sample != nil {
 		for _, text := range in.sample.log.notes {
-			finding, _, _ := strings.Cut(text, "; ") // The rest suggests a setting that this caller does not have.
-			rules.Note(finding)
+			problem, _, _ := strings.Cut(text, "; ") // The rest suggests a setting that this caller does not have.
+			rules.Note(problem)
 		}
 	}
-	return visitStrings(ctx, r, bad, columns, visit)
+	return visitStrings(ctx, r, invalid, columns, visit)
 }
 
 // visitStrings is readStrings for a file that is already open.

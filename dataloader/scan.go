@@ -47,9 +47,9 @@ type input struct {
 	bytes  int64
 	labels *input // the label file of an IDX image file
 
-	options  FileOptions
-	sample   *fileSample // if not nil, infers the options while the file is opened
-	unpacked string      // format of the table inside a ZIP archive, once it is open
+	options     FileOptions
+	sample      *fileSample // if not nil, infers the options while the file is opened
+	innerFormat string      // format of the table inside a ZIP archive, once it is open
 }
 
 // openInput opens a file, and its label file if it has one. The caller must call close.
@@ -120,18 +120,18 @@ func (in *input) open() (tabular.Reader, error) {
 		if p, err = unzip(p); err != nil {
 			return nil, err
 		}
-		in.unpacked = p.format.name
+		in.innerFormat = p.format.name
 	}
 	if in.Rules.GivenHeader != nil && p.format.name != formatCSV && p.format.name != formatXLSX {
 		return nil, fmt.Errorf("%s: the 'header' setting applies only to CSV files, and this file is %s", p.name, p.format.name)
 	}
-	if p.format.is(randomAccess) {
+	if p.format.has(randomAccess) {
 		return p.format.open(in, p)
 	}
 	if p.content, p.head, err = decompress(p.name, p.stream); err != nil {
 		return nil, err
 	}
-	if p.format.is(textual) {
+	if p.format.has(isTextual) {
 		if bytes.HasPrefix(p.head, []byte(parquet.Magic)) {
 			return in.openParquet(p)
 		}
@@ -152,7 +152,7 @@ func (in *input) decode(ctx context.Context, bind func(*tabular.Layout) error, v
 		return err
 	}
 	var b tabular.Block
-	for number := 0; ; number += b.Rows {
+	for index := 0; ; index += b.Rows {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -167,7 +167,7 @@ func (in *input) decode(ctx context.Context, bind func(*tabular.Layout) error, v
 			continue // All records of the block were skipped.
 		}
 		if err := visit(&b); err != nil {
-			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.Rows, number, err)
+			return fmt.Errorf("%s, in the %d records starting at record %d: %w", baseName(in.path), b.Rows, index, err)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (s Source) Names(ctx context.Context, open Opener) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if formatNamed(format).is(headerless) {
+	if formatNamed(format).has(headerless) {
 		names, _, err := collectColumns(ctx, open, s.Files, s.rules(), 0)
 		return names, err
 	}
@@ -96,7 +96,7 @@ func (s Source) header(ctx context.Context, open Opener, f File) ([]string, erro
 
 // Read calls visit with the given columns of every record, in order. The slice is valid until visit returns; its
 // strings remain valid. If a file has changed since the run was submitted, Read fails after reading that file.
-func (s Source) Read(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
+func (s Source) Read(ctx context.Context, open Opener, columns []string, visit func(fields []string, pos *Place) error) error {
 	for _, f := range s.Files {
 		if err := s.readFile(ctx, open, f, columns, visit); err != nil {
 			return err
@@ -117,8 +117,8 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 	}
 	l := r.Columns()
 	at := &Place{name: l.Name}
-	failure := visitStrings(ctx, r, nil, columns, func(fields []string, number int64, locator *fieldLocator) error {
-		at.fieldLocator, at.record = *locator, number
+	failure := visitStrings(ctx, r, nil, columns, func(fields []string, recordNumber int64, locator *fieldLocator) error {
+		at.fieldLocator, at.record = *locator, recordNumber
 		for i, column := range locator.columns {
 			if l.Shapes[column] == tabular.Nested {
 				return fmt.Errorf("%s: column %s contains structs, which cannot be copied; exclude it", l.Name, columns[i])
@@ -146,9 +146,9 @@ func (p *Place) Plain(field int, text string) string {
 		}
 	case *parquet.Reader:
 		text = strings.TrimSpace(text)
-		if at := strings.LastIndexByte(text, '.'); at > len("15:04:05")-1 && text[at-3] == ':' && text[at-6] == ':' { // Drop fractional seconds.
-			zone := strings.TrimLeft(text[at+1:], "0123456789")
-			return text[:at] + zone
+		if dot := strings.LastIndexByte(text, '.'); dot > len("15:04:05")-1 && text[dot-3] == ':' && text[dot-6] == ':' { // Drop fractional seconds.
+			zone := strings.TrimLeft(text[dot+1:], "0123456789")
+			return text[:dot] + zone
 		}
 	}
 	return text
@@ -193,8 +193,8 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 	if text = strings.TrimSpace(text); markers.Missing(text, true) {
 		return math.NaN(), nil
 	}
-	for _, form := range []string{text, model.Amount(text)} {
-		if x, err := strconv.ParseFloat(form, 64); err == nil && !math.IsInf(x, 0) {
+	for _, candidate := range []string{text, model.Amount(text)} {
+		if x, err := strconv.ParseFloat(candidate, 64); err == nil && !math.IsInf(x, 0) {
 			return x, nil
 		}
 	}
@@ -203,6 +203,6 @@ func Quantity(text string, markers *model.Markers) (float64, error) {
 
 // Where returns the file and the line or row of a field.
 func (p *Place) Where(field int) string {
-	where, _, _ := strings.Cut(p.Wrong(field, tabular.ErrMissing).Error(), ": column ")
-	return where
+	location, _, _ := strings.Cut(p.Wrong(field, tabular.ErrMissing).Error(), ": column ")
+	return location
 }

@@ -64,14 +64,14 @@ func (s *splitter) reportSpellings() {
 func (s *splitter) reportPrecisionLoss() {
 	for i, name := range s.features {
 		m := &s.columns[i]
-		deviation := math.Sqrt(m.squares / float64(max(s.trainRecords-m.missing, 1)))
+		stddev := math.Sqrt(m.sumSquares / float64(max(s.trainRecords-m.missing, 1)))
 		size := float32(math.Abs(m.mean))
 		step := float64(math.Nextafter32(size, math.MaxFloat32) - size)
-		limit := deviation / 16
+		limit := stddev / 16
 		if step < 1 { // Integers are still exact.
-			limit = deviation / 2
+			limit = stddev / 2
 		}
-		if deviation > 0 && step > limit && s.Coarse != nil {
+		if stddev > 0 && step > limit && s.Coarse != nil {
 			s.Coarse(name, step)
 		}
 	}

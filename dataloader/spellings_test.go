@@ -27,8 +27,8 @@ var cities = []string{"Zürich", "Köln", "Málaga", "Oslo", "naïve – €"}
 // spell returns the record's values in randomly chosen spellings that programs produce.
 func (m member) spell(random *rand.Rand) (user, active, city, late string) {
 	pick := func(values ...string) string { return values[random.IntN(len(values))] }
-	truth := func(is bool) string {
-		if is {
+	spellBool := func(b bool) string {
+		if b {
 			return pick("true", "True", "TRUE", "1", "1.0")
 		}
 		return pick("false", "False", "FALSE", "0", "0.0", "-0")
@@ -37,8 +37,8 @@ func (m member) spell(random *rand.Rand) (user, active, city, late string) {
 		user = fmt.Sprint(*m.user) + pick("", ".0", ".00", ".")
 	}
 	decomposed := strings.NewReplacer("ü", "u\u0308", "ö", "o\u0308", "á", "a\u0301", "ï", "i\u0308").Replace(m.city)
-	windows := strings.NewReplacer("ü", "\xfc", "ö", "\xf6", "á", "\xe1", "ï", "\xef", "–", "\x96", "€", "\x80").Replace(m.city)
-	return user, truth(m.active), pick(m.city, " "+m.city, decomposed, windows), truth(m.late)
+	cp1252 := strings.NewReplacer("ü", "\xfc", "ö", "\xf6", "á", "\xe1", "ï", "\xef", "–", "\x96", "€", "\x80").Replace(m.city)
+	return user, spellBool(m.active), pick(m.city, " "+m.city, decomposed, cp1252), spellBool(m.late)
 }
 
 func parquetOf[R, T any](t *testing.T, members []R, row func(R) T) []byte {
@@ -71,8 +71,8 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 		}
 		return new(float64(*x))
 	}
-	number := func(is bool) int64 {
-		if is {
+	boolToInt := func(b bool) int64 {
+		if b {
 			return 1
 		}
 		return 0
@@ -101,34 +101,34 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 	mixed.WriteString("User,Active,City,Late\n")
 	plain.WriteString("City,Late,User,Active\n")
 	spelled := make([]stringRow, len(members))
-	several := map[string]int{} // spellings by user
+	spellingCounts := map[string]int{} // spellings by user
 	for i, m := range members {
 		s := &spelled[i]
 		s.User, s.Active, s.City, s.Late = m.spell(random)
-		if m.user != nil && several[s.User] == 0 {
-			several[s.User] = 1
-			several[fmt.Sprint("user ", *m.user)]++
+		if m.user != nil && spellingCounts[s.User] == 0 {
+			spellingCounts[s.User] = 1
+			spellingCounts[fmt.Sprint("user ", *m.user)]++
 		}
 		fmt.Fprintf(&mixed, "%s,%s,%s,%s\n", s.User, s.Active, s.City, s.Late)
 		user := ""
 		if m.user != nil {
 			user = fmt.Sprint(*m.user)
 		}
-		fmt.Fprintf(&plain, "%s,%t,%s,%d\n", m.city, m.late, user, number(m.active))
+		fmt.Fprintf(&plain, "%s,%t,%s,%d\n", m.city, m.late, user, boolToInt(m.active))
 		switch {
 		case m.user == nil:
 			user = "null"
 		case i%2 == 0:
 			user += ".0"
 		}
-		fmt.Fprintf(&lines, `{"City": %q, "User": %s, "Late": %d.0, "Active": %t}`+"\n", m.city, user, number(m.late), m.active)
+		fmt.Fprintf(&lines, `{"City": %q, "User": %s, "Late": %d.0, "Active": %t}`+"\n", m.city, user, boolToInt(m.late), m.active)
 	}
 	files := map[string][]byte{
 		"plain.csv": []byte(plain.String()), "mixed.csv": []byte(mixed.String()), "a.jsonl": []byte(lines.String()),
 		"texts.parquet":    parquetOf(t, spelled, func(s stringRow) stringRow { return s }),
-		"integers.parquet": parquetOf(t, members, func(m member) integers { return integers{m.user, number(m.active), m.city, number(m.late)} }),
+		"integers.parquet": parquetOf(t, members, func(m member) integers { return integers{m.user, boolToInt(m.active), m.city, boolToInt(m.late)} }),
 		"floats.parquet": parquetOf(t, members, func(m member) floats {
-			return floats{float(m.user), float64(number(m.active)), m.city, float64(number(m.late))}
+			return floats{float(m.user), float64(boolToInt(m.active)), m.city, float64(boolToInt(m.late))}
 		}),
 		"truths.parquet": parquetOf(t, members, func(m member) booleans { return booleans{m.user, m.active, m.late, m.city} }),
 	}
@@ -136,7 +136,7 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 		Edition: edition.Newest, Label: "Late", Holdout: 0.2, Seed: 1,
 		Categories: []string{"User", "hash(Active, 1000)", "City", "vocabulary(City, Zürich, Köln)", "vocabulary(Active, True)", "Active * City"},
 	}
-	maps.DeleteFunc(several, func(name string, spellings int) bool { return spellings < 2 })
+	maps.DeleteFunc(spellingCounts, func(name string, spellings int) bool { return spellings < 2 })
 	var want *Table
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		d.Files = []File{{Path: name}}
@@ -151,7 +151,7 @@ func TestSpellingsAndFormatsYieldIdenticalTables(t *testing.T) {
 		}
 		wantMerged := map[string]int{}
 		if name == "mixed.csv" || name == "texts.parquet" {
-			wantMerged = map[string]int{"User": len(several), "Active": 2, "City": 4, "Late": 2}
+			wantMerged = map[string]int{"User": len(spellingCounts), "Active": 2, "City": 4, "Late": 2}
 		}
 		if !maps.Equal(merged, wantMerged) {
 			t.Errorf("%s: values with several spellings: %v, want %v", name, merged, wantMerged)

@@ -28,10 +28,10 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 			hasStrings[i] = hasStrings[i] || reader.Columns().HasStrings[index]
 		}
 	}
-	err := s.Read(ctx, open, columns, func(fields []string, at *Place) error {
-		if at.reader != reader { // the next file
+	err := s.Read(ctx, open, columns, func(fields []string, pos *Place) error {
+		if pos.reader != reader { // the next file
 			noteStrings()
-			reader, indexes = at.reader, at.columns
+			reader, indexes = pos.reader, pos.columns
 		}
 		for i, text := range fields {
 			inferrers[i].add(text, &markers)
@@ -62,29 +62,29 @@ type storageInferrer struct {
 	decimals   int
 }
 
-func (o *storageInferrer) add(text string, markers *model.Markers) {
+func (inf *storageInferrer) add(text string, markers *model.Markers) {
 	if markers.Missing(strings.TrimSpace(text), true) {
 		return
 	}
-	o.values++
-	o.noBoolean = o.noBoolean || text != "true" && text != "false"
-	if o.noQuantity {
+	inf.values++
+	inf.noBoolean = inf.noBoolean || text != "true" && text != "false"
+	if inf.noQuantity {
 		return
 	}
-	whole, decimals, isPlain := plainDigits(text)
+	intDigits, decimals, isPlain := plainDigits(text)
 	if !isPlain {
-		o.noInteger, o.noDecimal = true, true
+		inf.noInteger, inf.noDecimal = true, true
 		if !isScientific(text) {
-			o.noNumber, o.noQuantity = true, !isQuantity(text)
+			inf.noNumber, inf.noQuantity = true, !isQuantity(text)
 		}
 		return
 	}
-	if o.values == 1 {
-		o.decimals = decimals
+	if inf.values == 1 {
+		inf.decimals = decimals
 	}
-	o.noInteger = o.noInteger || decimals > 0 || whole > 18
-	o.noDecimal = o.noDecimal || decimals != o.decimals || whole+decimals > 18
-	o.noNumber = o.noNumber || decimals > 0 && text[len(text)-1] == '0' || whole+decimals > 15
+	inf.noInteger = inf.noInteger || decimals > 0 || intDigits > 18
+	inf.noDecimal = inf.noDecimal || decimals != inf.decimals || intDigits+decimals > 18
+	inf.noNumber = inf.noNumber || decimals > 0 && text[len(text)-1] == '0' || intDigits+decimals > 15
 }
 
 // isQuantity reports whether text is a number to compute with, rather than a code such as 007.
@@ -98,13 +98,13 @@ func isQuantity(text string) bool {
 
 // plainDigits counts the digits before and after the point of a number such as -12.50. ok is false for other notations
 // and for leading zeros.
-func plainDigits(text string) (whole, decimals int, ok bool) {
+func plainDigits(text string) (intDigits, decimals int, ok bool) {
 	text = strings.TrimPrefix(text, "-")
-	before, after, hasPoint := strings.Cut(text, ".")
-	if !model.IsDigits(before) || hasPoint && !model.IsDigits(after) || len(before) > 1 && before[0] == '0' {
+	intPart, fraction, hasPoint := strings.Cut(text, ".")
+	if !model.IsDigits(intPart) || hasPoint && !model.IsDigits(fraction) || len(intPart) > 1 && intPart[0] == '0' {
 		return 0, 0, false
 	}
-	return len(before), len(after), true
+	return len(intPart), len(fraction), true
 }
 
 // isScientific reports whether text is a number such as 1.5e-07, as programs write it. It rejects 12E5, which is more
@@ -118,31 +118,31 @@ func isScientific(text string) bool {
 	return err == nil
 }
 
-func (o *storageInferrer) field(name string) Field {
-	f := Field{Name: name, Storage: StoreText, Quantity: o.values > 0 && !o.noQuantity}
+func (inf *storageInferrer) field(name string) Field {
+	f := Field{Name: name, Storage: StoreText, Quantity: inf.values > 0 && !inf.noQuantity}
 	switch {
-	case o.values == 0:
-	case !o.noBoolean:
+	case inf.values == 0:
+	case !inf.noBoolean:
 		f.Storage, f.Quantity = StoreBoolean, false
-	case o.noQuantity:
-	case !o.noInteger:
+	case inf.noQuantity:
+	case !inf.noInteger:
 		f.Storage = StoreInteger
-	case !o.noNumber:
+	case !inf.noNumber:
 		f.Storage = StoreNumber
-	case !o.noDecimal:
-		f.Storage, f.Decimals = StoreDecimal, o.decimals
+	case !inf.noDecimal:
+		f.Storage, f.Decimals = StoreDecimal, inf.decimals
 	}
 	return f
 }
 
 // FieldOf infers the type of a column from all of its values.
 func FieldOf(name string, values []string) Field {
-	var o storageInferrer
+	var inf storageInferrer
 	markers := Source{}.Markers()
 	for _, value := range values {
-		o.add(value, &markers)
+		inf.add(value, &markers)
 	}
-	return o.field(name)
+	return inf.field(name)
 }
 
 // declaredFields returns the column types that Parquet files declare. If the files disagree, the column is text.

@@ -18,7 +18,7 @@ type Table struct {
 
 	numCategories int      // per record
 	categories    []uint32 // indexes into keys
-	bags          []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
+	bagOffsets    []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
 
 	prefetcher *prefetcher // nil unless ReadOnDemand enabled it
 	keys       []uint64    // distinct keys of all categories, ascending
@@ -37,7 +37,7 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	}
 	return &Table{
 		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values,
-		numCategories: len(d.Schema.Categories), categories: b.categories.values, bags: b.bags.values, keys: b.keys,
+		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys,
 	}, nil
 }
 
@@ -60,7 +60,7 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	}
 	b.Rows = len(records)
 	b.Features = gather(b.Features, t.features, records, t.width)
-	if t.bags != nil {
+	if t.bagOffsets != nil {
 		t.gatherLists(records, b)
 	} else {
 		b.Categories = gather(b.Categories, t.categories, records, t.numCategories)
@@ -76,12 +76,12 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 func (t *Table) gatherLists(records []int, b *model.Batch) {
 	b.Categories, b.Bags = b.Categories[:0], append(b.Bags[:0], 0)
 	for _, r := range records {
-		bags := t.bags[r*t.numCategories : (r+1)*t.numCategories+1]
-		before := uint32(len(b.Categories)) - bags[0]
-		for _, end := range bags[1:] {
-			b.Bags = append(b.Bags, before+end)
+		offsets := t.bagOffsets[r*t.numCategories : (r+1)*t.numCategories+1]
+		shift := uint32(len(b.Categories)) - offsets[0]
+		for _, end := range offsets[1:] {
+			b.Bags = append(b.Bags, shift+end)
 		}
-		b.Categories = append(b.Categories, t.categories[bags[0]:bags[t.numCategories]]...)
+		b.Categories = append(b.Categories, t.categories[offsets[0]:offsets[t.numCategories]]...)
 	}
 }
 
@@ -146,9 +146,9 @@ func (t *Table) Block(first, end int) model.Batch {
 	}
 	b := model.Batch{Rows: end - first, Features: t.features[first*t.width : end*t.width]}
 	from, to := first*t.numCategories, end*t.numCategories
-	if t.bags != nil {
-		b.Bags = t.bags[from : to+1]
-		from, to = int(t.bags[from]), int(t.bags[to])
+	if t.bagOffsets != nil {
+		b.Bags = t.bagOffsets[from : to+1]
+		from, to = int(t.bagOffsets[from]), int(t.bagOffsets[to])
 	}
 	b.Categories = t.categories[from:to]
 	if t.targets != nil {

@@ -38,7 +38,7 @@ const (
 // files: to this layout, to the derivation of keys, or to number parsing.
 var tableMagic = [8]byte([]byte("weirtab2"))
 
-var errDamagedTable = errors.New("the table file is damaged")
+var errCorruptTable = errors.New("the table file is damaged")
 
 // sections returns the offset and size of each section. The extra offset is the end of the last section.
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
@@ -92,7 +92,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b.features.file, b.features.offset = file, offsets[0]
 	b.labels.file, b.labels.offset = file, offsets[1]
 	b.targets.file, b.targets.offset = file, offsets[1]
-	b.bags.file, b.bags.offset = file, offsets[2]
+	b.bagOffsets.file, b.bagOffsets.offset = file, offsets[2]
 	b.categories.file, b.categories.offset = file, offsets[3]
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
@@ -100,10 +100,10 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
 	offsets, _ = h.sections()
 	keys := column[uint64]{values: b.keys, file: file, offset: offsets[4]}
-	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bags.flush(), keys.flush()); err != nil {
+	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bagOffsets.flush(), keys.flush()); err != nil {
 		return err
 	}
-	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.bags.sum, b.categories.sum, keys.sum}
+	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.bagOffsets.sum, b.categories.sum, keys.sum}
 	if d.Schema.IsNumber() {
 		h.IsNumber, h.Sums[1] = 1, b.targets.sum
 	}
@@ -111,8 +111,8 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if err != nil {
 		return err
 	}
-	before := content[:len(content)-4]
-	binary.LittleEndian.PutUint32(content[len(before):], crc32.Checksum(before, castagnoli))
+	body := content[:len(content)-4]
+	binary.LittleEndian.PutUint32(content[len(body):], crc32.Checksum(body, castagnoli))
 	if _, err := file.WriteAt(content, 0); err != nil {
 		return err
 	}
@@ -124,27 +124,27 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 func readTableHeader(content []byte) (h tableHeader, err error) {
 	length := binary.Size(h)
 	if len(content) < length {
-		return h, errDamagedTable
+		return h, errCorruptTable
 	}
 	if _, err := binary.Decode(content, binary.LittleEndian, &h); err != nil {
 		return h, err
 	}
 	if h.Magic != tableMagic || h.Sum != crc32.Checksum(content[:length-4], castagnoli) {
-		return h, errDamagedTable
+		return h, errCorruptTable
 	}
 	for _, n := range []uint64{h.Records, h.Features, h.Categories, h.Bags, h.Indexes, h.Keys} {
 		if n > maxTableValues {
-			return h, errDamagedTable
+			return h, errCorruptTable
 		}
 	}
 	if h.Features > 0 && h.Records > maxTableValues/h.Features || h.Categories > 0 && h.Records > maxTableValues/h.Categories {
-		return h, errDamagedTable
+		return h, errCorruptTable
 	}
-	if lists := h.Bags == h.Records*h.Categories+1; !lists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
-		return h, errDamagedTable
+	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
+		return h, errCorruptTable
 	}
 	if offsets, _ := h.sections(); offsets[numSections]+int64(len(tableMagic)) != int64(len(content)) {
-		return h, errDamagedTable
+		return h, errCorruptTable
 	}
 	return h, nil
 }
@@ -169,7 +169,7 @@ func Map(content []byte) (*Table, error) {
 		t.labels = valuesIn[int32](section(1))
 	}
 	if h.Bags > 0 {
-		t.bags = valuesIn[uint32](section(2))
+		t.bagOffsets = valuesIn[uint32](section(2))
 	}
 	return t, nil
 }
@@ -183,7 +183,7 @@ func Verify(content []byte) error {
 	offsets, sizes := h.sections()
 	for i, sum := range h.Sums {
 		if crc32.Checksum(content[offsets[i]:offsets[i]+sizes[i]], castagnoli) != sum {
-			return errDamagedTable
+			return errCorruptTable
 		}
 	}
 	return nil

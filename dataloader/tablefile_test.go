@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// films returns CSV text with every kind of column that a dataset supports.
-func films(records int, random *rand.Rand) string {
+// filmsCSV returns CSV text with every kind of column that a dataset supports.
+func filmsCSV(records int, random *rand.Rand) string {
 	var text strings.Builder
 	text.WriteString("genres,year,length,country,stars\n")
 	genres := []string{"comedy", "drama", "crime", "war"}
@@ -49,7 +49,7 @@ func writeTable(t testing.TB, d Dataset) []byte {
 func TestMappedTableMatchesInMemoryTable(t *testing.T) {
 	const records = 20_000 // enough to flush the buffers of some columns
 	random := rand.New(rand.NewPCG(1, 2))
-	file := writeFile(t, "films.csv", films(records, random))
+	file := writeFile(t, "films.csv", filmsCSV(records, random))
 	ignored := []string{"genres", "country"}
 	for name, d := range map[string]Description{
 		"numbers":       {Label: "stars", Ignore: ignored},
@@ -90,19 +90,19 @@ func compareTables(t *testing.T, a, b *Table, random *rand.Rand) {
 	for range 50 {
 		first := random.IntN(a.Records())
 		end := first + random.IntN(a.Records()-first)
-		some := make([]int, random.IntN(100))
-		for i := range some {
-			some[i] = random.IntN(a.Records())
+		indexes := make([]int, random.IntN(100))
+		for i := range indexes {
+			indexes[i] = random.IntN(a.Records())
 		}
-		a.Batch(some, &copiedA)
-		b.Batch(some, &copiedB)
+		a.Batch(indexes, &copiedA)
+		b.Batch(indexes, &copiedB)
 		if !reflect.DeepEqual(copiedA, copiedB) {
-			t.Fatalf("records %v differ", some)
+			t.Fatalf("records %v differ", indexes)
 		}
 		if blockA, blockB := a.Block(first, end), b.Block(first, end); !reflect.DeepEqual(blockA, blockB) {
 			t.Fatalf("records %d to %d differ", first, end)
 		}
-		checkBags(t, a, some, copiedA)
+		checkBags(t, a, indexes, copiedA)
 	}
 }
 
@@ -114,9 +114,9 @@ func checkBags(t *testing.T, table *Table, records []int, b model.Batch) {
 	}
 	categories := table.NumCategories()
 	for i, r := range records {
-		one := table.Block(r, r+1)
+		record := table.Block(r, r+1)
 		for c := range categories {
-			want := one.Categories[one.Bags[c]-one.Bags[0] : one.Bags[c+1]-one.Bags[0]]
+			want := record.Categories[record.Bags[c]-record.Bags[0] : record.Bags[c+1]-record.Bags[0]]
 			if got := b.Categories[b.Bags[i*categories+c]:b.Bags[i*categories+c+1]]; !reflect.DeepEqual(got, want) {
 				t.Fatalf("record %d has %v in category %d, want %v", r, got, c, want)
 			}
@@ -130,7 +130,7 @@ func TestNameDependsOnContent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, _, err := Describe(t.Context(), openFile, d)
+	second, _, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,29 +138,29 @@ func TestNameDependsOnContent(t *testing.T) {
 	other.Files = []File{{Path: train.Files[0].Path, SHA256: strings.Repeat("0", 64)}}
 	unknown := train
 	unknown.Files = []File{{Path: train.Files[0].Path}}
-	if train.Name() == "" || train.Name() != again.Name() || train.Name() == test.Name() || train.Name() == other.Name() || unknown.Name() != "" {
+	if train.Name() == "" || train.Name() != second.Name() || train.Name() == test.Name() || train.Name() == other.Name() || unknown.Name() != "" {
 		t.Errorf("names %q, %q, %q and %q", train.Name(), test.Name(), other.Name(), unknown.Name())
 	}
 }
 
 func TestVerifyDetectsCorruption(t *testing.T) {
-	whole := listsTable(t)
-	h, err := readTableHeader(whole)
+	valid := listsTable(t)
+	h, err := readTableHeader(valid)
 	if err != nil {
 		t.Fatal(err)
 	}
 	offsets, sizes := h.sections()
 	for i, size := range sizes {
-		damaged := bytes.Clone(whole)
-		damaged[offsets[i]+size-1] ^= 1
-		if Verify(damaged) == nil {
+		corrupt := bytes.Clone(valid)
+		corrupt[offsets[i]+size-1] ^= 1
+		if Verify(corrupt) == nil {
 			t.Errorf("corruption in section %d was not detected", i)
 		}
 	}
 }
 
 func listsTable(t testing.TB) []byte {
-	d := Description{Files: []File{writeFile(t, "a.csv", films(20, rand.New(rand.NewPCG(3, 4))))}, Label: "stars", Categories: []string{"each(genres)"}, Holdout: 0.5}
+	d := Description{Files: []File{writeFile(t, "a.csv", filmsCSV(20, rand.New(rand.NewPCG(3, 4))))}, Label: "stars", Categories: []string{"each(genres)"}, Holdout: 0.5}
 	train, _, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)

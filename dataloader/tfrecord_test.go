@@ -62,19 +62,19 @@ func TestTFRecordListsBecomeColumns(t *testing.T) {
 }
 
 func TestInvalidTFRecordsAreRejected(t *testing.T) {
-	good := frame(example(feature("x", 2, floats(1)), feature("y", 3, integers(1))))
-	damaged := []byte(good + good)
-	damaged[len(damaged)-6] ^= 1
-	long := binary.LittleEndian.AppendUint64(nil, 1<<60)
-	long = binary.LittleEndian.AppendUint32(long, frameCRC(long))
+	valid := frame(example(feature("x", 2, floats(1)), feature("y", 3, integers(1))))
+	corrupt := []byte(valid + valid)
+	corrupt[len(corrupt)-6] ^= 1
+	hugeLength := binary.LittleEndian.AppendUint64(nil, 1<<60)
+	hugeLength = binary.LittleEndian.AppendUint32(hugeLength, frameCRC(hugeLength))
 	checkRejected(t, []invalidFile{
-		{"a.tfrecord", good + good[:len(good)-1], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
-		{"a.tfrecord", good + good[:5], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
-		{"a.tfrecord", string(damaged), "a.tfrecord, record 1 at byte 44: checksum mismatch in the record; the file is damaged"},
-		{"a.tfrecord", good + "x" + good, "a.tfrecord, record 1 at byte 44: checksum mismatch in the record length"},
+		{"a.tfrecord", valid + valid[:len(valid)-1], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
+		{"a.tfrecord", valid + valid[:5], "a.tfrecord, record 1 at byte 44: the file is truncated in the middle of the record"},
+		{"a.tfrecord", string(corrupt), "a.tfrecord, record 1 at byte 44: checksum mismatch in the record; the file is damaged"},
+		{"a.tfrecord", valid + "x" + valid, "a.tfrecord, record 1 at byte 44: checksum mismatch in the record length"},
 		{"a.tfrecord", "x,y\n1,2\n1,2\n1,2\n", "a.tfrecord is not a TFRecord file"},
-		{"a.tfrecord", good + string(long), "record 1 at byte 44: the record is too large: got 1152921504606846976 bytes, the limit is 64 MiB"},
-		{"a.tfrecord", good + frame(example(feature("x", 2, floats(1, 2)))), `feature "x" has 2 values, but had 1 in an earlier record`},
+		{"a.tfrecord", valid + string(hugeLength), "record 1 at byte 44: the record is too large: got 1152921504606846976 bytes, the limit is 64 MiB"},
+		{"a.tfrecord", valid + frame(example(feature("x", 2, floats(1, 2)))), `feature "x" has 2 values, but had 1 in an earlier record`},
 		{"a.tfrecord", frame([]byte("hello")), "not a tf.Example"},
 	})
 }

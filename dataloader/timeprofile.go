@@ -14,38 +14,38 @@ import (
 // timeProfiler detects whether a column holds times, and infers the order of day, month and year. 1/5/2023 is
 // ambiguous, but a single 13/5/2023 decides for the whole column.
 type timeProfiler struct {
-	withClock int          // times that include a time of day
-	offset    string       // see Column.Offset
-	plain     timeStats    // the times that are unambiguous
-	ordered   [3]timeStats // all times, interpreted in each of dateOrders
+	withClock   int          // times that include a time of day
+	offset      string       // see Column.Offset
+	unambiguous timeStats    // the times that are unambiguous
+	byOrder     [3]timeStats // all times, interpreted in each of dateOrders
 }
 
 // timeStats summarizes the times of a column under one order of day, month and year.
 type timeStats struct {
-	count     int // times that are valid in this order; for ordered, only the ambiguous ones
-	last      time.Time
-	reversed  bool // Some time is earlier than its predecessor.
-	advances  int  // times that are later than their predecessor
-	histogram evenSample
+	count        int // times that are valid in this order; for ordered, only the ambiguous ones
+	last         time.Time
+	hasDecrease  bool // Some time is earlier than its predecessor.
+	numIncreases int  // times that are later than their predecessor
+	histogram    evenSample
 }
 
 func newTimeProfiler(limit int) timeProfiler {
-	p := timeProfiler{plain: timeStats{histogram: evenSample{limit: limit}}}
-	for i := range p.ordered {
-		p.ordered[i].histogram.limit = limit
+	p := timeProfiler{unambiguous: timeStats{histogram: evenSample{limit: limit}}}
+	for i := range p.byOrder {
+		p.byOrder[i].histogram.limit = limit
 	}
 	return p
 }
 
-// minAdvances is the number of increasing times after which a sorted column counts as evidence for an order.
-const minAdvances = 20
+// minIncreases is the number of increasing times after which a sorted column counts as evidence for an order.
+const minIncreases = 20
 
 // dateOrders are the supported orders of day, month and year.
 var dateOrders = [3]datetime.Order{datetime.DMY, datetime.MDY, datetime.YMD}
 
 // count returns the number of values that are times under the best-fitting order.
 func (p *timeProfiler) count() int {
-	return p.plain.count + max(p.ordered[0].count, p.ordered[1].count, p.ordered[2].count)
+	return p.unambiguous.count + max(p.byOrder[0].count, p.byOrder[1].count, p.byOrder[2].count)
 }
 
 // add adds a value. It returns false if the value is not a time.
@@ -55,14 +55,14 @@ func (p *timeProfiler) add(text string) bool {
 	}
 	t, err := datetime.Parse(text, datetime.Plain)
 	if err == nil {
-		at := t.In(time.UTC)
+		ts := t.In(time.UTC)
 		p.noteOffset(text, t)
-		p.plain.count++
-		p.plain.add(at)
-		for i := range p.ordered {
-			p.ordered[i].add(at)
+		p.unambiguous.count++
+		p.unambiguous.add(ts)
+		for i := range p.byOrder {
+			p.byOrder[i].add(ts)
 		}
-		if strings.Contains(text, ":") || at.Hour() > 0 {
+		if strings.Contains(text, ":") || ts.Hour() > 0 {
 			p.withClock++
 		}
 		return true
@@ -73,8 +73,8 @@ func (p *timeProfiler) add(text string) bool {
 	for i, order := range dateOrders {
 		if t, err := datetime.Parse(text, order); err == nil {
 			p.noteOffset(text, t)
-			p.ordered[i].count++
-			p.ordered[i].add(t.In(time.UTC))
+			p.byOrder[i].count++
+			p.byOrder[i].add(t.In(time.UTC))
 		}
 	}
 	if strings.Contains(text, ":") {
@@ -88,22 +88,22 @@ func (p *timeProfiler) noteOffset(text string, t datetime.Time) {
 	if p.offset != "" || !t.IsInstant() {
 		return
 	}
-	sign := strings.LastIndexAny(text, "+-")
-	if sign <= 0 {
+	signPos := strings.LastIndexAny(text, "+-")
+	if signPos <= 0 {
 		return
 	}
-	if digits := text[sign+1:]; strings.Trim(digits, "0123456789:") == "" && strings.Trim(digits, "0:") != "" {
-		p.offset = strings.Clone(text[sign:])
+	if digits := text[signPos+1:]; strings.Trim(digits, "0123456789:") == "" && strings.Trim(digits, "0:") != "" {
+		p.offset = strings.Clone(text[signPos:])
 	}
 }
 
-func (o *timeStats) add(at time.Time) {
-	o.reversed = o.reversed || at.Before(o.last)
-	if at.After(o.last) {
-		o.advances++
+func (stats *timeStats) add(ts time.Time) {
+	stats.hasDecrease = stats.hasDecrease || ts.Before(stats.last)
+	if ts.After(stats.last) {
+		stats.numIncreases++
 	}
-	o.last = at
-	o.histogram.add(float64(at.Unix()))
+	stats.last = ts
+	stats.histogram.add(float64(ts.Unix()))
 }
 
 // describe fills in the time-related fields of a column whose values are mostly times.
@@ -112,19 +112,19 @@ func (p *timeProfiler) describe(column *Column) {
 		column.Type = TypeDate
 	}
 	column.Offset = p.offset
-	most := p.count() - p.plain.count
-	if most == 0 {
-		column.Sorted = !p.plain.reversed
-		column.Histogram = p.plain.histogram.histogram(false)
+	maxCount := p.count() - p.unambiguous.count
+	if maxCount == 0 {
+		column.Sorted = !p.unambiguous.hasDecrease
+		column.Histogram = p.unambiguous.histogram.histogram(false)
 		return
 	}
 	var sorted []string
-	for i, o := range p.ordered {
-		if o.count < most {
+	for i, stats := range p.byOrder {
+		if stats.count < maxCount {
 			continue
 		}
 		column.Orders = append(column.Orders, string(dateOrders[i]))
-		if column.Sorted = !o.reversed; column.Sorted && o.advances >= minAdvances {
+		if column.Sorted = !stats.hasDecrease; column.Sorted && stats.numIncreases >= minIncreases {
 			sorted = append(sorted, string(dateOrders[i]))
 		}
 	}
@@ -132,9 +132,9 @@ func (p *timeProfiler) describe(column *Column) {
 		column.Orders, column.Sorted = sorted, true
 	}
 	column.Sorted = column.Sorted && len(column.Orders) == 1
-	for i, o := range p.ordered {
+	for i, stats := range p.byOrder {
 		if string(dateOrders[i]) == column.Orders[0] {
-			column.Histogram = o.histogram.histogram(false)
+			column.Histogram = stats.histogram.histogram(false)
 		}
 	}
 }

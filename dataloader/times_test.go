@@ -20,8 +20,8 @@ import (
 // csvOfTimes returns a file with a column t of times and the label y.
 func csvOfTimes(times []time.Time, write func(time.Time) string) string {
 	lines := []string{"t,y"}
-	for i, at := range times {
-		lines = append(lines, fmt.Sprintf(`"%s",%d`, write(at), i%2))
+	for i, ts := range times {
+		lines = append(lines, fmt.Sprintf(`"%s",%d`, write(ts), i%2))
 	}
 	return strings.Join(lines, "\n")
 }
@@ -29,19 +29,19 @@ func csvOfTimes(times []time.Time, write func(time.Time) string) string {
 func jsonOfTimes(t *testing.T, times []time.Time, value func(time.Time) any) string {
 	t.Helper()
 	var b bytes.Buffer
-	for i, at := range times {
-		if err := json.NewEncoder(&b).Encode(map[string]any{"t": value(at), "y": i % 2}); err != nil {
+	for i, ts := range times {
+		if err := json.NewEncoder(&b).Encode(map[string]any{"t": value(ts), "y": i % 2}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return b.String()
 }
 
-func parquetOfTimes[T any](t *testing.T, times []time.Time, row func(at time.Time, y int64) T) string {
+func parquetOfTimes[T any](t *testing.T, times []time.Time, row func(ts time.Time, y int64) T) string {
 	t.Helper()
 	rows := make([]T, len(times))
-	for i, at := range times {
-		rows[i] = row(at, int64(i%2))
+	for i, ts := range times {
+		rows[i] = row(ts, int64(i%2))
 	}
 	var b bytes.Buffer
 	if err := parquet.Write(&b, rows); err != nil {
@@ -79,10 +79,10 @@ type (
 )
 
 // int96 returns a time as Spark writes it.
-func int96(at time.Time) deprecated.Int96 {
+func int96(ts time.Time) deprecated.Int96 {
 	const day = 24 * 60 * 60
-	ofDay := uint64(at.Unix()%day)*1e9 + uint64(at.Nanosecond())
-	return deprecated.Int96{uint32(ofDay), uint32(ofDay >> 32), uint32(at.Unix()/day + 2_440_588)}
+	ofDay := uint64(ts.Unix()%day)*1e9 + uint64(ts.Nanosecond())
+	return deprecated.Int96{uint32(ofDay), uint32(ofDay >> 32), uint32(ts.Unix()/day + 2_440_588)}
 }
 
 // timeCategories returns the keys and key indexes that several time categories yield for a file.
@@ -110,8 +110,8 @@ func TestInstantsMatchAcrossFormats(t *testing.T) {
 		times[i] = time.UnixMilli(1_000_000_000_000 + random.Int64N(890_000_000_000)).UTC()
 	}
 	format := func(layout string) func(time.Time) string {
-		return func(at time.Time) string {
-			return at.In(time.FixedZone("", (random.IntN(25)-12)*3600+random.IntN(2)*1800)).Format(layout)
+		return func(ts time.Time) string {
+			return ts.In(time.FixedZone("", (random.IntN(25)-12)*3600+random.IntN(2)*1800)).Format(layout)
 		}
 	}
 	files := map[string]string{
@@ -119,24 +119,24 @@ func TestInstantsMatchAcrossFormats(t *testing.T) {
 		"pandas.csv":    csvOfTimes(times, format("2006-01-02 15:04:05.000-07:00")),
 		"spaced.csv":    csvOfTimes(times, format("2006/1/2 15:04:05 -0700")),
 		"mail.csv":      csvOfTimes(times, format(time.RFC1123Z)),
-		"duckdb.csv":    csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04:05.000") + "+00" }),
-		"seconds.csv":   csvOfTimes(times, func(at time.Time) string { return fmt.Sprint(at.Unix()) }),
-		"float.csv":     csvOfTimes(times, func(at time.Time) string { return fmt.Sprintf("%.3f", float64(at.UnixMilli())/1000) }),
-		"rfc3339.jsonl": jsonOfTimes(t, times, func(at time.Time) any { return at }),
-		"milli.jsonl":   jsonOfTimes(t, times, func(at time.Time) any { return at.UnixMilli() }),
-		"milli.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) milliseconds { return milliseconds{at.UnixMilli(), y} }),
-		"micro.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) microseconds { x := at.UnixMicro(); return microseconds{&x, y} }),
-		"nano.parquet":  parquetOfTimes(t, times, func(at time.Time, y int64) nanoseconds { return nanoseconds{at.UnixNano(), y} }),
-		"spark.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) int96Times { return int96Times{int96(at), y} }),
-		"plain.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) plainNumbers { return plainNumbers{at.Unix(), y} }),
+		"duckdb.csv":    csvOfTimes(times, func(ts time.Time) string { return ts.Format("2006-01-02 15:04:05.000") + "+00" }),
+		"seconds.csv":   csvOfTimes(times, func(ts time.Time) string { return fmt.Sprint(ts.Unix()) }),
+		"float.csv":     csvOfTimes(times, func(ts time.Time) string { return fmt.Sprintf("%.3f", float64(ts.UnixMilli())/1000) }),
+		"rfc3339.jsonl": jsonOfTimes(t, times, func(ts time.Time) any { return ts }),
+		"milli.jsonl":   jsonOfTimes(t, times, func(ts time.Time) any { return ts.UnixMilli() }),
+		"milli.parquet": parquetOfTimes(t, times, func(ts time.Time, y int64) milliseconds { return milliseconds{ts.UnixMilli(), y} }),
+		"micro.parquet": parquetOfTimes(t, times, func(ts time.Time, y int64) microseconds { x := ts.UnixMicro(); return microseconds{&x, y} }),
+		"nano.parquet":  parquetOfTimes(t, times, func(ts time.Time, y int64) nanoseconds { return nanoseconds{ts.UnixNano(), y} }),
+		"spark.parquet": parquetOfTimes(t, times, func(ts time.Time, y int64) int96Times { return int96Times{int96(ts), y} }),
+		"plain.parquet": parquetOfTimes(t, times, func(ts time.Time, y int64) plainNumbers { return plainNumbers{ts.Unix(), y} }),
 	}
 	for _, name := range []string{"", "Asia/Tokyo", "America/New_York"} {
 		zone, err := datetime.Zone(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		clocks := csvOfTimes(times, func(at time.Time) string { return at.In(zone).Format("2006-01-02 15:04") })
-		keys, indexes := timeCategories(t, "clocks.csv", clocks, edition.First, "")
+		wallClockCSV := csvOfTimes(times, func(ts time.Time) string { return ts.In(zone).Format("2006-01-02 15:04") })
+		keys, indexes := timeCategories(t, "clocks.csv", wallClockCSV, edition.First, "")
 		for file, content := range files {
 			gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, name)
 			if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, indexes) {
@@ -152,12 +152,12 @@ func TestLocalTimesAreNotConverted(t *testing.T) {
 	for i := range 100 {
 		times = append(times, time.Date(2026, 3, 1, i, 7*i%60, 0, 0, time.UTC))
 	}
-	keys, indexes := timeCategories(t, "a.csv", csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02 15:04") }), edition.First, "")
+	keys, indexes := timeCategories(t, "a.csv", csvOfTimes(times, func(ts time.Time) string { return ts.Format("2006-01-02 15:04") }), edition.First, "")
 	for file, content := range map[string]string{
-		"usual.csv":     csvOfTimes(times, func(at time.Time) string { return at.Format("2006-01-02T15:04") }),
-		"slashes.csv":   csvOfTimes(times, func(at time.Time) string { return at.Format("2006/1/2 15:04:05") }),
-		"named.jsonl":   jsonOfTimes(t, times, func(at time.Time) any { return at.Format("Jan 2, 2006 3:04 PM") }),
-		"local.parquet": parquetOfTimes(t, times, func(at time.Time, y int64) localTimes { return localTimes{at.UnixMicro(), y} }),
+		"usual.csv":     csvOfTimes(times, func(ts time.Time) string { return ts.Format("2006-01-02T15:04") }),
+		"slashes.csv":   csvOfTimes(times, func(ts time.Time) string { return ts.Format("2006/1/2 15:04:05") }),
+		"named.jsonl":   jsonOfTimes(t, times, func(ts time.Time) any { return ts.Format("Jan 2, 2006 3:04 PM") }),
+		"local.parquet": parquetOfTimes(t, times, func(ts time.Time, y int64) localTimes { return localTimes{ts.UnixMicro(), y} }),
 	} {
 		gotKeys, gotPlaces := timeCategories(t, file, content, edition.Newest, "Asia/Tokyo")
 		if !slices.Equal(gotKeys, keys) || !slices.Equal(gotPlaces, indexes) {
@@ -168,13 +168,13 @@ func TestLocalTimesAreNotConverted(t *testing.T) {
 
 // Edition 1 uses the hour in the timestamp's own offset. Models trained that way must keep getting it.
 func TestFirstEditionIgnoresZone(t *testing.T) {
-	var at []time.Time
+	var ts []time.Time
 	for i := range 50 {
-		at = append(at, time.Date(2026, 3, 20, i, 0, 0, 0, time.UTC))
+		ts = append(ts, time.Date(2026, 3, 20, i, 0, 0, 0, time.UTC))
 	}
 	tokyo := time.FixedZone("", 9*3600)
-	local := csvOfTimes(at, func(at time.Time) string { return at.In(tokyo).Format("2006-01-02 15:04") })
-	offset := csvOfTimes(at, func(at time.Time) string { return at.In(tokyo).Format(time.RFC3339) })
+	local := csvOfTimes(ts, func(ts time.Time) string { return ts.In(tokyo).Format("2006-01-02 15:04") })
+	offset := csvOfTimes(ts, func(ts time.Time) string { return ts.In(tokyo).Format(time.RFC3339) })
 	want, _ := timeCategories(t, "a.csv", local, 0, "")
 	if got, _ := timeCategories(t, "a.csv", offset, 0, "Europe/Berlin"); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -191,8 +191,8 @@ func TestDateOrderIsInferredFromColumn(t *testing.T) {
 	}
 	var dayFirst, early []string
 	for i := range 60 {
-		at := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC).AddDate(0, 0, 7*i%90)
-		dayFirst = append(dayFirst, fmt.Sprintf("%s,%d", at.Format("2/1/2006"), i%2))
+		ts := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC).AddDate(0, 0, 7*i%90)
+		dayFirst = append(dayFirst, fmt.Sprintf("%s,%d", ts.Format("2/1/2006"), i%2))
 		early = append(early, fmt.Sprintf("%d/%d/2026,%d", 1+i*7%12, 1+i*5%12, i%2))
 	}
 	got, err := describe("day,y\n"+strings.Join(dayFirst, "\n"), "month(day)", "weekday(day) * month(day, DMY)")

@@ -25,11 +25,11 @@ func (d *TypeDetector) Add(text string) { d.column.add(text, func(error) string 
 // column compare as strings.
 func (d *TypeDetector) Type() formula.Type {
 	c := &d.column
-	t := formula.Type{Numbers: 2*c.numbers > c.present}
-	t.Times = !t.Numbers && 2*c.times.count() > c.present
-	var described Column
-	c.times.describe(&described)
-	for _, order := range described.Orders {
+	t := formula.Type{Numbers: 2*c.numNumbers > c.numPresent}
+	t.Times = !t.Numbers && 2*c.times.count() > c.numPresent
+	var column Column
+	c.times.describe(&column)
+	for _, order := range column.Orders {
 		t.Orders = append(t.Orders, datetime.Order(order))
 	}
 	return t

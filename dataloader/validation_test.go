@@ -34,28 +34,28 @@ func TestValidationSetComesFromTrainingSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.Files, d.Label, d.Ignore, d.Normalize, d.Seed = []File{writeFile(t, "a.csv", tableCSV(1000))}, "y", []string{"note"}, "none", 3
-			whole, err := Divide(t.Context(), openFile, d)
-			if err != nil || whole.Validation != nil {
-				t.Fatal(whole.Validation, err)
+			unsplit, err := Divide(t.Context(), openFile, d)
+			if err != nil || unsplit.Validation != nil {
+				t.Fatal(unsplit.Validation, err)
 			}
 			d.Validation = 0.1
 			parts, err := Divide(t.Context(), openFile, d)
 			if err != nil {
 				t.Fatal(err)
 			}
-			trained, validating := columnX(t, parts.Train), columnX(t, *parts.Validation)
-			if n := len(validating); n < 70 || n > 130 {
+			trainValues, validationValues := columnX(t, parts.Train), columnX(t, *parts.Validation)
+			if n := len(validationValues); n < 70 || n > 130 {
 				t.Errorf("%d of 1000 records are in the validation set, want about 100", n)
 			}
-			if d.HoldOut == "last" && slices.Min(validating) != slices.Max(trained)+1 {
-				t.Errorf("the validation set starts at %v, the training set ends at %v", slices.Min(validating), slices.Max(trained))
+			if d.HoldOut == "last" && slices.Min(validationValues) != slices.Max(trainValues)+1 {
+				t.Errorf("the validation set starts at %v, the training set ends at %v", slices.Min(validationValues), slices.Max(trainValues))
 			}
-			if !slices.Equal(columnX(t, whole.Test), columnX(t, parts.Test)) {
+			if !slices.Equal(columnX(t, unsplit.Test), columnX(t, parts.Test)) {
 				t.Error("the test set changed")
 			}
-			both := append(trained, validating...)
-			slices.Sort(both)
-			if !slices.Equal(both, columnX(t, whole.Train)) {
+			combined := append(trainValues, validationValues...)
+			slices.Sort(combined)
+			if !slices.Equal(combined, columnX(t, unsplit.Train)) {
 				t.Error("the training and validation sets do not add up to the original training set")
 			}
 		})
@@ -74,12 +74,12 @@ func TestSelectionJSONOmitsUnusedValidation(t *testing.T) {
 }
 
 func TestInvalidValidationFractionIsRejected(t *testing.T) {
-	for share, want := range map[float64]string{0.8: "the sum of 'validation' and 'holdout' must be below 1", 1e-9: "too few for 'validation"} {
+	for fraction, want := range map[float64]string{0.8: "the sum of 'validation' and 'holdout' must be below 1", 1e-9: "too few for 'validation"} {
 		_, err := Divide(t.Context(), openFile, Description{
-			Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2, Validation: share,
+			Files: []File{writeFile(t, "a.csv", tableCSV(100))}, Label: "y", Ignore: []string{"note"}, Holdout: 0.2, Validation: fraction,
 		})
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("validation %v: %v, want %q", share, err, want)
+			t.Errorf("validation %v: %v, want %q", fraction, err, want)
 		}
 	}
 }

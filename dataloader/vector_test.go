@@ -39,8 +39,8 @@ func TestVectorsAreColumnsOfNumbers(t *testing.T) {
 		r := embedded{int64(i), []float64{float64(random.IntN(900)) / 8, float64(random.IntN(9)), 0.5}, []int64{1, int64(i % 3)}, int64(i % 2)}
 		var vector []*float32
 		for _, x := range r.Vector {
-			narrow := float32(x) // exact, because all values are multiples of 1/8
-			vector = append(vector, &narrow)
+			x32 := float32(x) // exact, because all values are multiples of 1/8
+			vector = append(vector, &x32)
 		}
 		rows, pointers = append(rows, r), append(pointers, nullable{r.N, vector, r.Tags, r.Y})
 		fmt.Fprintf(&plain, "%d,%v,%v,%v,1|%d,%d\n", i, r.Vector[0], r.Vector[1], r.Vector[2], i%3, i%2)

@@ -62,36 +62,36 @@ func Advance(run *weirv1.Run, now time.Time) []Action {
 	if run.State == weirv1.RunState_RUN_STATE_PENDING && (Withheld(run) || now.Before(notBefore(run))) {
 		return nil
 	}
-	o := &planner{run: run, now: now, states: make([]weirv1.StepState, len(run.Steps))}
+	p := &planner{run: run, now: now, states: make([]weirv1.StepState, len(run.Steps))}
 	for i, step := range run.Steps {
-		o.states[i] = step.State
+		p.states[i] = step.State
 	}
 	if run.State == weirv1.RunState_RUN_STATE_PENDING {
-		o.add(Action{Verb: RunBegins})
+		p.add(Action{Verb: RunBegins})
 	}
 	for {
 		// Iterate to a fixed point, because each transition can enable others anywhere in the list.
 		for changed := true; changed; {
 			changed = false
 			for i := range run.Steps {
-				changed = o.advance(i) || changed
+				changed = p.advance(i) || changed
 			}
 		}
-		if !o.cancelRemaining() {
+		if !p.cancelRemaining() {
 			break
 		}
 	}
-	o.finish()
-	return o.actions
+	p.finish()
+	return p.actions
 }
 
 // Proceed applies all transitions that are due in a run. It must be called after every change of a step.
 func Proceed(run *weirv1.Run, now time.Time) {
-	for again := true; again; {
+	for changed := true; changed; {
 		actions := Advance(run, now)
 		Apply(run, actions, now)
 		// A queued loop may already be complete, if it has no values or its child runs succeeded in an earlier attempt.
-		again = slices.ContainsFunc(actions, func(a Action) bool { return a.Verb == StepQueued && a.Children != nil })
+		changed = slices.ContainsFunc(actions, func(a Action) bool { return a.Verb == StepQueued && a.Children != nil })
 	}
 }
 
@@ -155,53 +155,53 @@ type planner struct {
 	resolvingOutputs bool         // all steps have ended, and the outputs of the run are being resolved
 }
 
-func (o *planner) add(a Action) { o.actions = append(o.actions, a) }
+func (p *planner) add(a Action) { p.actions = append(p.actions, a) }
 
 // transition records an action that moves step i to a new state. It always returns true, for "something changed".
-func (o *planner) transition(i int, to weirv1.StepState, a Action) bool {
-	o.states[i], a.Step = to, o.run.Steps[i].Name
-	o.add(a)
+func (p *planner) transition(i int, to weirv1.StepState, a Action) bool {
+	p.states[i], a.Step = to, p.run.Steps[i].Name
+	p.add(a)
 	return true
 }
 
 // fail ends the current attempt of step i.
-func (o *planner) fail(i int, reason string) bool {
+func (p *planner) fail(i int, reason string) bool {
 	to := weirv1.StepState_STEP_STATE_QUEUED
-	if isLastAttempt(o.run.Steps[i]) {
+	if isLastAttempt(p.run.Steps[i]) {
 		to = weirv1.StepState_STEP_STATE_FAILED
 	}
-	return o.transition(i, to, Action{Verb: StepFails, Reason: reason})
+	return p.transition(i, to, Action{Verb: StepFails, Reason: reason})
 }
 
-func (o *planner) skip(i int, reason string) bool {
-	return o.transition(i, weirv1.StepState_STEP_STATE_SKIPPED, Action{Verb: StepSkipped, Reason: reason})
+func (p *planner) skip(i int, reason string) bool {
+	return p.transition(i, weirv1.StepState_STEP_STATE_SKIPPED, Action{Verb: StepSkipped, Reason: reason})
 }
 
-func (o *planner) cancel(i int, reason string) bool {
-	return o.transition(i, weirv1.StepState_STEP_STATE_CANCELLED, Action{Verb: StepCancelled, Reason: reason})
+func (p *planner) cancel(i int, reason string) bool {
+	return p.transition(i, weirv1.StepState_STEP_STATE_CANCELLED, Action{Verb: StepCancelled, Reason: reason})
 }
 
 // advance records the next transition of step i, and reports whether there is one.
-func (o *planner) advance(i int) bool {
-	step := o.run.Steps[i]
-	switch o.states[i] {
+func (p *planner) advance(i int) bool {
+	step := p.run.Steps[i]
+	switch p.states[i] {
 	case weirv1.StepState_STEP_STATE_WAITING:
 		if step.OutlivesFailure {
-			return o.advanceHandler(i)
+			return p.advanceHandler(i)
 		}
-		if o.run.StartError != "" {
-			return o.cancel(i, "the run could not start")
+		if p.run.StartError != "" {
+			return p.cancel(i, "the run could not start")
 		}
-		return o.advanceWaiting(i)
+		return p.advanceWaiting(i)
 	case weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING:
-		if o.states[i] != step.State {
+		if p.states[i] != step.State {
 			return false // The step was queued by an action that is not applied yet.
 		}
-		if end := deadline(step); !end.IsZero() && !o.now.Before(end) {
-			return o.fail(i, fmt.Sprintf("it %s of %s", TookTooLong, time.Duration(step.TimeoutMs)*time.Millisecond))
+		if end := deadline(step); !end.IsZero() && !p.now.Before(end) {
+			return p.fail(i, fmt.Sprintf("it %s of %s", TookTooLong, time.Duration(step.TimeoutMs)*time.Millisecond))
 		}
 		if step.Children != nil {
-			return o.settleChildren(i)
+			return p.settleChildren(i)
 		}
 	}
 	return false
@@ -224,16 +224,16 @@ func Deadline(run *weirv1.Run) time.Time {
 	if run.State == weirv1.RunState_RUN_STATE_PENDING && !Withheld(run) {
 		return notBefore(run)
 	}
-	var first time.Time
+	var earliest time.Time
 	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return !s.OutlivesFailure && !StepEnded(s.State) }) {
-		first = runDeadline(run) // The run's timeout matters only while there are steps that it would cancel.
+		earliest = runDeadline(run) // The run's timeout matters only while there are steps that it would cancel.
 	}
 	for _, step := range run.Steps {
-		if end := deadline(step); !end.IsZero() && (first.IsZero() || end.Before(first)) {
-			first = end
+		if end := deadline(step); !end.IsZero() && (earliest.IsZero() || end.Before(earliest)) {
+			earliest = end
 		}
 	}
-	return first
+	return earliest
 }
 
 func runDeadline(run *weirv1.Run) time.Time {
@@ -244,9 +244,9 @@ func runDeadline(run *weirv1.Run) time.Time {
 }
 
 // timedOut reports whether the run has exceeded its timeout.
-func (o *planner) timedOut() bool {
-	end := runDeadline(o.run)
-	return !end.IsZero() && !o.now.Before(end) && !o.run.Cancelling
+func (p *planner) timedOut() bool {
+	end := runDeadline(p.run)
+	return !end.IsZero() && !p.now.Before(end) && !p.run.Cancelling
 }
 
 func runTimeoutReason(run *weirv1.Run) string {
@@ -254,173 +254,173 @@ func runTimeoutReason(run *weirv1.Run) string {
 }
 
 // settleChildren ends step i, or starts its next round of halving, once all its child runs have ended.
-func (o *planner) settleChildren(i int) bool {
-	step := o.run.Steps[i]
+func (p *planner) settleChildren(i int) bool {
+	step := p.run.Steps[i]
 	ended, problem := childrenOutcome(step.Children)
-	if !ended || slices.ContainsFunc(o.actions, func(a Action) bool { return a.Verb == NextRound && a.Step == step.Name }) {
+	if !ended || slices.ContainsFunc(p.actions, func(a Action) bool { return a.Verb == NextRound && a.Step == step.Name }) {
 		return false
 	}
 	next := nextRound(step.Children)
 	switch {
 	case next != nil:
-		o.add(Action{Verb: NextRound, Step: step.Name, Children: next})
+		p.add(Action{Verb: NextRound, Step: step.Name, Children: next})
 		return false
 	case problem != "":
-		return o.fail(i, problem)
+		return p.fail(i, problem)
 	}
-	return o.transition(i, weirv1.StepState_STEP_STATE_SUCCEEDED, Action{Verb: StepSucceeds})
+	return p.transition(i, weirv1.StepState_STEP_STATE_SUCCEEDED, Action{Verb: StepSucceeds})
 }
 
 // advanceWaiting queues, skips or cancels the waiting step i, depending on the states of its dependencies.
-func (o *planner) advanceWaiting(i int) bool {
-	step := o.run.Steps[i]
+func (p *planner) advanceWaiting(i int) bool {
+	step := p.run.Steps[i]
 	ready, skipped := true, 0
 	for _, name := range step.Needs {
-		needed := o.index(name)
-		if needed < 0 {
-			_, err := findStep(o.run, name)
-			return o.fail(i, err.Error())
+		dep := p.index(name)
+		if dep < 0 {
+			_, err := findStep(p.run, name)
+			return p.fail(i, err.Error())
 		}
-		switch state := o.states[needed]; {
+		switch state := p.states[dep]; {
 		case state == weirv1.StepState_STEP_STATE_SKIPPED && readsFrom(step, name):
-			return o.skip(i, fmt.Sprintf("step %s was skipped", name))
+			return p.skip(i, fmt.Sprintf("step %s was skipped", name))
 		case state == weirv1.StepState_STEP_STATE_SKIPPED:
 			skipped++
-		case o.run.GoesOn && state == weirv1.StepState_STEP_STATE_FAILED:
-			return o.cancel(i, fmt.Sprintf("it needs step %s, which failed", name))
-		case o.run.GoesOn && state == weirv1.StepState_STEP_STATE_CANCELLED:
-			return o.cancel(i, fmt.Sprintf("it needs step %s, which was cancelled", name))
+		case p.run.GoesOn && state == weirv1.StepState_STEP_STATE_FAILED:
+			return p.cancel(i, fmt.Sprintf("it needs step %s, which failed", name))
+		case p.run.GoesOn && state == weirv1.StepState_STEP_STATE_CANCELLED:
+			return p.cancel(i, fmt.Sprintf("it needs step %s, which was cancelled", name))
 		case state != weirv1.StepState_STEP_STATE_SUCCEEDED:
 			ready = false
 		}
 	}
 	if skipped > 0 && skipped == len(step.After) {
-		return o.skip(i, "all steps before it were skipped")
+		return p.skip(i, "all steps before it were skipped")
 	}
-	return ready && o.queue(i, false)
+	return ready && p.queue(i, false)
 }
 
-// readsFrom reports whether a step reads an output of the dependency needed, rather than only being ordered after it.
-func readsFrom(step *weirv1.Step, needed string) bool {
-	return !slices.Contains(step.After, needed) || slices.Contains(step.Reads, needed)
+// readsFrom reports whether a step reads an output of the dependency dep, rather than only being ordered after it.
+func readsFrom(step *weirv1.Step, dep string) bool {
+	return !slices.Contains(step.After, dep) || slices.Contains(step.Reads, dep)
 }
 
 // advanceHandler starts the failure handler i once its dependencies have ended, whether or not they succeeded.
-func (o *planner) advanceHandler(i int) bool {
-	failed := o.run.StartError != ""
-	for _, name := range o.run.Steps[i].Needs {
-		needed := o.index(name)
-		if needed < 0 || !StepEnded(o.states[needed]) {
+func (p *planner) advanceHandler(i int) bool {
+	failed := p.run.StartError != ""
+	for _, name := range p.run.Steps[i].Needs {
+		needed := p.index(name)
+		if needed < 0 || !StepEnded(p.states[needed]) {
 			return false
 		}
 		// A cancelled dependency implies a failure elsewhere, unless a user cancelled the run.
-		failed = failed || o.states[needed] == weirv1.StepState_STEP_STATE_FAILED ||
-			o.states[needed] == weirv1.StepState_STEP_STATE_CANCELLED && !o.run.Cancelling
+		failed = failed || p.states[needed] == weirv1.StepState_STEP_STATE_FAILED ||
+			p.states[needed] == weirv1.StepState_STEP_STATE_CANCELLED && !p.run.Cancelling
 	}
-	o.handler = o.run.Steps[i]
-	defer func() { o.handler = nil }()
-	return o.queue(i, failed)
+	p.handler = p.run.Steps[i]
+	defer func() { p.handler = nil }()
+	return p.queue(i, failed)
 }
 
 // queue resolves the settings of step i and queues it. It skips the step if its condition is false or a value that it
 // reads is missing. failed is the value of that keyword in the condition.
-func (o *planner) queue(i int, failed bool) bool {
-	step := o.run.Steps[i]
+func (p *planner) queue(i int, failed bool) bool {
+	step := p.run.Steps[i]
 	var missing *missingValueError
 	if step.When != "" {
-		truth, explanation, err := expression.EvaluateCondition(step.When, failed, inlineValues{o})
+		holds, explanation, err := expression.EvaluateCondition(step.When, failed, inlineValues{p})
 		switch {
 		case errors.As(err, &missing):
-			return o.skip(i, missing.Error())
+			return p.skip(i, missing.Error())
 		case err != nil:
-			return o.fail(i, fmt.Sprintf("condition %q: %v", step.When, err))
-		case !truth && step.When == "failed":
-			return o.skip(i, "nothing failed")
-		case !truth:
-			return o.skip(i, explanation+" is false")
+			return p.fail(i, fmt.Sprintf("condition %q: %v", step.When, err))
+		case !holds && step.When == "failed":
+			return p.skip(i, "nothing failed")
+		case !holds:
+			return p.skip(i, explanation+" is false")
 		}
 	}
-	if IsJob(o.run) { // The command of a batch job is literal text without references.
-		return o.transition(i, weirv1.StepState_STEP_STATE_QUEUED, Action{Verb: StepQueued, Config: step.Config})
+	if IsJob(p.run) { // The command of a batch job is literal text without references.
+		return p.transition(i, weirv1.StepState_STEP_STATE_QUEUED, Action{Verb: StepQueued, Config: step.Config})
 	}
-	config, err := resolveConfig(o.run, step, o.lookup)
+	config, err := resolveConfig(p.run, step, p.lookup)
 	if errors.As(err, &missing) {
-		return o.skip(i, missing.Error())
+		return p.skip(i, missing.Error())
 	}
 	action := Action{Verb: StepQueued, Config: config}
-	if err == nil && step.Children != nil && hasFlowRule(o.run) {
+	if err == nil && step.Children != nil && hasFlowRule(p.run) {
 		err = checkLoopValues(config)
 	}
 	if err == nil && step.Children != nil {
-		action.Children, err = childSlots(step, config, o.run.Seed)
+		action.Children, err = childSlots(step, config, p.run.Seed)
 		// An empty loop succeeds with empty lists, unless it has to choose the best of its runs.
-		if err == nil && len(action.Children) == 0 && (step.Children.Best != "" || !hasFlowRule(o.run)) {
-			return o.skip(i, "each has no values")
+		if err == nil && len(action.Children) == 0 && (step.Children.Best != "" || !hasFlowRule(p.run)) {
+			return p.skip(i, "each has no values")
 		}
 	}
 	if err != nil {
-		return o.fail(i, err.Error())
+		return p.fail(i, err.Error())
 	}
-	return o.transition(i, weirv1.StepState_STEP_STATE_QUEUED, action)
+	return p.transition(i, weirv1.StepState_STEP_STATE_QUEUED, action)
 }
 
 // cancelRemaining cancels all unfinished steps except failure handlers after a failure, a cancellation or the run's
 // timeout. It reports whether it cancelled any.
-func (o *planner) cancelRemaining() bool {
+func (p *planner) cancelRemaining() bool {
 	reason := ""
-	if failed := slices.Index(o.states, weirv1.StepState_STEP_STATE_FAILED); failed >= 0 && !o.run.GoesOn {
-		reason = fmt.Sprintf("step %s failed", o.run.Steps[failed].Name)
+	if failed := slices.Index(p.states, weirv1.StepState_STEP_STATE_FAILED); failed >= 0 && !p.run.GoesOn {
+		reason = fmt.Sprintf("step %s failed", p.run.Steps[failed].Name)
 	}
-	if o.run.Cancelling {
+	if p.run.Cancelling {
 		reason = cancelledByUser
-	} else if o.timedOut() {
-		reason = runTimeoutReason(o.run)
+	} else if p.timedOut() {
+		reason = runTimeoutReason(p.run)
 	}
 	stopped := false
-	for i, step := range o.run.Steps {
-		if reason != "" && !StepEnded(o.states[i]) && !step.OutlivesFailure {
-			stopped = o.cancel(i, reason)
+	for i, step := range p.run.Steps {
+		if reason != "" && !StepEnded(p.states[i]) && !step.OutlivesFailure {
+			stopped = p.cancel(i, reason)
 		}
 	}
 	return stopped
 }
 
 // finish ends the run if all steps have ended. Otherwise it records the next deadline, if there is one.
-func (o *planner) finish() {
-	if slices.ContainsFunc(o.states, func(s weirv1.StepState) bool { return !StepEnded(s) }) {
-		if next := Deadline(o.run); !next.IsZero() {
-			o.add(Action{Verb: Later, Until: next})
+func (p *planner) finish() {
+	if slices.ContainsFunc(p.states, func(s weirv1.StepState) bool { return !StepEnded(s) }) {
+		if next := Deadline(p.run); !next.IsZero() {
+			p.add(Action{Verb: Later, Until: next})
 		}
 		return
 	}
 	action := Action{Verb: RunEnds, State: weirv1.RunState_RUN_STATE_SUCCEEDED}
 	switch {
-	case o.run.StartError != "":
-		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, o.run.StartError
-	case o.timedOut():
-		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, runTimeoutReason(o.run)
-	case o.run.Cancelling:
+	case p.run.StartError != "":
+		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, p.run.StartError
+	case p.timedOut():
+		action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, runTimeoutReason(p.run)
+	case p.run.Cancelling:
 		action.State = weirv1.RunState_RUN_STATE_CANCELLED
-	case slices.Contains(o.states, weirv1.StepState_STEP_STATE_FAILED):
+	case slices.Contains(p.states, weirv1.StepState_STEP_STATE_FAILED):
 		action.State = weirv1.RunState_RUN_STATE_FAILED
 	default:
 		var err error
-		o.resolvingOutputs = true
-		if action.Outputs, err = o.outputs(); err != nil {
+		p.resolvingOutputs = true
+		if action.Outputs, err = p.outputs(); err != nil {
 			action.State, action.Reason = weirv1.RunState_RUN_STATE_FAILED, err.Error()
 		}
 	}
-	o.add(action)
+	p.add(action)
 }
 
 // outputs resolves the workflow's outputs. Those that refer to a skipped step are omitted.
-func (o *planner) outputs() (map[string]string, error) {
-	if len(o.run.Results) == 0 {
+func (p *planner) outputs() (map[string]string, error) {
+	if len(p.run.Results) == 0 {
 		return nil, nil
 	}
-	outputs := make(map[string]string, len(o.run.Results))
-	for _, name := range sortedKeys(o.run.Results) {
-		value, err := expression.Expand(o.run.Results[name], decodingLookup(o.lookup))
+	outputs := make(map[string]string, len(p.run.Results))
+	for _, name := range sortedKeys(p.run.Results) {
+		value, err := expression.Expand(p.run.Results[name], decodingLookup(p.lookup))
 		if _, ok := errors.AsType[*missingValueError](err); ok {
 			continue
 		}
@@ -432,8 +432,8 @@ func (o *planner) outputs() (map[string]string, error) {
 	return outputs, nil
 }
 
-func (o *planner) index(name string) int {
-	return slices.IndexFunc(o.run.Steps, func(s *weirv1.Step) bool { return s.Name == name })
+func (p *planner) index(name string) int {
+	return slices.IndexFunc(p.run.Steps, func(s *weirv1.Step) bool { return s.Name == name })
 }
 
 // flowFormat is the log format of state.RuleFlow.

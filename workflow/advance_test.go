@@ -190,10 +190,10 @@ func TestEveryRunEnds(t *testing.T) {
 			applyRandomEvent(t, run, now)
 			Proceed(run, now)
 			checkChange(t, before, run)
-			again := proto.CloneOf(run)
-			Proceed(again, now.Add(time.Hour))
-			if !proto.Equal(run, again) {
-				t.Fatalf("a second Proceed changed %s to %s", states(run), states(again))
+			replayed := proto.CloneOf(run)
+			Proceed(replayed, now.Add(time.Hour))
+			if !proto.Equal(run, replayed) {
+				t.Fatalf("a second Proceed changed %s to %s", states(run), states(replayed))
 			}
 		}
 		checkEnd(t, run)
@@ -259,12 +259,12 @@ func checkChange(t *rapid.T, before, after *weirv1.Run) {
 			t.Fatalf("%s went from %s to %s", step.Name, stateName(old.State), stateName(step.State))
 		}
 		for _, name := range step.Needs {
-			needed, err := findStep(after, name)
+			dep, err := findStep(after, name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			begun := step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING
-			if begun && needed.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+			started := step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING
+			if started && dep.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 				t.Fatalf("%s is %s before %s has succeeded", step.Name, stateName(step.State), name)
 			}
 		}
@@ -283,14 +283,14 @@ func reachable(from, to weirv1.StepState) bool {
 }
 
 func checkEnd(t *rapid.T, run *weirv1.Run) {
-	bad := false
+	hasFailure := false
 	for _, step := range run.Steps {
 		if !StepEnded(step.State) || step.EndedAt == nil {
 			t.Fatalf("the run ended before %s: %s", step.Name, states(run))
 		}
-		bad = bad || step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
+		hasFailure = hasFailure || step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
 	}
-	if succeeded := run.State == weirv1.RunState_RUN_STATE_SUCCEEDED; succeeded == bad || run.EndedAt == nil {
+	if succeeded := run.State == weirv1.RunState_RUN_STATE_SUCCEEDED; succeeded == hasFailure || run.EndedAt == nil {
 		t.Fatalf("wrong final state: %s", states(run))
 	}
 }

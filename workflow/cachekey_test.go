@@ -21,14 +21,14 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 	if key == "" {
 		t.Fatal("no key")
 	}
-	elsewhere := func(r *weirv1.Run, s *weirv1.Step) {
+	movePaths := func(r *weirv1.Run, s *weirv1.Step) {
 		s.Config = replaced(s.Config, "/home/ann/", "/data/my")
 		for _, f := range r.Files {
 			f.Path = replaced(f.Path, "/home/ann/", "/data/my")
 		}
 	}
 	for name, c := range map[string]struct {
-		change func(run *weirv1.Run, step *weirv1.Step)
+		mutate func(run *weirv1.Run, step *weirv1.Step)
 		want   bool // whether the key stays the same
 	}{
 		"another step name": {func(_ *weirv1.Run, s *weirv1.Step) { s.Name = "again" }, true},
@@ -37,7 +37,7 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 			s.Config = replaced(s.Config, `"workers": 2`, `"workers": 2, "copies": 2`)
 		}, true},
 		"another checkpoint": {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, "checkpoints/X", "checkpoints/Y") }, true},
-		"files elsewhere":    {elsewhere, true},
+		"files elsewhere":    {movePaths, true},
 		"another rate":       {func(_ *weirv1.Run, s *weirv1.Step) { s.Config = replaced(s.Config, "0.1", "0.2") }, false},
 		"another seed":       {func(r *weirv1.Run, _ *weirv1.Step) { r.Seed = 2 }, false},
 		"another edition":    {func(r *weirv1.Run, _ *weirv1.Step) { r.Edition = 3 }, false},
@@ -55,7 +55,7 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 		"unknown content":         {func(r *weirv1.Run, _ *weirv1.Step) { r.Files[0].Sha256 = "" }, false},
 	} {
 		r, s := proto.CloneOf(run), proto.CloneOf(step)
-		c.change(r, s)
+		c.mutate(r, s)
 		if got := ResultKey(r, s); (got == key) != c.want {
 			t.Errorf("%s: the key is %q, before it was %q", name, got, key)
 		}
@@ -65,10 +65,10 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 		t.Errorf("a command without a work directory has the key %q", key)
 	}
 	run.OwnFolders, run.Code = true, []*weirv1.CodeFolder{{Content: &weirv1.Content{Digest: "aa"}}}
-	one := ResultKey(run, command)
+	firstKey := ResultKey(run, command)
 	run.Code[0].Content.Digest = "bb"
-	if two := ResultKey(run, command); one == "" || one == two {
-		t.Errorf("the key of a command is %q, and with other code %q", one, two)
+	if secondKey := ResultKey(run, command); firstKey == "" || firstKey == secondKey {
+		t.Errorf("the key of a command is %q, and with other code %q", firstKey, secondKey)
 	}
 	for _, data := range []string{"/home/ann/other.csv", "/home/ann/days/*.csv"} {
 		check := &weirv1.Step{Operator: "check", Reuse: true, Config: replaced(`{"data": "DATA", "expect": ["unique(id)"]}`, "DATA", data)}
@@ -79,12 +79,14 @@ func TestCacheKeyDependsOnContentNotPaths(t *testing.T) {
 	// The outputs of a split contain the paths of its files.
 	split := &weirv1.Step{Operator: "split", Reuse: true, Config: `{"data": "/home/ann/days/*.csv"}`}
 	before := ResultKey(run, split)
-	if elsewhere(run, split); before == "" || ResultKey(run, split) == before {
+	if movePaths(run, split); before == "" || ResultKey(run, split) == before {
 		t.Errorf("the key of a split is %q regardless of the paths", before)
 	}
 }
 
-func replaced(text, old, now string) string { return strings.ReplaceAll(text, old, now) }
+func replaced(text, old, replacement string) string {
+	return strings.ReplaceAll(text, old, replacement)
+}
 
 func TestOnlyDeterministicTrainingIsCached(t *testing.T) {
 	for mode, want := range map[string]bool{"sync": true, "local": true, "ssp": false, "async": false} {

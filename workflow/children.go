@@ -38,29 +38,29 @@ type childSettings struct {
 // runs are kept: those that succeeded are reused, and the others are retried.
 func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
 	children := step.Children
-	var b childSettings
-	if err := json.Unmarshal([]byte(config), &b); err != nil {
+	var settings childSettings
+	if err := json.Unmarshal([]byte(config), &settings); err != nil {
 		return nil, fmt.Errorf("settings are not JSON: %w", err)
 	}
 	values := []string{""}
 	if children.Loop {
 		var err error
-		if values, err = sweep.Values(b.Each, b.Draws, seed, step.Name); err != nil {
+		if values, err = sweep.Values(settings.Each, settings.Draws, seed, step.Name); err != nil {
 			return nil, err
 		}
 	}
-	same, round := children.Config == cachekey.Digest(config) && len(children.List) == len(values), Round(children)
+	unchanged, round := children.Config == cachekey.Digest(config) && len(children.List) == len(values), Round(children)
 	list := make([]*weirv1.Child, len(values))
 	for i, value := range values {
 		list[i] = &weirv1.Child{State: weirv1.RunState_RUN_STATE_PENDING, Each: value}
-		if !same {
+		if !unchanged {
 			continue
 		}
-		switch before := children.List[i]; {
-		case before.State == weirv1.RunState_RUN_STATE_SUCCEEDED || before.Round < round:
-			list[i] = before
+		switch prev := children.List[i]; {
+		case prev.State == weirv1.RunState_RUN_STATE_SUCCEEDED || prev.Round < round:
+			list[i] = prev
 		default:
-			list[i].RunId, list[i].Number, list[i].Round = before.RunId, before.Number, before.Round
+			list[i].RunId, list[i].Number, list[i].Round = prev.RunId, prev.Number, prev.Round
 		}
 	}
 	return list, nil
@@ -130,10 +130,10 @@ func describeChild(child *weirv1.Child) string {
 // BestChild returns the index of the best child run, or -1 if there is none. The first one wins a tie. With halving,
 // only runs of the latest round are considered.
 func BestChild(children *weirv1.Children) int {
-	best, highest, round := -1, 0.0, Round(children)
+	best, bestScore, round := -1, 0.0, Round(children)
 	for i, child := range children.GetList() {
-		if score, ok := childScore(children, child); ok && child.Round == round && (best < 0 || score > highest) {
-			best, highest = i, score
+		if score, ok := childScore(children, child); ok && child.Round == round && (best < 0 || score > bestScore) {
+			best, bestScore = i, score
 		}
 	}
 	return best
@@ -146,7 +146,7 @@ func childScore(children *weirv1.Children, child *weirv1.Child) (float64, bool) 
 	if err != nil || score != score || child.State != weirv1.RunState_RUN_STATE_SUCCEEDED || children.Best == "" {
 		return 0, false
 	}
-	if children.Best == lowest {
+	if children.Best == bestLowest {
 		score = -score
 	}
 	return score, true
@@ -154,8 +154,8 @@ func childScore(children *weirv1.Children, child *weirv1.Child) (float64, bool) 
 
 // The values of Children.best.
 const (
-	highest = "highest"
-	lowest  = "lowest"
+	bestHighest = "highest"
+	bestLowest  = "lowest"
 )
 
 // childOutput returns an output of a step that consists of child runs: that of its only run, that of the best run, or a
@@ -256,8 +256,8 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 }
 
 // bindInputs resolves the "with" section of a step that runs a workflow file, and sets the child run's inputs from it.
-func bindInputs(child *weirv1.Run, with string) error {
-	template, err := syntax.DecodeJSON(with)
+func bindInputs(child *weirv1.Run, inputsJSON string) error {
+	template, err := syntax.DecodeJSON(inputsJSON)
 	if err != nil {
 		return fmt.Errorf("inputs are not JSON: %w", err)
 	}
@@ -342,7 +342,7 @@ func (c *compiler) compileInline(stepPath string, results map[string]string) *Wo
 	w.steps = c.compileSteps(section)
 	for _, name := range sortedKeys(results) {
 		if found, _ := expression.References(results[name]); len(found) == 1 {
-			c.refer(found[0].Path, c.root.At)
+			c.resolveReference(found[0].Path, c.root.At)
 		}
 	}
 	c.recordUsedOutputs()

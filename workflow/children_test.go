@@ -16,59 +16,59 @@ import (
 // executed recursively.
 type simulator struct {
 	t *testing.T
-	// work returns the outputs of a command as JSON by name, or its failure.
-	work func(run *weirv1.Run, command []string) (map[string]string, error)
-	runs []*weirv1.Run
+	// execute returns the outputs of a command as JSON by name, or its failure.
+	execute func(run *weirv1.Run, command []string) (map[string]string, error)
+	runs    []*weirv1.Run
 	// order chooses one of the open slots of a step. If it is nil, the first is used.
 	order func(slots []int) int
 }
 
 // run executes a workflow, with the files that it references, to completion.
-func (p *simulator) run(spec string, files map[string]string) *weirv1.Run {
-	p.t.Helper()
+func (sim *simulator) run(spec string, files map[string]string) *weirv1.Run {
+	sim.t.Helper()
 	w, err := Compile("spec.yaml", "apiVersion: weir/v1\nkind: Workflow\nname: x\n"+spec, Options{Workflows: files})
 	if err != nil {
-		p.t.Fatal(err)
+		sim.t.Fatal(err)
 	}
 	run := &weirv1.Run{Id: "r1", Number: 1, State: weirv1.RunState_RUN_STATE_PENDING, Packs: true, Spec: "apiVersion: weir/v1\nkind: Workflow\nname: x\n" + spec}
 	w.Fill(run)
-	p.runs = []*weirv1.Run{run}
-	p.finish(run, run)
+	sim.runs = []*weirv1.Run{run}
+	sim.finish(run, run)
 	return run
 }
 
-func (p *simulator) finish(run, origin *weirv1.Run) {
-	p.t.Helper()
+func (sim *simulator) finish(run, origin *weirv1.Run) {
+	sim.t.Helper()
 	for Proceed(run, epoch); !RunEnded(run.State); Proceed(run, epoch) {
-		moved := false
+		progressed := false
 		for _, step := range run.Steps {
 			if step.State == weirv1.StepState_STEP_STATE_QUEUED {
-				moved = true
-				p.step(run, origin, step)
+				progressed = true
+				sim.step(run, origin, step)
 				break
 			}
 		}
-		if !moved {
-			p.t.Fatalf("the run is stuck: %s", states(run))
+		if !progressed {
+			sim.t.Fatalf("the run is stuck: %s", states(run))
 		}
 	}
 }
 
-func (p *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
-	p.t.Helper()
+func (sim *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
+	sim.t.Helper()
 	if step.Children == nil {
 		var config CommandConfig
 		if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
-			p.t.Fatal(err)
+			sim.t.Fatal(err)
 		}
-		outputs, err := p.work(run, config.Command)
+		outputs, err := sim.execute(run, config.Command)
 		if err == nil {
 			err = SucceedStep(run, step.Name, outputs, epoch)
 		} else {
 			err = FailStep(run, step.Name, &weirv1.Failure{Step: step.Name, Message: err.Error()}, epoch)
 		}
 		if err != nil {
-			p.t.Fatal(err)
+			sim.t.Fatal(err)
 		}
 		return
 	}
@@ -79,8 +79,8 @@ func (p *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
 		}
 	}
 	index := open[0]
-	if p.order != nil {
-		index = p.order(open)
+	if sim.order != nil {
+		index = sim.order(open)
 	}
 	slot := step.Children.List[index]
 	child, err := NewChild(run, step, index)
@@ -93,10 +93,10 @@ func (p *simulator) step(run, origin *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	w.Fill(child)
-	p.runs = append(p.runs, child)
-	child.Id, child.Number = fmt.Sprint("r", len(p.runs)), uint64(len(p.runs))
+	sim.runs = append(sim.runs, child)
+	child.Id, child.Number = fmt.Sprint("r", len(sim.runs)), uint64(len(sim.runs))
 	slot.RunId, slot.Number = child.Id, child.Number
-	p.finish(child, origin)
+	sim.finish(child, origin)
 	Report(step, slot, child)
 }
 
@@ -220,8 +220,8 @@ steps:
   z: {operator: command, after: [t], with: {command: [echo, ok]}}`, "ok"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := &simulator{t: t, work: echo}
-			run := p.run(test.spec, map[string]string{"child.yaml": childFile})
+			sim := &simulator{t: t, execute: echo}
+			run := sim.run(test.spec, map[string]string{"child.yaml": childFile})
 			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || lastEcho(run) != test.want {
 				t.Errorf("%s: %v\ngot  %s\nwant %s", states(run), run.Failure, lastEcho(run), test.want)
 			}
@@ -246,8 +246,8 @@ steps:
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := &simulator{t: t, work: echo}
-			run := p.run(test.spec, nil)
+			sim := &simulator{t: t, execute: echo}
+			run := sim.run(test.spec, nil)
 			message, _, _ := strings.Cut(run.GetFailure().GetMessage(), "\n")
 			if run.State != weirv1.RunState_RUN_STATE_FAILED || message != test.want {
 				t.Errorf("%s\ngot  %s\nwant %s", states(run), message, test.want)
@@ -282,8 +282,8 @@ func TestProblemsInReferencedWorkflows(t *testing.T) {
 			continue
 		}
 		got := make([]string, len(found))
-		for i, p := range found {
-			got[i] = fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.Message)
+		for i, sim := range found {
+			got[i] = fmt.Sprintf("%s:%d:%d: %s", sim.File, sim.Line, sim.Column, sim.Message)
 		}
 		if !slices.Contains(got, test.want) {
 			t.Errorf("%s:\n%s\nwant %s", test.source, strings.Join(got, "\n"), test.want)

@@ -29,11 +29,11 @@ func CodeFolder(body, code string) string {
 // resolvePath resolves name relative to the directory of a workflow file. Everything that a registered workflow was
 // registered with stays below its name, even files outside its directory: train@3/../lib is not the caller's lib.
 func resolvePath(file, name string) string {
-	registered, within, _ := strings.Cut(file, "/")
+	registered, innerPath, _ := strings.Cut(file, "/")
 	if !isRegistered(registered) {
 		return path.Join(path.Dir(file), name)
 	}
-	if found := path.Join(path.Dir(within), name); found != "." {
+	if found := path.Join(path.Dir(innerPath), name); found != "." {
 		return registered + "/" + found
 	}
 	return registered

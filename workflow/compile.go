@@ -28,7 +28,7 @@ const inputPattern = `^[A-Za-z][A-Za-z0-9_]{0,63}$`
 var specType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "apiVersion", Required: true, Type: operator.OneOf(APIVersion), Doc: "Version of the workflow format."},
 	Setting{Name: "kind", Required: true, Type: operator.OneOf("Workflow"), Doc: "Kind of object."},
-	Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: namePattern, Form: nameForm}, Doc: "Name of the workflow."},
+	Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: namePattern, Form: nameDescription}, Doc: "Name of the workflow."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the workflow."},
 	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: operator.AtLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
 	Setting{Name: "inputs", Type: Type{Kind: Any}, Doc: "Parameters of the workflow, referenced as ${inputs.NAME}."},
@@ -121,8 +121,8 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	c := s.newCompiler(d, nil)
 	c.inputs = d.declaredInputs()
 	for i := range c.inputs {
-		_, given := o.Inputs[c.inputs[i].Name]
-		c.inputs[i].deferred = o.Operator && !given && c.inputs[i].Default == ""
+		_, isGiven := o.Inputs[c.inputs[i].Name]
+		c.inputs[i].deferred = o.Operator && !isGiven && c.inputs[i].Default == ""
 	}
 	assignInputs(c.inputs, o.Inputs, &operator.Checker{Report: d.Report, Names: o.Names}, d.root.At)
 	w := c.compileWorkflow()
@@ -210,16 +210,16 @@ type compiler struct {
 	outer      *compiler
 	inputs     []Input
 	signatures map[string]*signature
-	// each holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
-	each map[string]operator.Referent
+	// loopVars holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
+	loopVars map[string]operator.Referent
 	// captured collects the references to values of enclosing scopes, such as "steps.split.train".
 	captured map[string]bool
 	// known holds the captured values of an existing child run, as JSON by reference.
 	known map[string]string
 	// usedOutputs collects, by step, the referenced outputs of steps that have child runs.
 	usedOutputs map[string]*weirv1.Children
-	// needs collects the steps that the current step references, with the position of the first reference.
-	needs map[string]syntax.Span
+	// deps collects the steps that the current step references, with the position of the first reference.
+	deps map[string]syntax.Span
 	// inHandler is set while the current step is a failure handler.
 	inHandler bool
 	// hasPlaceholder is set if a setting of the current step has a placeholder for a value that is known only when the
@@ -238,7 +238,7 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 	if outer != nil {
 		c.inputs, c.known, c.depth, c.firstPassOnly = outer.inputs, outer.known, outer.depth+1, outer.firstPassOnly
 	}
-	c.checker = operator.Checker{Report: d.Report, Refer: c.refer, OnPlaceholder: func() { c.hasPlaceholder = true }, Names: s.Names}
+	c.checker = operator.Checker{Report: d.Report, Refer: c.resolveReference, OnPlaceholder: func() { c.hasPlaceholder = true }, Names: s.Names}
 	if d.path == "" {
 		c.checker.OnInput = s.onInput
 	}
@@ -281,7 +281,7 @@ func (c *compiler) compileResults(section *syntax.Node) map[string]string {
 		if found, _ := expression.References(text); !ok || len(found) != 1 || found[0].Start != 0 || found[0].End != len(text) {
 			c.Report(f.Value.At, "an output must be a reference, such as ${steps.train.model}, got %s", f.Value)
 			continue
-		} else if _, ok := c.refer(found[0].Path, f.Value.At); ok {
+		} else if _, ok := c.resolveReference(found[0].Path, f.Value.At); ok {
 			results[f.Name] = text
 		}
 	}
@@ -309,11 +309,11 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
 	for _, f := range section.Fields {
-		c.needs, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
+		c.deps, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
 		byName[f.Name] = c.compileStep(f)
-		graph.add(f.Name, c.needs)
+		graph.add(f.Name, c.deps)
 	}
-	c.needs, c.inHandler, c.minEdition = nil, false, max(c.minEdition, c.checker.MinEdition)
+	c.deps, c.inHandler, c.minEdition = nil, false, max(c.minEdition, c.checker.MinEdition)
 	waitForAll(&graph, byName)
 	order, cycle, at := graph.sort()
 	if cycle != nil {
@@ -332,9 +332,9 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 // waitForAll makes each failure handler without an "after" list depend on all other steps. To avoid cycles, it excludes
 // other such handlers and the steps that depend on them.
 func waitForAll(g *graph, steps map[string]*weirv1.Step) {
-	waits := make(map[string]bool)
+	waitsForAll := make(map[string]bool)
 	for name, step := range steps {
-		waits[name] = step != nil && step.OutlivesFailure && len(step.After) == 0
+		waitsForAll[name] = step != nil && step.OutlivesFailure && len(step.After) == 0
 	}
 	downstream := make(map[string]bool) // for each visited step, whether it is such a handler or depends on one
 	var isDownstream func(name string) bool
@@ -342,9 +342,9 @@ func waitForAll(g *graph, steps map[string]*weirv1.Step) {
 		if known, visited := downstream[name]; visited {
 			return known
 		}
-		downstream[name] = waits[name]
-		for needed := range g.edges[name] {
-			if isDownstream(needed) {
+		downstream[name] = waitsForAll[name]
+		for dep := range g.edges[name] {
+			if isDownstream(dep) {
 				downstream[name] = true
 			}
 		}
@@ -354,11 +354,11 @@ func waitForAll(g *graph, steps map[string]*weirv1.Step) {
 		isDownstream(name)
 	}
 	for _, name := range g.names {
-		if !waits[name] {
+		if !waitsForAll[name] {
 			continue
 		}
 		for _, other := range g.names {
-			if _, needed := g.edges[name][other]; !needed && !downstream[other] {
+			if _, dep := g.edges[name][other]; !dep && !downstream[other] {
 				g.edges[name][other] = syntax.Span{}
 				steps[name].After = append(steps[name].After, other)
 			}
@@ -370,9 +370,9 @@ func waitForAll(g *graph, steps map[string]*weirv1.Step) {
 // recordUsedOutputs records which outputs of child runs are referenced. The parent run stores only those.
 func (c *compiler) recordUsedOutputs() {
 	for name, children := range c.usedOutputs {
-		if u := c.signatures[name]; u != nil && u.children != nil {
+		if sig := c.signatures[name]; sig != nil && sig.children != nil {
 			for _, output := range children.Wanted {
-				addUsedOutput(u.children, output)
+				addUsedOutput(sig.children, output)
 			}
 		}
 	}
@@ -385,8 +385,8 @@ func nameOfRun(workflow, steps string) string {
 
 // namePattern matches a DNS label, because workflow names become parts of paths and host names.
 const (
-	namePattern = `^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
-	nameForm    = "1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit"
+	namePattern     = `^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`
+	nameDescription = "1 to 63 lower-case letters, digits and '-', beginning and ending with a letter or digit"
 )
 
 // Options are the parameters of a compilation. The zero value suits a self-contained spec.

@@ -56,9 +56,9 @@ func FuzzCompile(f *testing.F) {
 // TestPathologicalInputsAreRejected covers short inputs that would take minutes or crash the process without the
 // limits.
 func TestPathologicalInputsAreRejected(t *testing.T) {
-	laughs := "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
+	billionLaughs := "a0: &a0 [x, x, x, x, x, x, x, x, x]\n"
 	for i := 1; i < 9; i++ {
-		laughs += fmt.Sprintf("a%d: &a%d [%s]\n", i, i, strings.Repeat(fmt.Sprintf("*a%d, ", i-1), 9))
+		billionLaughs += fmt.Sprintf("a%d: &a%d [%s]\n", i, i, strings.Repeat(fmt.Sprintf("*a%d, ", i-1), 9))
 	}
 	inStep := func(format, content string) string {
 		return "steps: {a: {operator: command, " + fmt.Sprintf(format, content) + "}}"
@@ -71,7 +71,7 @@ func TestPathologicalInputsAreRejected(t *testing.T) {
 		{"lists of lists", strings.Repeat("- ", syntax.MaxTokens-1) + "a", "levels deep"},
 		{"mappings of mappings", strings.Repeat("{a: ", syntax.MaxTokens/4), "levels deep"},
 		{"many unknown fields", manyNames(3000), "more problems"},
-		{"aliases of aliases", laughs, "after YAML aliases are expanded"},
+		{"aliases of aliases", billionLaughs, "after YAML aliases are expanded"},
 		{"many steps", "steps:\n" + manyNames(1000), "steps; the limit is 256"},
 		{"brackets in a condition", inStep(when, strings.Repeat("(", 200_000)), "bytes; the limit is 1000"},
 		{"negations in a condition", inStep(when, strings.Repeat("!", expression.MaxConditionBytes-10)), "exceeds"},
@@ -101,9 +101,9 @@ func manyNames(count int) string {
 // TestWindowsFiles compiles files with a byte order mark and CRLF line endings.
 func TestWindowsFiles(t *testing.T) {
 	const source = "# A comment.\napiVersion: weir/v1\nkind: Workflow\nname: hello\nsteps:\n  a: {operator: command, with: {command: [echo, hi]}}\n"
-	for _, written := range []string{"\ufeff" + source, strings.ReplaceAll(source, "\n", "\r\n"), "\ufeff" + strings.ReplaceAll(source, "\n", "\r\n")} {
-		if _, err := Compile("hello.yaml", written, Options{}); err != nil {
-			t.Errorf("%q: %v", written, err)
+	for _, variant := range []string{"\ufeff" + source, strings.ReplaceAll(source, "\n", "\r\n"), "\ufeff" + strings.ReplaceAll(source, "\n", "\r\n")} {
+		if _, err := Compile("hello.yaml", variant, Options{}); err != nil {
+			t.Errorf("%q: %v", variant, err)
 		}
 	}
 	if _, err := Compile("", "\ufeffapiVersion: weir/v2", Options{}); err == nil || !strings.Contains(err.Error(), ":1:13: ") {

@@ -30,43 +30,43 @@ func splitStep(step *syntax.Node) (control, body *syntax.Node) {
 
 // compileChildRuns compiles a step that consists of child runs. Each child run is compiled again when it starts, but
 // the body is also compiled here with every known loop value, so that a problem fails the submission.
-func (c *compiler) compileChildRuns(f syntax.Field, u *signature) *weirv1.Step {
-	before := len(c.Reported)
+func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step {
+	prevProblems := len(c.Reported)
 	control, body := splitStep(f.Value)
 	value, _ := c.checker.Check(stepType, control, operator.Location{Path: "steps." + f.Name, At: f.At, Early: true})
 	when, isHandler := c.compileCondition(f.Value.Get("when"))
-	draws := drawsOf(value)
-	loop := c.compileEach(f.Value.Get("each"), draws > 0)
-	children := &weirv1.Children{Loop: u.loop, Body: c.bodyOf(f.Name), Halving: usesHalving(value)}
-	u.children = children
+	numSamples := samplesOf(value)
+	loop := c.compileEach(f.Value.Get("each"), numSamples > 0)
+	children := &weirv1.Children{Loop: sig.isLoop, Body: c.bodyOf(f.Name), Halving: usesHalving(value)}
+	sig.children = children
 	config := make(map[string]any)
-	if u.loop {
+	if sig.isLoop {
 		config["each"] = loop.config
-		if draws > 0 {
-			config["draws"] = draws
+		if numSamples > 0 {
+			config["draws"] = numSamples
 		}
 	}
 	if c.depth >= maxNested {
 		c.Report(f.At, "workflows are nested %d levels deep; the limit is %d", c.depth+1, maxNested)
 		return nil
 	}
-	around := make(map[string]any)
-	for pass := range loop.passes(c.firstPassOnly) {
+	captured := make(map[string]any)
+	for pass := range loop.numPasses(c.firstPassOnly) {
 		inner := c.newCompiler(c.document, c)
-		inner.each, inner.firstPassOnly = loop.at(pass), c.firstPassOnly || pass > 0
-		steps := inner.compileBody(f, body, u)
-		if pass == 0 && len(c.Reported) == before {
-			c.checkSearch(f, children, draws, steps)
+		inner.loopVars, inner.firstPassOnly = loop.valuesAt(pass), c.firstPassOnly || pass > 0
+		steps := inner.compileBody(f, body, sig)
+		if pass == 0 && len(c.Reported) == prevProblems {
+			c.checkSearch(f, children, numSamples, steps)
 		}
 		for name := range inner.captured {
-			around[name] = "${" + name + "}"
+			captured[name] = "${" + name + "}"
 		}
 	}
-	if len(around) > 0 {
-		config["around"] = around
+	if len(captured) > 0 {
+		config["around"] = captured
 	}
-	c.compileBest(f, u)
-	if len(c.Reported) > before || value == nil {
+	c.compileBest(f, sig)
+	if len(c.Reported) > prevProblems || value == nil {
 		return nil
 	}
 	settings := value.(map[string]any)
@@ -79,8 +79,8 @@ func (c *compiler) compileChildRuns(f syntax.Field, u *signature) *weirv1.Step {
 	return step
 }
 
-// drawsOf returns the number of combinations that a random search samples, or 0 for all.
-func drawsOf(step any) int {
+// samplesOf returns the number of combinations that a random search samples, or 0 for all.
+func samplesOf(step any) int {
 	settings, _ := step.(map[string]any)
 	search, _ := settings["search"].(map[string]any)
 	return intOr(search["draws"], 0)
@@ -95,49 +95,49 @@ func (c *compiler) bodyOf(step string) string {
 }
 
 // compileBest compiles the "best" field of a loop.
-func (c *compiler) compileBest(f syntax.Field, u *signature) {
+func (c *compiler) compileBest(f syntax.Field, sig *signature) {
 	n := f.Value.Get("best")
 	if n == nil {
 		return
 	}
-	if !u.loop {
+	if !sig.isLoop {
 		c.Report(n.At, "'best' applies only to a loop, but this step has no 'each'")
 		return
 	}
 	order, score, _ := strings.Cut(n.Text, " ")
 	score = strings.TrimSpace(score)
 	names := strings.Split(score, ".")
-	kind, used, problem := u.outputOfOne(names)
-	if problem == "" && (kind != "" && !Number.Accepts(kind) && kind != Any || used < len(names)) {
+	kind, consumed, problem := sig.outputOfOne(names)
+	if problem == "" && (kind != "" && !Number.Accepts(kind) && kind != Any || consumed < len(names)) {
 		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", score, operator.WithArticle(kind))
 	}
 	if problem != "" {
 		c.Report(n.At, "%s", problem)
 		return
 	}
-	u.children.Best, u.children.Score = order, score
-	addUsedOutput(u.children, score)
+	sig.children.Best, sig.children.Score = order, score
+	addUsedOutput(sig.children, score)
 }
 
 // compileBody compiles the body of a step that consists of child runs, and returns its steps.
-func (c *compiler) compileBody(f syntax.Field, body *syntax.Node, u *signature) (steps []*weirv1.Step) {
+func (c *compiler) compileBody(f syntax.Field, body *syntax.Node, sig *signature) (steps []*weirv1.Step) {
 	c.inlinePath = c.outer.bodyOf(f.Name)
 	switch {
-	case u.steps != nil:
+	case sig.steps != nil:
 		c.rejectFields(body, "an inline workflow", "steps", "timeout")
-		for name := range u.steps {
-			c.checkName(f, name, u.loop)
+		for name := range sig.steps {
+			c.checkName(f, name, sig.isLoop)
 		}
 		steps = c.compileSteps(body.Get("steps"))
-	case u.file != nil:
-		c.rejectFields(body, u.file.File, "operator", "with", "timeout")
-		steps = c.compileFile(f, body, u)
+	case sig.file != nil:
+		c.rejectFields(body, sig.file.File, "operator", "with", "timeout")
+		steps = c.compileFile(f, body, sig)
 	default:
 		steps = c.compileSteps(&syntax.Node{Form: syntax.FormMapping, At: f.At, Size: body.Size, Fields: []syntax.Field{{Name: f.Name, At: f.At, Value: body}}})
 	}
-	if n := body.Get("timeout"); n != nil && u.operator == nil {
+	if n := body.Get("timeout"); n != nil && sig.operator == nil {
 		if value, ok := c.checker.Check(stepType.SettingNamed("timeout").Type, n, operator.Location{Path: "timeout", At: n.At, Early: true}); ok {
-			u.children.TimeoutMs = syntax.ToUint64(value)
+			sig.children.TimeoutMs = syntax.ToUint64(value)
 		}
 	}
 	return steps
@@ -159,27 +159,27 @@ func (c *compiler) rejectFields(body *syntax.Node, owner string, allowed ...stri
 }
 
 // checkName rejects a nested step whose name would make references ambiguous.
-func (c *compiler) checkName(f syntax.Field, name string, loop bool) {
+func (c *compiler) checkName(f syntax.Field, name string, isLoop bool) {
 	at := f.At
 	for _, inner := range f.Value.Get("steps").Fields {
 		if inner.Name == name {
 			at = inner.At
 		}
 	}
-	for level := c.outer; level != nil; level = level.outer {
-		if _, taken := level.signatures[name]; taken {
+	for scope := c.outer; scope != nil; scope = scope.outer {
+		if _, exists := scope.signatures[name]; exists {
 			c.Report(at, "an enclosing workflow also has a step named %s; rename one of them", name)
 			return
 		}
 	}
-	if loop && (name == "best" || name == "each") {
+	if isLoop && (name == "best" || name == "each") {
 		c.Report(at, "a step in a loop cannot be named %s, because ${steps.%s.%s} is reserved", name, f.Name, name)
 	}
 }
 
 // compileFile compiles a workflow file with the inputs that a step passes to it, and returns its steps.
-func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, u *signature) []*weirv1.Step {
-	d := u.file
+func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature) []*weirv1.Step {
+	d := sig.file
 	if d.root == nil {
 		return nil
 	}
@@ -191,9 +191,9 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, u *signature) 
 	}
 	// The stored inputs are shared by all child runs, so they keep their references to loop variables.
 	shared := c.newCompiler(c.document, c.outer)
-	shared.captured, shared.each = c.captured, make(map[string]operator.Referent)
-	for name := range c.each {
-		shared.each[name] = operator.Referent{}
+	shared.captured, shared.loopVars = c.captured, make(map[string]operator.Referent)
+	for name := range c.loopVars {
+		shared.loopVars[name] = operator.Referent{}
 	}
 	values := make(map[string]any)
 	names := make([]string, len(inputs))
@@ -219,14 +219,14 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, u *signature) 
 		}
 	}
 	if with != nil {
-		for _, given := range with.Fields {
-			if !slices.Contains(names, given.Name) {
-				c.Report(given.At, "%s has no input %q%s", d.File, given.Name, Suggest(given.Name, names))
+		for _, field := range with.Fields {
+			if !slices.Contains(names, field.Name) {
+				c.Report(field.At, "%s has no input %q%s", d.File, field.Name, Suggest(field.Name, names))
 			}
 		}
 	}
-	u.children.With = syntax.EncodeJSON(values)
-	u.children.Body = d.path
+	sig.children.With = syntax.EncodeJSON(values)
+	sig.children.Body = d.path
 	inner := c.session.newCompiler(d, nil)
 	inner.inputs, inner.depth, inner.firstPassOnly = inputs, c.depth, c.firstPassOnly
 	return inner.compileWorkflow().steps

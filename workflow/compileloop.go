@@ -19,21 +19,21 @@ type loop struct {
 	values [][]operator.Referent
 }
 
-// passes returns how often the loop body must be compiled to cover every value of every variable. That is the length of
-// the longest list, not the number of combinations.
-func (l *loop) passes(firstPassOnly bool) int {
-	most := 1
+// numPasses returns how often the loop body must be compiled to cover every value of every variable. That is the length
+// of the longest list, not the number of combinations.
+func (l *loop) numPasses(firstPassOnly bool) int {
+	count := 1
 	for _, values := range l.values {
-		most = max(most, len(values))
+		count = max(count, len(values))
 	}
 	if firstPassOnly {
 		return 1
 	}
-	return most
+	return count
 }
 
-// at returns the values of the variables in a pass.
-func (l *loop) at(pass int) map[string]operator.Referent {
+// valuesAt returns the values of the variables in a pass.
+func (l *loop) valuesAt(pass int) map[string]operator.Referent {
 	values := make(map[string]operator.Referent, len(l.names))
 	for i, name := range l.names {
 		values[name] = l.values[i][pass%len(l.values[i])]
@@ -41,20 +41,20 @@ func (l *loop) at(pass int) map[string]operator.Referent {
 	return values
 }
 
-// compileEach compiles the "each" of a step. If there is none, it returns a loop without variables. searches is set for
+// compileEach compiles the "each" of a step. If there is none, it returns a loop without variables. isSearch is set for
 // random search, which also accepts intervals.
-func (c *compiler) compileEach(n *syntax.Node, searches bool) *loop {
+func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 	l := &loop{}
 	if n == nil || n.Value == syntax.Invalid {
 		return l
 	}
 	if n.Form != syntax.FormMapping {
-		values, known := c.compileValues("each", n, searches)
+		values, known := c.compileValues("each", n, isSearch)
 		l.config, l.names, l.values = values, []string{"each"}, [][]operator.Referent{known}
 		for _, name := range commonNames(n) {
 			parts := make([]operator.Referent, len(known))
 			for i := range known {
-				parts[i] = partOf(known[i], name)
+				parts[i] = fieldOf(known[i], name)
 			}
 			l.names, l.values = append(l.names, "each."+name), append(l.values, parts)
 		}
@@ -67,12 +67,12 @@ func (c *compiler) compileEach(n *syntax.Node, searches bool) *loop {
 			c.Report(f.At, "a loop variable name must start with a letter and contain only letters, digits and '_', got %q", f.Name)
 		}
 		for outer := c; outer != nil; outer = outer.outer {
-			if _, taken := outer.each["each."+f.Name]; taken {
+			if _, exists := outer.loopVars["each."+f.Name]; exists {
 				c.Report(f.At, "an enclosing loop already has a variable named %s; rename one of them", f.Name)
 			}
 		}
-		values, known := c.compileValues(f.Name, f.Value, searches)
-		if runs *= max(len(known), 1); runs > sweep.MaxRuns && !searches {
+		values, known := c.compileValues(f.Name, f.Value, isSearch)
+		if runs *= max(len(known), 1); runs > sweep.MaxRuns && !isSearch {
 			c.Report(n.At, "at least %d combinations; the limit for a loop is %d", runs, sweep.MaxRuns)
 			runs = 1
 		}
@@ -99,12 +99,12 @@ func commonNames(list *syntax.Node) (names []string) {
 	return names
 }
 
-// partOf returns the referent of a field of a loop value.
-func partOf(whole operator.Referent, name string) operator.Referent {
-	if whole.Value == nil {
+// fieldOf returns the referent of a field of a loop value.
+func fieldOf(parent operator.Referent, name string) operator.Referent {
+	if parent.Value == nil {
 		return operator.Referent{}
 	}
-	return operator.Referent{Value: whole.Value.Get(name)}
+	return operator.Referent{Value: parent.Value.Get(name)}
 }
 
 // compileValues compiles the values of one loop variable.
@@ -184,7 +184,7 @@ func (c *compiler) literal(n *syntax.Node) (value any, deferred bool) {
 		}
 		found, _ := expression.References(text)
 		if len(found) == 1 && found[0].Start == 0 && found[0].End == len(text) {
-			target, ok := c.refer(found[0].Path, n.At)
+			target, ok := c.resolveReference(found[0].Path, n.At)
 			if ok && target.Value != nil && !target.FromStep {
 				return c.literal(target.Value)
 			}
@@ -205,9 +205,9 @@ func unescapeAll(value any) any {
 	if err != nil {
 		return value
 	}
-	plain, err := expression.ExpandAll(copied, func(r expression.Reference) (any, error) { return r.String(), nil })
+	unescaped, err := expression.ExpandAll(copied, func(r expression.Reference) (any, error) { return r.String(), nil })
 	if err != nil {
 		return value
 	}
-	return plain
+	return unescaped
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // compileModel compiles a workflow whose train step has the given model and extra fields, and returns that step.
-func compileModel(t *testing.T, settings, more string) (*Workflow, *weirv1.Step, error) {
+func compileModel(t *testing.T, settings, extra string) (*Workflow, *weirv1.Step, error) {
 	t.Helper()
 	w, err := Compile("spec.yaml", `apiVersion: weir/v1
 kind: Workflow
@@ -19,7 +19,7 @@ name: own
 inputs: {data: {type: file, default: a.csv}, width: {type: integer, default: 32}}
 steps:
   split: {operator: split, with: {data: "${inputs.data}", label: y}}
-  train: {operator: train, `+more+`with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}, model: `+settings+`}}
+  train: {operator: train, `+extra+`with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}, model: `+settings+`}}
 `, Options{})
 	if err != nil {
 		return nil, nil, err

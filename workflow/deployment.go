@@ -17,9 +17,9 @@ import (
 // UnnamedSettings returns which of replicas, log, metrics and slices are absent from the compiled settings of a deploy.
 // DeployConfig alone cannot distinguish `log: 0`, which turns the request log off, from no log setting.
 func UnnamedSettings(config string) []string {
-	var named map[string]json.RawMessage
-	_ = json.Unmarshal([]byte(config), &named) // Invalid settings are reported where DeployConfig is decoded.
-	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices"}, func(name string) bool { return named[name] != nil })
+	var specified map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(config), &specified) // Invalid settings are reported where DeployConfig is decoded.
+	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices"}, func(name string) bool { return specified[name] != nil })
 }
 
 // AliasedVersion reports whether an export step with these settings only assigns an alias, because it exports a
@@ -38,7 +38,7 @@ func AliasedVersion(config string) (version model.Exported, ok bool) {
 // CompileDeployment validates settings of the deploy operator that are given as a JSON object instead of in a spec. It
 // returns them with defaults filled in, and the edition that they require. names resolves the model. The error lists
 // all problems.
-func CompileDeployment(settings string, names Names) (config string, since edition.Edition, err error) {
+func CompileDeployment(settings string, names Names) (config string, minEdition edition.Edition, err error) {
 	decoded, err := syntax.DecodeJSON(settings)
 	if err != nil {
 		return "", 0, fmt.Errorf("not a JSON object: %w", err)

@@ -15,9 +15,9 @@ func TestDeploymentSettings(t *testing.T) {
 		return `{"name":"` + name.Base + `","version":3,"prefix":"p","digest":"d"}`, nil
 	}
 	for _, c := range []struct {
-		settings string
-		since    edition.Edition
-		problem  string
+		settings   string
+		minEdition edition.Edition
+		problem    string
 	}{
 		{`{"model": "digits@3"}`, edition.Names, ""},
 		{`{"model": "digits@3", "replicas": "0..8", "log": true}`, edition.Rollouts, ""},
@@ -34,7 +34,7 @@ func TestDeploymentSettings(t *testing.T) {
 		{`{"model": "digits@3", "replicas": "8..1"}`, 0, "an ascending range, such as 1..8"},
 		{`["digits@3"]`, 0, "must be a mapping"},
 	} {
-		config, since, err := CompileDeployment(c.settings, find)
+		config, minEdition, err := CompileDeployment(c.settings, find)
 		if c.problem != "" {
 			if err == nil || !strings.Contains(err.Error(), c.problem) {
 				t.Errorf("%s: %v, want %s", c.settings, err, c.problem)
@@ -45,8 +45,8 @@ func TestDeploymentSettings(t *testing.T) {
 			t.Errorf("36 hours became %s", config)
 		}
 		var read DeployConfig
-		if err != nil || since != c.since || json.Unmarshal([]byte(config), &read) != nil || read.Model.Version != 3 {
-			t.Errorf("%s became %s of edition %d: %v", c.settings, config, since, err)
+		if err != nil || minEdition != c.minEdition || json.Unmarshal([]byte(config), &read) != nil || read.Model.Version != 3 {
+			t.Errorf("%s became %s of edition %d: %v", c.settings, config, minEdition, err)
 		}
 	}
 }

@@ -27,18 +27,18 @@ func Describe(file, source string, workflows map[string]string) (*Interface, err
 	if steps := d.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
 	}
-	about := &Interface{Inputs: c.inputs}
-	for name, text := range map[string]*string{"name": &about.Name, "description": &about.Description} {
+	iface := &Interface{Inputs: c.inputs}
+	for name, text := range map[string]*string{"name": &iface.Name, "description": &iface.Description} {
 		if n := d.root.Get(name); n != nil {
 			*text = n.Text
 		}
 	}
 	if outputs := d.root.Get("outputs"); outputs != nil {
 		for _, f := range outputs.Fields {
-			about.Outputs = append(about.Outputs, Output{Name: f.Name, Kind: c.kindOf(f.Value), Doc: f.Value.Text})
+			iface.Outputs = append(iface.Outputs, Output{Name: f.Name, Kind: c.kindOf(f.Value), Doc: f.Value.Text})
 		}
 	}
-	return about, s.err()
+	return iface, s.err()
 }
 
 // stepWithoutAliases applies WithoutAliases to a step, to the settings of its operator and to its nested steps.
@@ -76,14 +76,14 @@ var storedPaths = sync.OnceValue(func() map[string]string {
 // train.optimizer.learning_rate, to the name under which runs store it: optimizer.rate or train.optimizer.rate. ok is
 // false for other names, including those of other values, such as each.learning_rate.
 func StoredName(name string) (stored string, ok bool) {
-	cut := strings.LastIndexByte(name, '.') + 1
-	path, ok := storedPaths()[name[cut:]]
+	start := strings.LastIndexByte(name, '.') + 1
+	path, ok := storedPaths()[name[start:]]
 	parent := path[:strings.IndexByte(path, '.')+1]
-	if !ok || cut == 0 {
+	if !ok || start == 0 {
 		return path, ok
 	}
-	if !strings.HasSuffix("."+name[:cut], "."+parent) {
+	if !strings.HasSuffix("."+name[:start], "."+parent) {
 		return "", false
 	}
-	return name[:cut] + path[len(parent):], true
+	return name[:start] + path[len(parent):], true
 }

@@ -64,8 +64,8 @@ func Check(file, source string, o Options) *Draft {
 		if op := f.Value.Get("operator"); op != nil {
 			step.Operator = op.Text
 		}
-		if u := c.signatures[f.Name]; u != nil {
-			step.Outputs = u.outputs()
+		if sig := c.signatures[f.Name]; sig != nil {
+			step.Outputs = sig.outputs()
 		}
 		draft.Units = append(draft.Units, step)
 		draft.Settings = append(draft.Settings, tunableSettings(f)...)
@@ -110,30 +110,30 @@ func draftInput(in Input, inputTypes []Type) DraftInput {
 }
 
 // outputs lists the paths that can follow the step's name in a reference.
-func (u *signature) outputs() (names []string) {
+func (sig *signature) outputs() (names []string) {
 	switch {
-	case u.operator != nil:
-		names = u.operator.OutputNames()
-	case u.file != nil:
-		names = sortedKeys(u.file.outputs)
+	case sig.operator != nil:
+		names = sig.operator.OutputNames()
+	case sig.file != nil:
+		names = sortedKeys(sig.file.outputs)
 	default:
-		for _, inner := range sortedKeys(u.steps) {
-			for _, name := range u.steps[inner].outputs() {
+		for _, inner := range sortedKeys(sig.steps) {
+			for _, name := range sig.steps[inner].outputs() {
 				names = append(names, inner+"."+name)
 			}
 		}
 	}
-	if !u.best {
+	if !sig.hasBest {
 		return names
 	}
-	chosen := make([]string, 0, 2*len(names))
+	selected := make([]string, 0, 2*len(names))
 	for _, name := range names {
-		chosen = append(chosen, "best."+name)
+		selected = append(selected, "best."+name)
 	}
-	for _, name := range u.names {
-		chosen = append(chosen, "best.each."+name)
+	for _, name := range sig.names {
+		selected = append(selected, "best.each."+name)
 	}
-	return append(chosen, names...)
+	return append(selected, names...)
 }
 
 // Processes returns the task groups of the step that requests the most CPU in total.

@@ -17,32 +17,32 @@ func (g *graph) add(name string, needs map[string]syntax.Span) {
 // returns one as a path whose first and last names are equal, with the position of its last edge.
 func (g *graph) sort() (order, cycle []string, at syntax.Span) {
 	const (
-		entered = 1
-		left    = 2
+		visiting = 1
+		visited  = 2
 	)
 	state := make(map[string]int)
 	var path []string
 	var visit func(name string) bool
 	visit = func(name string) bool {
-		state[name] = entered
+		state[name] = visiting
 		path = append(path, name)
-		for _, needed := range sortedKeys(g.edges[name]) {
-			switch state[needed] {
-			case entered:
+		for _, dep := range sortedKeys(g.edges[name]) {
+			switch state[dep] {
+			case visiting:
 				for i := range path {
-					if path[i] == needed {
-						cycle, at = append(path[i:len(path):len(path)], needed), g.edges[name][needed]
+					if path[i] == dep {
+						cycle, at = append(path[i:len(path):len(path)], dep), g.edges[name][dep]
 					}
 				}
 				return false
-			case left:
+			case visited:
 			default:
-				if !visit(needed) {
+				if !visit(dep) {
 					return false
 				}
 			}
 		}
-		state[name] = left
+		state[name] = visited
 		path = path[:len(path)-1]
 		order = append(order, name)
 		return true

@@ -34,11 +34,11 @@ const (
 
 // Round returns the latest round that any child run has reached, counted from 0.
 func Round(children *weirv1.Children) uint32 {
-	newest := uint32(0)
+	latest := uint32(0)
 	for _, child := range children.GetList() {
-		newest = max(newest, child.Round)
+		latest = max(latest, child.Round)
 	}
-	return min(newest, lastRound)
+	return min(latest, lastRound)
 }
 
 // Fraction returns the value of Run.fraction for a child run in its current round.
@@ -107,14 +107,14 @@ func nextRound(children *weirv1.Children) []*weirv1.Child {
 		return nil
 	}
 	slices.SortStableFunc(ranking, func(a, b entry) int { return cmp.Compare(b.score, a.score) })
-	chosen, next := min((runs+reductionFactor-1)/reductionFactor, len(ranking)), round+1
-	if chosen == 1 {
+	numPromoted, next := min((runs+reductionFactor-1)/reductionFactor, len(ranking)), round+1
+	if numPromoted == 1 {
 		next = lastRound // A single run needs no further ranking.
 	}
 	list := slices.Clone(children.List)
 	for rank, e := range ranking {
 		row := proto.CloneOf(list[e.index])
-		if rank < chosen {
+		if rank < numPromoted {
 			row.State, row.Round = weirv1.RunState_RUN_STATE_PENDING, next
 		} else {
 			row.Reason = fmt.Sprintf("ended after %s: rank %d of %d", rounds[round].name, rank+1, runs)
@@ -154,13 +154,13 @@ func usesHalving(step any) bool {
 }
 
 // checkSearch validates the "search" of a loop against the steps of its body.
-func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, draws int, steps []*weirv1.Step) {
+func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSamples int, steps []*weirv1.Step) {
 	search := f.Value.Get("search")
 	if search == nil {
 		return
 	}
 	if !children.Halving {
-		if draws == 0 {
+		if numSamples == 0 {
 			c.Report(search.At, "'search' requires 'samples', 'halving: true', or both")
 		}
 		return

@@ -19,14 +19,14 @@ type halvingSweep struct {
 
 // run completes the child runs in random order. It returns the step, and the number of rounds that each run took part
 // in.
-func (r halvingSweep) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []int) {
+func (s halvingSweep) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, trained []int) {
 	t.Helper()
 	step = &weirv1.Step{
-		Name: "trial", Operator: OperatorWorkflow, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1, Config: fmt.Sprintf(`{"each": "1..%d"}`, len(r.scores)),
-		Children: &weirv1.Children{Loop: true, Halving: true, Best: r.best, Score: "score", Wanted: []string{"score"}},
+		Name: "trial", Operator: OperatorWorkflow, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1, Config: fmt.Sprintf(`{"each": "1..%d"}`, len(s.scores)),
+		Children: &weirv1.Children{Loop: true, Halving: true, Best: s.best, Score: "score", Wanted: []string{"score"}},
 	}
 	run := &weirv1.Run{Id: "r", State: weirv1.RunState_RUN_STATE_PENDING, Steps: []*weirv1.Step{step}}
-	trained = make([]int, len(r.scores))
+	trained = make([]int, len(s.scores))
 	for Proceed(run, epoch); !RunEnded(run.State); Proceed(run, epoch) {
 		var open []int
 		for i, row := range step.Children.List {
@@ -39,7 +39,7 @@ func (r halvingSweep) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, tr
 		}
 		i := open[order.IntN(len(open))]
 		row := step.Children.List[i]
-		child := &weirv1.Run{State: weirv1.RunState_RUN_STATE_SUCCEEDED, Outputs: map[string]string{"score": r.scores[i][row.Round]}}
+		child := &weirv1.Run{State: weirv1.RunState_RUN_STATE_SUCCEEDED, Outputs: map[string]string{"score": s.scores[i][row.Round]}}
 		if child.Outputs["score"] == "NaN" {
 			child = &weirv1.Run{State: weirv1.RunState_RUN_STATE_FAILED, Failure: &weirv1.Failure{Message: "it is lost"}}
 		}
@@ -50,7 +50,7 @@ func (r halvingSweep) run(t *testing.T, order *rand.Rand) (step *weirv1.Step, tr
 }
 
 func TestHalvingPromotesBestThird(t *testing.T) {
-	r := halvingSweep{best: highest}
+	r := halvingSweep{best: bestHighest}
 	for i := range 20 {
 		first := fmt.Sprint(i / 2) // Scores are tied in pairs.
 		r.scores = append(r.scores, [...]string{first, fmt.Sprint(-i), fmt.Sprint(i % 15)})
@@ -76,16 +76,16 @@ func TestHalvingPromotesBestThird(t *testing.T) {
 func TestHalvingDependsOnlyOnScores(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		r := halvingSweep{best: []string{highest, lowest}[random.IntN(2)], scores: make([][len(rounds)]string, 1+random.IntN(40))}
-		failures := random.Float64() * random.Float64()
+		r := halvingSweep{best: []string{bestHighest, bestLowest}[random.IntN(2)], scores: make([][len(rounds)]string, 1+random.IntN(40))}
+		failureRate := random.Float64() * random.Float64()
 		for i := range r.scores {
 			for round := range rounds {
-				if r.scores[i][round] = fmt.Sprint(random.IntN(6)); random.Float64() < failures {
+				if r.scores[i][round] = fmt.Sprint(random.IntN(6)); random.Float64() < failureRate {
 					r.scores[i][round] = "NaN"
 				}
 			}
 		}
-		trained, best := r.expected()
+		trained, best := r.referenceResult()
 		for order := range uint64(3) {
 			step, got := r.run(t, rand.New(rand.NewPCG(seed, order)))
 			if !slices.Equal(got, trained) || BestChild(step.Children) != best {
@@ -98,32 +98,32 @@ func TestHalvingDependsOnlyOnScores(t *testing.T) {
 	}
 }
 
-// expected is the naive implementation: instead of sorting, it counts for each run how many others are better.
-func (r halvingSweep) expected() (trained []int, best int) {
-	trained = make([]int, len(r.scores))
+// referenceResult is the naive implementation: instead of sorting, it counts for each run how many others are better.
+func (s halvingSweep) referenceResult() (trained []int, best int) {
+	trained = make([]int, len(s.scores))
 	var in []int
-	for i := range r.scores {
+	for i := range s.scores {
 		in = append(in, i)
 	}
 	for round := 0; ; {
 		var next []int
 		for _, i := range in {
 			trained[i]++
-			better := 0
+			numBetter := 0
 			for _, j := range in {
-				a, b := r.scores[i][round], r.scores[j][round]
-				if r.best == lowest {
+				a, b := s.scores[i][round], s.scores[j][round]
+				if s.best == bestLowest {
 					a, b = b, a
 				}
-				if r.scores[j][round] != "NaN" && (b > a || b == a && j < i) {
-					better++
+				if s.scores[j][round] != "NaN" && (b > a || b == a && j < i) {
+					numBetter++
 				}
 			}
-			most := (len(in) + 2) / 3
+			maxPromoted := (len(in) + 2) / 3
 			if round == len(rounds)-1 {
-				most = 1
+				maxPromoted = 1
 			}
-			if r.scores[i][round] != "NaN" && better < most {
+			if s.scores[i][round] != "NaN" && numBetter < maxPromoted {
 				next = append(next, i)
 			}
 		}
@@ -143,7 +143,7 @@ func (r halvingSweep) expected() (trained []int, best int) {
 
 // Retrying a loop that failed in a later round must not revive the runs that were eliminated earlier.
 func TestRetryResumesInSameRound(t *testing.T) {
-	r := halvingSweep{best: highest, scores: make([][len(rounds)]string, 9)}
+	r := halvingSweep{best: bestHighest, scores: make([][len(rounds)]string, 9)}
 	for i := range r.scores {
 		r.scores[i] = [...]string{fmt.Sprint(i), "1", "NaN"}
 	}
@@ -156,13 +156,13 @@ func TestRetryResumesInSameRound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var again []string
+	var retried []string
 	for i, row := range list {
 		if row.State == weirv1.RunState_RUN_STATE_PENDING {
-			again = append(again, fmt.Sprint(i, " in round ", row.Round))
+			retried = append(retried, fmt.Sprint(i, " in round ", row.Round))
 		}
 	}
-	if got := strings.Join(again, ", "); got != "6 in round 2" {
+	if got := strings.Join(retried, ", "); got != "6 in round 2" {
 		t.Errorf("got the retried runs %s", got)
 	}
 }

@@ -49,14 +49,14 @@ func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, b
 }
 
 // runValue returns the value of a reference such as ${run.id} or ${failure.step}, as JSON.
-func (o *planner) runValue(name string) string {
+func (p *planner) runValue(name string) string {
 	switch name {
 	case "run.number":
-		return syntax.EncodeJSON(o.run.Number)
+		return syntax.EncodeJSON(p.run.Number)
 	case "run.id":
-		return syntax.EncodeJSON(o.run.Id)
+		return syntax.EncodeJSON(p.run.Id)
 	}
-	step, reason := o.failure()
+	step, reason := p.failure()
 	if name == "failure.step" {
 		return syntax.EncodeJSON(step)
 	}
@@ -65,42 +65,42 @@ func (o *planner) runValue(name string) string {
 
 // failure returns the failure that the handler being started responds to: that of one of its dependencies, or else the
 // one that cancelled them. step is empty if the run as a whole has failed, and both results are empty if nothing has.
-func (o *planner) failure() (step, reason string) {
+func (p *planner) failure() (step, reason string) {
 	var candidates []string
-	if first := o.run.Failure.GetStep(); slices.Contains(o.handler.GetNeeds(), first) {
+	if first := p.run.Failure.GetStep(); slices.Contains(p.handler.GetNeeds(), first) {
 		candidates = append(candidates, first)
 	}
-	candidates = append(append(candidates, o.handler.GetNeeds()...), o.run.Failure.GetStep())
-	for _, s := range o.run.Steps {
+	candidates = append(append(candidates, p.handler.GetNeeds()...), p.run.Failure.GetStep())
+	for _, s := range p.run.Steps {
 		candidates = append(candidates, s.Name)
 	}
 	for _, name := range candidates {
-		if i := o.index(name); i >= 0 && o.states[i] == weirv1.StepState_STEP_STATE_FAILED {
-			return name, o.reason(i)
+		if i := p.index(name); i >= 0 && p.states[i] == weirv1.StepState_STEP_STATE_FAILED {
+			return name, p.reason(i)
 		}
 	}
-	if o.timedOut() {
-		return "", runTimeoutReason(o.run)
+	if p.timedOut() {
+		return "", runTimeoutReason(p.run)
 	}
-	return "", o.run.StartError
+	return "", p.run.StartError
 }
 
 // reason returns why a step has ended without success, which may follow from an action that is not applied yet.
-func (o *planner) reason(i int) string {
-	for _, a := range slices.Backward(o.actions) {
-		if a.Step == o.run.Steps[i].Name {
+func (p *planner) reason(i int) string {
+	for _, a := range slices.Backward(p.actions) {
+		if a.Step == p.run.Steps[i].Name {
 			return a.Reason
 		}
 	}
-	return o.run.Steps[i].Reason
+	return p.run.Steps[i].Reason
 }
 
 // reasonOf returns ${steps.NAME.reason} for a failure handler, as JSON. It is empty for a step that has succeeded, unless
 // that step has an output of this name; then ok is false.
-func (o *planner) reasonOf(i int) (value string, ok bool) {
-	step := o.run.Steps[i]
-	if o.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return syntax.EncodeJSON(o.reason(i)), true
+func (p *planner) reasonOf(i int) (value string, ok bool) {
+	step := p.run.Steps[i]
+	if p.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
+		return syntax.EncodeJSON(p.reason(i)), true
 	}
 	hasOwn := func(child *weirv1.Child) bool { return child.Outputs[reasonOutput] != "" }
 	return `""`, step.Outputs[reasonOutput] == "" && !slices.ContainsFunc(step.GetChildren().GetList(), hasOwn)
@@ -124,13 +124,13 @@ func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 		if strings.TrimSpace(handler.When) != expression.KeywordFailed {
 			continue
 		}
-		unfailed := make(map[string]bool) // steps that cannot have failed if the handler's references resolve
+		cannotFail := make(map[string]bool) // steps that cannot have failed if the handler's references resolve
 		var mark func(name string)
 		mark = func(name string) {
-			if step := byName[name]; step != nil && !unfailed[name] {
-				if unfailed[name] = true; !step.OutlivesFailure {
-					for _, needed := range step.Needs {
-						mark(needed)
+			if step := byName[name]; step != nil && !cannotFail[name] {
+				if cannotFail[name] = true; !step.OutlivesFailure {
+					for _, dep := range step.Needs {
+						mark(dep)
 					}
 				}
 			}
@@ -143,7 +143,7 @@ func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 				example = r.String()
 			}
 		}
-		if example != "" && !slices.ContainsFunc(handler.Needs, func(name string) bool { return !unfailed[name] }) {
+		if example != "" && !slices.ContainsFunc(handler.Needs, func(name string) bool { return !cannotFail[name] }) {
 			root := w.document.root
 			p.Report(syntax.LocateSetting(root, "steps."+handler.Name+".when", root.At), "step %s can never run: %s does not exist after a "+
 				"failure; read ${failure.step} and ${failure.reason} instead", handler.Name, example)

@@ -13,7 +13,7 @@ const specHead = "apiVersion: weir/v1\nkind: Workflow\nname: x\nsteps:\n"
 
 // simulateAt runs steps under a log format, and returns the run and the commands that were executed. The command "fail"
 // fails, and "output" returns its argument as the output "value".
-func simulateAt(t *testing.T, format uint32, steps string, change ...func(*weirv1.Run)) (run *weirv1.Run, executed []string) {
+func simulateAt(t *testing.T, format uint32, steps string, mutators ...func(*weirv1.Run)) (run *weirv1.Run, executed []string) {
 	t.Helper()
 	w, err := Compile("spec.yaml", specHead+steps, Options{})
 	if err != nil {
@@ -21,10 +21,10 @@ func simulateAt(t *testing.T, format uint32, steps string, change ...func(*weirv
 	}
 	run = &weirv1.Run{Id: "r1", Number: 41, State: weirv1.RunState_RUN_STATE_PENDING, Packs: true, Spec: specHead + steps, LogFormat: format}
 	w.Fill(run)
-	for _, f := range change {
+	for _, f := range mutators {
 		f(run)
 	}
-	p := &simulator{t: t, runs: []*weirv1.Run{run}, work: func(_ *weirv1.Run, command []string) (map[string]string, error) {
+	sim := &simulator{t: t, runs: []*weirv1.Run{run}, execute: func(_ *weirv1.Run, command []string) (map[string]string, error) {
 		switch command[0] {
 		case "fail":
 			return nil, errors.New("disk full")
@@ -34,16 +34,16 @@ func simulateAt(t *testing.T, format uint32, steps string, change ...func(*weirv
 		executed = append(executed, strings.Join(command, "|"))
 		return nil, nil
 	}}
-	p.finish(run, run)
+	sim.finish(run, run)
 	return run, executed
 }
 
 func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 	const (
-		empty = "  list: {operator: command, with: {command: [output, '[]']}}\n"
-		load  = "  load: {operator: command, with: {command: [fail]}}\n"
-		loop  = "  work: {each: '${steps.list.value}', operator: command, with: {command: [output, '1']}"
-		tell  = "  tell: {operator: command, when: failed, with: {command: [tell, '${steps.load.reason}']}}\n"
+		empty  = "  list: {operator: command, with: {command: [output, '[]']}}\n"
+		load   = "  load: {operator: command, with: {command: [fail]}}\n"
+		loop   = "  work: {each: '${steps.list.value}', operator: command, with: {command: [output, '1']}"
+		notify = "  tell: {operator: command, when: failed, with: {command: [tell, '${steps.load.reason}']}}\n"
 	)
 	for _, test := range []struct {
 		name, steps   string
@@ -58,19 +58,19 @@ func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 			"an empty loop has no best run", empty + loop + ", best: highest value}\n  join: {operator: command, with: {command: [join, '${steps.work.best.value}']}}",
 			nil, nil,
 		},
-		{"the reason of a failed step", load + tell, nil, []string{"tell|disk full"}},
+		{"the reason of a failed step", load + notify, nil, []string{"tell|disk full"}},
 		{
-			"the reason of a cancelled step", "  first: {operator: command, with: {command: [fail]}}\n  load: {operator: command, after: [first], with: {command: [x]}}\n" + tell,
+			"the reason of a cancelled step", "  first: {operator: command, with: {command: [fail]}}\n  load: {operator: command, after: [first], with: {command: [x]}}\n" + notify,
 			nil,
 			[]string{"tell|step first failed"},
 		},
 		{
-			"the reason of a step that has succeeded", "  load: {operator: command, with: {command: [output, '1']}}\n" + strings.Replace(tell, "failed", "always", 1),
+			"the reason of a step that has succeeded", "  load: {operator: command, with: {command: [output, '1']}}\n" + strings.Replace(notify, "failed", "always", 1),
 			nil,
 			[]string{"tell|"},
 		},
 		{
-			"the reason of a loop that has succeeded", "  load: {each: [1], operator: command, with: {command: [output, '1']}}\n" + strings.Replace(tell, "failed", "always", 1),
+			"the reason of a loop that has succeeded", "  load: {each: [1], operator: command, with: {command: [output, '1']}}\n" + strings.Replace(notify, "failed", "always", 1),
 			nil,
 			[]string{"tell| "},
 		},

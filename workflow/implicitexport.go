@@ -113,9 +113,9 @@ func (c *compiler) isTrained(n *syntax.Node) bool {
 		trained, _ := value.(map[string]any)
 		return err == nil && trained["checkpoint"] != nil && trained["prefix"] == nil
 	}
-	for level := c; level != nil; level = level.outer {
-		if u := level.signatures[path[1]]; u != nil {
-			kind, _, _ := u.output(path[2:])
+	for scope := c; scope != nil; scope = scope.outer {
+		if sig := scope.signatures[path[1]]; sig != nil {
+			kind, _, _ := sig.output(path[2:])
 			return kind == Trained
 		}
 	}

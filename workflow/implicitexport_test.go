@@ -32,11 +32,11 @@ steps:
 		if err != nil {
 			t.Fatalf("%v\n%s", err, text)
 		}
-		was, is := before.Steps(), after.Steps()
-		was[2].Groups[0].Resources.MemoryBytes = 512 << 20
-		for i := range was {
-			if len(is) != len(was) || !proto.Equal(was[i], is[i]) {
-				t.Fatalf("step %d is\n%v\nwant\n%v\n%s", i, is[i], was[i], text)
+		oldSteps, newSteps := before.Steps(), after.Steps()
+		oldSteps[2].Groups[0].Resources.MemoryBytes = 512 << 20
+		for i := range oldSteps {
+			if len(newSteps) != len(oldSteps) || !proto.Equal(oldSteps[i], newSteps[i]) {
+				t.Fatalf("step %d is\n%v\nwant\n%v\n%s", i, newSteps[i], oldSteps[i], text)
 			}
 		}
 	}

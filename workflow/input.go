@@ -79,14 +79,14 @@ func ParseInputs(file, source string) ([]Input, error) {
 }
 
 // InheritedInputs returns the declared inputs that have neither a given value nor a default, each with its value in the
-// earlier run like. It omits inputs that the earlier run did not have, or that are a file in only one of the two.
-func InheritedInputs(declared []Input, given map[string]string, like *weirv1.Run) (inherited []Input) {
-	earlier, _ := ParseInputs("", like.GetSpec()) // A run without a valid spec has nothing to inherit.
+// earlier run from. It omits inputs that the earlier run did not have, or that are a file in only one of the two.
+func InheritedInputs(declared []Input, given map[string]string, from *weirv1.Run) (inherited []Input) {
+	previous, _ := ParseInputs("", from.GetSpec()) // A run without a valid spec has nothing to inherit.
 	for _, in := range declared {
-		same := func(e Input) bool {
+		matches := func(e Input) bool {
 			return e.Name == in.Name && (e.Kind == File) == (in.Kind == File)
 		}
-		if in.Value = like.GetInputs()[in.Name]; in.Value != "" && in.Default == "" && given[in.Name] == "" && slices.ContainsFunc(earlier, same) {
+		if in.Value = from.GetInputs()[in.Name]; in.Value != "" && in.Default == "" && given[in.Name] == "" && slices.ContainsFunc(previous, matches) {
 			inherited = append(inherited, in)
 		}
 	}
@@ -118,15 +118,15 @@ func declaredInputs(root *syntax.Node, c *operator.Checker) []Input {
 // further problems.
 func declaredInput(f syntax.Field, c *operator.Checker) Input {
 	in := Input{Name: f.Name, at: f.At}
-	inside := operator.Location{Path: "inputs." + f.Name, At: f.At}
-	value, ok := c.Check(inputType, f.Value, inside)
+	location := operator.Location{Path: "inputs." + f.Name, At: f.At}
+	value, ok := c.Check(inputType, f.Value, location)
 	if !ok {
 		return in
 	}
 	settings := value.(map[string]any)
 	kind := Kind(settings["type"].(string))
 	if defaultValue := f.Value.Get("default"); defaultValue != nil {
-		value, ok := c.Check(Type{Kind: kind}, defaultValue, inside.Field("default", defaultValue.At, false))
+		value, ok := c.Check(Type{Kind: kind}, defaultValue, location.Field("default", defaultValue.At, false))
 		if !ok {
 			return in
 		}

@@ -21,38 +21,38 @@ type missingValueError struct{ message string }
 func (m *missingValueError) Error() string { return m.message }
 
 // lookup returns the JSON value of a reference.
-func (o *planner) lookup(path []string) (string, error) {
+func (p *planner) lookup(path []string) (string, error) {
 	name := strings.Join(path, ".")
-	if value, ok := o.run.Around[name]; ok {
+	if value, ok := p.run.Around[name]; ok {
 		return value, nil
 	}
 	switch path[0] {
 	case "inputs":
-		if value, ok := o.run.Inputs[path[1]]; ok {
+		if value, ok := p.run.Inputs[path[1]]; ok {
 			return value, nil
 		}
 		return "", fmt.Errorf("the run has no input %q", path[1])
 	case "failure", "run":
-		return o.runValue(name), nil
+		return p.runValue(name), nil
 	case "steps":
 	default:
 		return "", fmt.Errorf("the run has no value %s", name)
 	}
-	i := o.index(path[1])
+	i := p.index(path[1])
 	if i < 0 {
-		_, err := findStep(o.run, path[1])
+		_, err := findStep(p.run, path[1])
 		return "", err
 	}
-	step := o.run.Steps[i]
+	step := p.run.Steps[i]
 	output := strings.Join(path[2:], ".")
-	isReason := output == reasonOutput && hasFlowRule(o.run)
-	if isReason && o.handler != nil {
-		if value, ok := o.reasonOf(i); ok {
+	isReason := output == reasonOutput && hasFlowRule(p.run)
+	if isReason && p.handler != nil {
+		if value, ok := p.reasonOf(i); ok {
 			return value, nil
 		}
 	}
-	if StepEnded(o.states[i]) && o.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
-		return "", &missingValueError{fmt.Sprintf("step %s made no %s: it %s", step.Name, output, endPhrases[o.states[i]])}
+	if StepEnded(p.states[i]) && p.states[i] != weirv1.StepState_STEP_STATE_SUCCEEDED {
+		return "", &missingValueError{fmt.Sprintf("step %s made no %s: it %s", step.Name, output, endPhrases[p.states[i]])}
 	}
 	if step.Children != nil {
 		return childOutput(step, output)
@@ -61,25 +61,25 @@ func (o *planner) lookup(path []string) (string, error) {
 		return value, nil
 	}
 	err := fmt.Errorf("step %s has no output %q; it has %s", step.Name, output, operator.CommaList(sortedKeys(step.Outputs)))
-	if isReason && o.resolvingOutputs && o.run.Parent != "" { // The output may exist only because a failure handler of the parent reads the reason.
+	if isReason && p.resolvingOutputs && p.run.Parent != "" { // The output may exist only because a failure handler of the parent reads the reason.
 		return "", &missingValueError{err.Error()}
 	}
 	return "", err
 }
 
 // pathLength returns how many leading names of path identify a value. The outputs of child runs have several names.
-func (o *planner) pathLength(path []string) int {
+func (p *planner) pathLength(path []string) int {
 	for n := range path {
-		if _, ok := o.run.Around[strings.Join(path[:n+1], ".")]; ok {
+		if _, ok := p.run.Around[strings.Join(path[:n+1], ".")]; ok {
 			return n + 1
 		}
 	}
 	if path[0] != "steps" || len(path) < 4 {
 		return len(path)
 	}
-	if i := o.index(path[1]); i >= 0 && o.run.Steps[i].Children != nil {
+	if i := p.index(path[1]); i >= 0 && p.run.Steps[i].Children != nil {
 		for n := 3; n < len(path); n++ {
-			if hasOutput(o.run.Steps[i].Children, strings.Join(path[2:n], ".")) {
+			if hasOutput(p.run.Steps[i].Children, strings.Join(path[2:n], ".")) {
 				return n
 			}
 		}
@@ -223,11 +223,11 @@ func (v inlineValues) Lookup(path []string) (string, error) {
 
 // checkLoopValues rejects a loop over a list that is in the blob store. Individual items may be stored there.
 func checkLoopValues(config string) error {
-	var b childSettings
-	if json.Unmarshal([]byte(config), &b) != nil {
+	var settings childSettings
+	if json.Unmarshal([]byte(config), &settings) != nil {
 		return nil // childSlots reports the error.
 	}
-	each := syntax.DecodeOrNil(string(b.Each))
+	each := syntax.DecodeOrNil(string(settings.Each))
 	lists := []any{each}
 	for _, d := range sweep.DimensionsOf(each) {
 		lists = append(lists, d.Values)

@@ -17,12 +17,12 @@ func TestModelsInGuideAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	alone, sparse, found := strings.Cut(string(guide), "\n## Categories")
+	dense, sparse, found := strings.Cut(string(guide), "\n## Categories")
 	if !found {
 		t.Fatal("no section about categories")
 	}
 	schema := model.Schema{Features: make([]model.Feature, 28*28), Label: "y", Classes: []string{"no", "yes"}}
-	checkModels(t, alone, schema)
+	checkModels(t, dense, schema)
 	schema.Categories = []string{"user", "item"}
 	checkModels(t, sparse, schema)
 }

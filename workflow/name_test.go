@@ -42,9 +42,9 @@ steps:
 
 // Names are resolved at compile time, but only in settings that take a file, dataset or model.
 func TestNamesAreLookedUp(t *testing.T) {
-	asked := ""
+	lookedUp := ""
 	names := func(kind Kind, name Name) (string, error) {
-		asked += string(kind) + " " + name.String() + "; "
+		lookedUp += string(kind) + " " + name.String() + "; "
 		if name.OrNone {
 			return "null", nil
 		}
@@ -68,7 +68,7 @@ steps:
 	if config := w.Steps()[1].Config; strings.Contains(config, "against") {
 		t.Errorf("the optional model that does not exist was not omitted: %s", config)
 	}
-	if want := "file clicks@3; dataset or table exam@1; model m@2; model m@champion or none; "; asked != want {
-		t.Errorf("resolved %s, want %s", asked, want)
+	if want := "file clicks@3; dataset or table exam@1; model m@2; model m@champion or none; "; lookedUp != want {
+		t.Errorf("resolved %s, want %s", lookedUp, want)
 	}
 }

@@ -53,13 +53,13 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		if input.Kind != File || json.Unmarshal([]byte(cmp.Or(input.Value, input.Default)), &path) != nil {
 			continue
 		}
-		if _, named := ParseName(path); named { // It is already registered in the cluster.
+		if _, isName := ParseName(path); isName { // It is already registered in the cluster.
 			continue
 		}
-		_, given := o.Inputs[input.Name]
-		needed := NeededFile{Input: input.Name, Path: path, Default: !given}
-		if within, _, inner := strings.Cut(input.Name, "#"); inner {
-			needed.Folder = resolvePath(within, "")
+		_, isGiven := o.Inputs[input.Name]
+		needed := NeededFile{Input: input.Name, Path: path, Default: !isGiven}
+		if file, _, isNested := strings.Cut(input.Name, "#"); isNested {
+			needed.Folder = resolvePath(file, "")
 		}
 		needs.Files = append(needs.Files, needed)
 	}

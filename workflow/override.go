@@ -35,13 +35,13 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 		text = makeExportExplicit(text, name)
 		root := syntax.Parse(syntax.NewReporter("", text))
 		path, ok := pathOfSetting(root, name)
-		if within := qualifySetting(root, name); within != "" {
-			return "", nil, fmt.Errorf("%s: the step is nested in another step; write %s", name, within)
+		if qualified := qualifySetting(root, name); qualified != "" {
+			return "", nil, fmt.Errorf("%s: the step is nested in another step; write %s", name, qualified)
 		}
 		if !ok {
 			return "", nil, fmt.Errorf("%s: the workflow has no such step; specify a setting as STEP.SETTING, such as train.optimizer.learning_rate", name)
 		}
-		if other, twice := written[strings.Join(path, ".")]; twice {
+		if other, isDuplicate := written[strings.Join(path, ".")]; isDuplicate {
 			return "", nil, fmt.Errorf("%s and %s are the same setting; remove one of them", other, name)
 		}
 		written[strings.Join(path, ".")] = name
@@ -64,14 +64,14 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 
 // pathOfSetting returns the YAML path at which a setting is or would be written. ok is false if there is no such step.
 func pathOfSetting(root *syntax.Node, name string) (path []string, ok bool) {
-	steps, setting, named := strings.Cut(name, ".")
+	steps, setting, hasSetting := strings.Cut(name, ".")
 	for i, step := range strings.Split(steps, "/") {
 		if i > 0 && step == path[len(path)-1] && root.AtPath(path).Get("steps") == nil {
 			continue // The child run of a loop over one operator has a step with the loop's name.
 		}
 		path = append(path, "steps", step)
 	}
-	if !named || root.AtPath(path) == nil {
+	if !hasSetting || root.AtPath(path) == nil {
 		return nil, false
 	}
 	names := strings.Split(setting, ".")
@@ -109,8 +109,8 @@ func collectionFor(root *syntax.Node, path []string, value string) (string, erro
 	if json.Unmarshal([]byte(value), &text) != nil || !strings.HasPrefix(text, "[") && !strings.HasPrefix(text, "{") {
 		return value, nil
 	}
-	written := root.AtPath(path)
-	if (written == nil || written.Form < syntax.FormList) && !slices.Contains([]Kind{List, Map, Object, Any}, kindOfSetting(root, path)) {
+	existing := root.AtPath(path)
+	if (existing == nil || existing.Form < syntax.FormList) && !slices.Contains([]Kind{List, Map, Object, Any}, kindOfSetting(root, path)) {
 		return value, nil
 	}
 	p := syntax.NewReporter("", text)

@@ -90,7 +90,7 @@ func pythonSteps(t *testing.T) string {
 	p.object("Options", options, append([]string{"after"}, notInPython...), "    after: Any\n    \"\"\"Results of steps that must succeed first, although this step reads none of their outputs.\"\"\"\n    step: str\n    \"\"\"Name of the step. Defaults to the name of the operator.\"\"\"\n")
 	var functions strings.Builder
 	for _, o := range Operators() {
-		class := camel(o.Name)
+		class := camelCase(o.Name)
 		fmt.Fprintf(&functions, "\n\nclass %s(graph.Outputs):\n    \"\"\"Outputs of %s.\"\"\"\n\n    _kinds = {", class, o.Name)
 		for i, output := range o.Outputs {
 			fmt.Fprintf(&functions, "%s%q: %q", strings.Repeat(", ", min(i, 1)), output.Name, pythonKind(output.Kind))
@@ -105,7 +105,7 @@ func pythonSteps(t *testing.T) string {
 			if options.SettingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
 				t.Errorf("%s: the setting %s clashes with a step option of the same name in Python", o.Name, s.Name)
 			}
-			annotation := p.typeOf(class+camel(s.Name), s.Type)
+			annotation := p.typeOf(class+camelCase(s.Name), s.Type)
 			if s.Required {
 				fmt.Fprintf(&functions, "    %s: %s,\n", pythonName(s.Name), annotation)
 			} else {
@@ -136,19 +136,19 @@ type pythonWriter struct {
 	objects strings.Builder
 }
 
-func (p *pythonWriter) object(name string, t Type, without []string, more string) {
+func (p *pythonWriter) object(name string, t Type, exclude []string, extra string) {
 	var fields, words strings.Builder
 	for _, s := range bothSpellings(t.Settings) {
-		if slices.Contains(without, s.Name) {
+		if slices.Contains(exclude, s.Name) {
 			continue
 		}
 		if slices.Contains(pythonReserved, s.Name) { // A keyword cannot be a field of a class.
-			fmt.Fprintf(&words, "%q: %s | type[Any], ", s.Name, p.typeOf(name+camel(s.Name), s.Type))
+			fmt.Fprintf(&words, "%q: %s | type[Any], ", s.Name, p.typeOf(name+camelCase(s.Name), s.Type))
 			continue
 		}
-		fmt.Fprintf(&fields, "        %s: %s\n        %s\n", s.Name, p.typeOf(name+camel(s.Name), s.Type), docstring(pythonDoc(s)))
+		fmt.Fprintf(&fields, "        %s: %s\n        %s\n", s.Name, p.typeOf(name+camelCase(s.Name), s.Type), docstring(pythonDoc(s)))
 	}
-	fields.WriteString(strings.ReplaceAll(more, "    ", "        "))
+	fields.WriteString(strings.ReplaceAll(extra, "    ", "        "))
 	base := "TypedDict"
 	if words.Len() > 0 {
 		base = name + "Words"
@@ -239,7 +239,7 @@ func docstring(text string) string {
 	return `"""` + text + `"""`
 }
 
-func camel(name string) string {
+func camelCase(name string) string {
 	var words strings.Builder
 	for word := range strings.SplitSeq(name, "_") {
 		words.WriteString(strings.ToUpper(word[:1]) + word[1:])

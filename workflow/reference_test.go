@@ -110,15 +110,15 @@ func markdown(doc string) string {
 	escape := strings.NewReplacer("*", `\*`, "<", "&lt;", "|", "&#124;").Replace
 	var text strings.Builder
 	end := 0
-	for _, at := range markup.FindAllStringIndex(doc, -1) {
-		text.WriteString(escape(doc[end:at[0]]))
-		part := doc[at[0]:at[1]]
+	for _, loc := range markup.FindAllStringIndex(doc, -1) {
+		text.WriteString(escape(doc[end:loc[0]]))
+		part := doc[loc[0]:loc[1]]
 		if page, isPage := strings.CutPrefix(part, "docs/"); isPage {
 			fmt.Fprintf(&text, "[%s](../%s)", page, page)
 		} else {
 			text.WriteString("`" + strings.Trim(part, "'") + "`")
 		}
-		end = at[1]
+		end = loc[1]
 	}
 	return text.String() + escape(doc[end:])
 }

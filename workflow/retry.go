@@ -34,15 +34,15 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
 		failed := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
-		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(needed string) bool { return retried[needed] }) {
+		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] }) {
 			continue
 		}
-		at := slices.IndexFunc(submitted, func(s *weirv1.Step) bool { return s.GetName() == step.Name })
-		if at < 0 {
+		idx := slices.IndexFunc(submitted, func(s *weirv1.Step) bool { return s.GetName() == step.Name })
+		if idx < 0 {
 			return fmt.Errorf("run %d was submitted without a step %q", run.Number, step.Name)
 		}
 		retried[step.Name] = true
-		next := proto.CloneOf(submitted[at])
+		next := proto.CloneOf(submitted[idx])
 		next.Attempt, next.Preemptions = step.Attempt, step.Preemptions
 		next.MaxAttempts += step.Attempt
 		next.Tasks, next.Assignment, next.Checkpoint = step.Tasks, step.Assignment, step.Checkpoint
@@ -75,13 +75,13 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 }
 
 // Changed returns the steps that would behave differently in a run with another workflow, other inputs or other file
-// contents. It does not include their dependents. was and is are the input files of the two runs.
-func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
-	values, others := before.Values(), after.Values()
-	old, recent := cachekey.ByPath(was), cachekey.ByPath(is)
+// contents. It does not include their dependents. oldFiles and newFiles are the input files of the two runs.
+func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []string {
+	oldValues, newValues := before.Values(), after.Values()
+	oldByPath, newByPath := cachekey.ByPath(oldFiles), cachekey.ByPath(newFiles)
 	readsChangedInput := func(config string) bool { // Only steps with child runs still have references to inputs.
-		for name := range others {
-			if strings.Contains(config, "${inputs."+name+"}") && (values[name] != others[name] || cachekey.FilesChanged(others[name], old, recent) || cachekey.TreeChanged(others[name], nil, old, recent)) {
+		for name := range newValues {
+			if strings.Contains(config, "${inputs."+name+"}") && (oldValues[name] != newValues[name] || cachekey.FilesChanged(newValues[name], oldByPath, newByPath) || cachekey.TreeChanged(newValues[name], nil, oldByPath, newByPath)) {
 				return true
 			}
 		}
@@ -91,8 +91,8 @@ func Changed(before, after *Workflow, was, is []*weirv1.InputFile) []string {
 	for _, step := range after.steps {
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
 		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name) ||
-			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, old, recent) || cachekey.TreeChanged(step.Config, others, old, recent) ||
-			conditionInputsChanged(step.When, values, others) {
+			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, oldByPath, newByPath) || cachekey.TreeChanged(step.Config, newValues, oldByPath, newByPath) ||
+			conditionInputsChanged(step.When, oldValues, newValues) {
 			changed = append(changed, step.Name)
 		}
 	}
@@ -132,13 +132,13 @@ func conditionInputsChanged(condition string, before, after map[string]string) b
 func TakeOver(run, from *weirv1.Run, changed []string) {
 	rerun := make(map[string]bool)
 	for i, step := range run.Steps { // The steps are in topological order.
-		before, err := findStep(from, step.Name)
-		if err != nil || before.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) ||
+		prev, err := findStep(from, step.Name)
+		if err != nil || prev.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) ||
 			slices.ContainsFunc(step.Needs, func(needed string) bool { return rerun[needed] }) {
 			rerun[step.Name] = true
 			continue
 		}
-		run.Steps[i] = reusedStep(from, before, step)
+		run.Steps[i] = reusedStep(from, prev, step)
 	}
 }
 

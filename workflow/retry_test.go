@@ -40,10 +40,10 @@ func TestRetry(t *testing.T) {
 		}
 	}
 	for _, test := range []struct {
-		name   string
-		before func(*testing.T, *weirv1.Run)
-		step   string
-		want   string // or the error
+		name  string
+		setup func(*testing.T, *weirv1.Run)
+		step  string
+		want  string // or the error
 	}{
 		{"failed and cancelled steps", failed, "", "running: a succeeded, b queued, c waiting, d succeeded"},
 		{"a step that succeeded, with its dependents", failed, "a", "running: a queued, b waiting, c waiting, d succeeded"},
@@ -66,7 +66,7 @@ func TestRetry(t *testing.T) {
 			for _, step := range submitted {
 				step.State, step.Attempt = weirv1.StepState_STEP_STATE_WAITING, 0
 			}
-			test.before(t, run)
+			test.setup(t, run)
 			before := proto.CloneOf(run)
 			if err := Retry(run, submitted, test.step); err != nil {
 				if err.Error() != test.want || !proto.Equal(run, before) {
@@ -204,7 +204,7 @@ steps:
   a: {operator: command, with: {command: [tell, "${inputs.from}"]}}
 `
 	type source struct{ spec, inner, content string }
-	was := source{spec, inner, "1"}
+	original := source{spec, inner, "1"}
 	compile := func(s source) (*Workflow, []*weirv1.InputFile) {
 		w, err := Compile("spec.yaml", s.spec, Options{Workflows: map[string]string{"inner.yaml": s.inner}})
 		if err != nil {
@@ -213,19 +213,19 @@ steps:
 		return w, []*weirv1.InputFile{{Path: "/data/a.csv", Sha256: s.content}, {Path: "/data/b.csv", Sha256: "1"}}
 	}
 	for change, c := range map[string]struct {
-		is   source
-		want string
+		changed source
+		want    string
 	}{
-		"nothing":           {was, ""},
+		"nothing":           {original, ""},
 		"a comment":         {source{spec + "# more\n", inner, "1"}, ""},
 		"the file":          {source{spec, inner, "2"}, "reads shell file"},
 		"the seed":          {source{strings.Replace(spec, "seed: 1", "seed: 2", 1), inner, "1"}, "reads shell other loop file apart"},
 		"a step of a loop":  {source{strings.Replace(spec, `[tell, "${each}"]`, `[say, "${each}"]`, 1), inner, "1"}, "loop"},
 		"the file of steps": {source{spec, strings.Replace(inner, "tell", "say", 1), "1"}, "loop file apart"},
 	} {
-		before, old := compile(was)
-		after, recent := compile(c.is)
-		changed := Changed(before, after, old, recent)
+		before, oldFiles := compile(original)
+		after, newFiles := compile(c.changed)
+		changed := Changed(before, after, oldFiles, newFiles)
 		want := strings.Fields(c.want)
 		slices.Sort(changed)
 		slices.Sort(want)
@@ -256,21 +256,21 @@ steps: {a: {operator: command, with: {command: [make], code: lib}}}
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := func(here, lib string) *weirv1.Run {
+	run := func(rootDigest, libDigest string) *weirv1.Run {
 		return &weirv1.Run{Spec: spec, Workflows: workflows, Steps: compiled.Steps(), OwnFolders: true, Code: []*weirv1.CodeFolder{
-			{Name: "", Content: &weirv1.Content{Digest: here}}, {Name: "lib", Content: &weirv1.Content{Digest: lib}},
+			{Name: "", Content: &weirv1.Content{Digest: rootDigest}}, {Name: "lib", Content: &weirv1.Content{Digest: libDigest}},
 		}}
 	}
 	for _, c := range []struct {
-		here, lib string
-		want      []string
+		rootDigest, libDigest string
+		want                  []string
 	}{
 		{"1", "1", nil},
 		{"2", "1", []string{"here"}},
 		{"1", "2", []string{"lib", "loop", "file"}},
 	} {
-		if got := ChangedCode(run(c.here, c.lib), run("1", "1")); !slices.Equal(got, c.want) {
-			t.Errorf("with other files (%s, %s) %v change, want %v", c.here, c.lib, got, c.want)
+		if got := ChangedCode(run(c.rootDigest, c.libDigest), run("1", "1")); !slices.Equal(got, c.want) {
+			t.Errorf("with other files (%s, %s) %v change, want %v", c.rootDigest, c.libDigest, got, c.want)
 		}
 	}
 }

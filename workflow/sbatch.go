@@ -19,7 +19,7 @@ const maxStepScriptBytes = 64 << 10
 
 // unsupportedOptions are the sbatch options that a workflow expresses differently. Ignoring them would change what the
 // step does.
-var unsupportedOptions = []struct{ option, instead string }{
+var unsupportedOptions = []struct{ option, alternative string }{
 	{"array", "the 'each' setting"}, {"dependency", "the 'after' setting"}, {"hold", "'sbatch --hold' on the workflow"}, {"begin", "the 'start' setting, or 'sbatch --begin' on the workflow"},
 }
 
@@ -69,17 +69,17 @@ func (c *compiler) compileScript(step *weirv1.Step, f syntax.Field) bool {
 		return false
 	}
 	// The step's own fields override the directives, as the command line of sbatch does.
-	requested, stated := step.Groups[0].Resources, f.Value.Get("resources")
-	if stated.Get("cpu") != nil {
+	requested, explicit := step.Groups[0].Resources, f.Value.Get("resources")
+	if explicit.Get("cpu") != nil {
 		shape.Each.CpuMillis = requested.CpuMillis
 	}
-	if stated.Get("memory") != nil {
+	if explicit.Get("memory") != nil {
 		shape.Each.MemoryBytes, spec.MemoryPerNode, spec.MemoryPerCpu, spec.MemoryPerGpu = requested.MemoryBytes, 0, 0, 0
 	}
-	if stated.Get("gpus") != nil {
+	if explicit.Get("gpus") != nil {
 		shape.Each.Gpus = requested.Gpus
 	}
-	if stated.Get("devices") != nil {
+	if explicit.Get("devices") != nil {
 		shape.Each.Devices = requested.Devices
 	}
 	shape.Each.DiskBytes = requested.DiskBytes
@@ -114,9 +114,9 @@ func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, o := range unsupportedOptions {
-		if request.Has(o.option) {
-			return nil, fmt.Errorf("--%s is not supported in a workflow step; use %s", o.option, o.instead)
+	for _, unsupported := range unsupportedOptions {
+		if request.Has(unsupported.option) {
+			return nil, fmt.Errorf("--%s is not supported in a workflow step; use %s", unsupported.option, unsupported.alternative)
 		}
 	}
 	spec := request.Spec

@@ -27,8 +27,8 @@ func TestStepAppliesSbatchDirectives(t *testing.T) {
 			for _, w := range step.Where {
 				labels = append(labels, w.Label)
 			}
-			each := step.Groups[0].Resources
-			got = fmt.Sprintf("%d × %d millis, %d MiB, %d GPUs; %d ms; %v; preemptible %v; %v", step.Groups[0].Count, each.CpuMillis, each.MemoryBytes>>20, each.Gpus,
+			resources := step.Groups[0].Resources
+			got = fmt.Sprintf("%d × %d millis, %d MiB, %d GPUs; %d ms; %v; preemptible %v; %v", step.Groups[0].Count, resources.CpuMillis, resources.MemoryBytes>>20, resources.Gpus,
 				step.TimeoutMs, labels, step.GetPreemptible(), step.Job.Notes)
 		}
 		if !strings.Contains(got, c.want) {

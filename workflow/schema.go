@@ -124,9 +124,9 @@ func schemaOf(t Type) jsonSchema {
 	case Span, Elastic:
 		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
 	case Share:
-		share := jsonSchema{"type": "number"}
-		addRange(share, t.Range)
-		value = jsonSchema{"anyOf": []any{share, jsonSchema{"type": "boolean"}}}
+		fraction := jsonSchema{"type": "number"}
+		addRange(fraction, t.Range)
+		value = jsonSchema{"anyOf": []any{fraction, jsonSchema{"type": "boolean"}}}
 	case Text:
 		return schemaOfText(t)
 	default:

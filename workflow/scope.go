@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// refer resolves a reference and records the dependency. It reports a target that does not exist.
-func (c *compiler) refer(path []string, at syntax.Span) (operator.Referent, bool) {
+// resolveReference resolves a reference and records the dependency. It reports a target that does not exist.
+func (c *compiler) resolveReference(path []string, at syntax.Span) (operator.Referent, bool) {
 	name := strings.Join(path, ".")
 	if encoded, ok := c.known[name]; ok {
 		c.capture(c.outermost(), name)
@@ -62,16 +62,16 @@ func (c *compiler) input(name string, at syntax.Span) *Input {
 // referToEach resolves a variable of an enclosing loop.
 func (c *compiler) referToEach(name string, at syntax.Span) (operator.Referent, bool) {
 	var names []string
-	for level := c; level != nil; level = level.outer {
-		if found, ok := level.each[name]; ok {
-			c.capture(level, name)
+	for scope := c; scope != nil; scope = scope.outer {
+		if found, ok := scope.loopVars[name]; ok {
+			c.capture(scope, name)
 			return found, true
 		}
-		if level.each["each"].Dynamic {
-			c.capture(level, name)
+		if scope.loopVars["each"].Dynamic {
+			c.capture(scope, name)
 			return operator.Referent{}, true
 		}
-		names = append(names, sortedKeys(level.each)...)
+		names = append(names, sortedKeys(scope.loopVars)...)
 	}
 	if len(names) == 0 {
 		c.Report(at, "${%s} is used outside a loop; add a loop to the step, such as 'each: {lr: [0.01, 0.1]}'", name)
@@ -90,8 +90,8 @@ func (c *compiler) outermost() *compiler {
 
 // capture records a value as captured by every workflow from c up to, but excluding, its owner.
 func (c *compiler) capture(owner *compiler, name string) {
-	for level := c; level != owner; level = level.outer {
-		level.captured[name] = true
+	for scope := c; scope != owner; scope = scope.outer {
+		scope.captured[name] = true
 	}
 }
 
@@ -109,18 +109,18 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 		c.Report(at, "there is no step %q%s", path[1], Suggest(path[1], names))
 		return operator.Referent{}, false
 	}
-	if _, noted := owner.needs[path[1]]; !noted && owner.needs != nil {
-		owner.needs[path[1]] = at
+	if _, recorded := owner.deps[path[1]]; !recorded && owner.deps != nil {
+		owner.deps[path[1]] = at
 	}
-	u := owner.signatures[path[1]]
-	kind, used, problem := u.output(path[2:])
+	sig := owner.signatures[path[1]]
+	kind, consumed, problem := sig.output(path[2:])
 	if problem != "" && owner.inHandler && len(path) == 3 && path[2] == reasonOutput {
 		c.minEdition = max(c.minEdition, edition.FailureValues)
 		c.capture(owner, strings.Join(path, "."))
 		return operator.Referent{Kind: Text, FromStep: true, SameRun: owner == c}, true
 	}
-	if problem == "" && kind != "" && used < len(path)-2 {
-		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+used], "."), operator.WithArticle(kind))
+	if problem == "" && kind != "" && consumed < len(path)-2 {
+		problem = fmt.Sprintf("%s is %s and has no fields", strings.Join(path[:2+consumed], "."), operator.WithArticle(kind))
 	}
 	if problem != "" || kind == "" { // An unknown operator has already been reported.
 		if problem != "" {
@@ -128,7 +128,7 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 		}
 		return operator.Referent{}, false
 	}
-	if u != nil && u.hasChildRuns() {
+	if sig != nil && sig.hasChildRuns() {
 		if owner.usedOutputs[path[1]] == nil {
 			owner.usedOutputs[path[1]] = new(weirv1.Children)
 		}
@@ -148,9 +148,9 @@ func (c *compiler) pathLength(path []string) int {
 	if path[0] != "steps" {
 		return len(path)
 	}
-	for level := c; level != nil; level = level.outer {
-		if u, declared := level.signatures[path[1]]; declared {
-			_, used, _ := u.output(path[2:])
+	for scope := c; scope != nil; scope = scope.outer {
+		if sig, declared := scope.signatures[path[1]]; declared {
+			_, used, _ := sig.output(path[2:])
 			return 2 + max(used, 1)
 		}
 	}

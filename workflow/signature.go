@@ -22,8 +22,8 @@ type signature struct {
 	operator *Operator
 	steps    map[string]*signature
 	file     *document
-	// loop is set if the step has "each", and best if it has "best".
-	loop, best bool
+	// isLoop is set if the step has "each", and hasBest if it has "best".
+	isLoop, hasBest bool
 	// names are the variables of a grid.
 	names []string
 	// parts are the keys that all values of a list have, if they are mappings.
@@ -32,7 +32,7 @@ type signature struct {
 	children *weirv1.Children
 }
 
-func (u *signature) hasChildRuns() bool { return u.loop || u.steps != nil || u.file != nil }
+func (sig *signature) hasChildRuns() bool { return sig.isLoop || sig.steps != nil || sig.file != nil }
 
 // isWorkflow reports whether an operator is a workflow file or a registered workflow such as train@3.
 func isWorkflow(op string) bool {
@@ -42,43 +42,43 @@ func isWorkflow(op string) bool {
 // signaturesOf returns the signatures of all steps in a section. They are computed before the steps are compiled,
 // because a step may reference a later one.
 func (c *compiler) signaturesOf(section *syntax.Node) map[string]*signature {
-	units := make(map[string]*signature)
+	signatures := make(map[string]*signature)
 	for _, f := range section.Fields {
-		units[f.Name] = c.signatureOf(f)
+		signatures[f.Name] = c.signatureOf(f)
 	}
-	return units
+	return signatures
 }
 
 func (c *compiler) signatureOf(f syntax.Field) *signature {
-	u := &signature{name: f.Name, best: f.Value.Get("best") != nil}
+	sig := &signature{name: f.Name, hasBest: f.Value.Get("best") != nil}
 	if each := f.Value.Get("each"); each != nil {
-		u.loop = true
-		for _, named := range each.Fields {
-			u.names = append(u.names, named.Name)
+		sig.isLoop = true
+		for _, variable := range each.Fields {
+			sig.names = append(sig.names, variable.Name)
 		}
-		u.parts = commonNames(each)
+		sig.parts = commonNames(each)
 	}
 	if steps := f.Value.Get("steps"); steps != nil {
-		u.steps = c.signaturesOf(steps)
-		return u
+		sig.steps = c.signaturesOf(steps)
+		return sig
 	}
 	name := f.Value.Get("operator")
 	if name == nil || name.Form != syntax.FormString {
-		return u // compileStep reports it.
+		return sig // compileStep reports it.
 	}
 	text := name.Value.(string)
 	if isWorkflow(text) {
-		u.file = c.loadWorkflow(text, name.At)
-		return u
+		sig.file = c.loadWorkflow(text, name.At)
+		return sig
 	}
 	op := OperatorNamed(text)
 	if op == nil {
 		c.Report(name.At, "unknown operator %q%s", text, Suggest(text, operator.AllNames()))
-		return u
+		return sig
 	}
 	c.minEdition = max(c.minEdition, op.Since)
-	u.operator = op.ForStep(f.Value.Get("with"))
-	return u
+	sig.operator = op.ForStep(f.Value.Get("with"))
+	return sig
 }
 
 // maxNested bounds the nesting of workflows.
@@ -89,7 +89,7 @@ func (c *compiler) loadWorkflow(name string, at syntax.Span) *document {
 	key := resolvePath(c.path, name)
 	if registered, isName := ParseName(name); isName && isRegistered(name) {
 		key = name + "/workflow.yaml"
-		if !c.fetch(key, registered, at) {
+		if !c.fetchRegistered(key, registered, at) {
 			return nil
 		}
 	}
@@ -140,8 +140,8 @@ type Registered struct {
 	Inputs map[string]json.RawMessage `json:"inputs,omitempty"`
 }
 
-// fetch adds a registered workflow, with its files and code directories, to the session. The run stores them.
-func (c *compiler) fetch(key string, name Name, at syntax.Span) (ok bool) {
+// fetchRegistered adds a registered workflow, with its files and code directories, to the session. The run stores them.
+func (c *compiler) fetchRegistered(key string, name Name, at syntax.Span) (ok bool) {
 	if _, known := c.sources[key]; known {
 		return true
 	}
@@ -194,8 +194,8 @@ func (c *compiler) kindOf(n *syntax.Node) Kind {
 			return c.inputs[i].Kind
 		}
 	case "steps":
-		if u := c.signatures[names[1]]; u != nil {
-			kind, _, _ := u.output(names[2:])
+		if sig := c.signatures[names[1]]; sig != nil {
+			kind, _, _ := sig.output(names[2:])
 			return kind
 		}
 	}
@@ -204,77 +204,77 @@ func (c *compiler) kindOf(n *syntax.Node) Kind {
 
 // output returns the kind of the output that names select, and how many of the names identify it. An empty kind without
 // a problem means that the problem has already been reported.
-func (u *signature) output(names []string) (kind Kind, used int, problem string) {
-	if !u.loop {
-		return u.outputOfOne(names)
+func (sig *signature) output(names []string) (kind Kind, consumed int, problem string) {
+	if !sig.isLoop {
+		return sig.outputOfOne(names)
 	}
 	if names[0] != "best" {
-		if kind, used, problem = u.outputOfOne(names); kind != "" {
+		if kind, consumed, problem = sig.outputOfOne(names); kind != "" {
 			kind = List
 		}
-		return kind, used, problem
+		return kind, consumed, problem
 	}
 	switch {
-	case !u.best:
-		return "", 1, fmt.Sprintf("step %s does not select a best run; add a 'best' setting to it, such as 'best: highest evaluate.accuracy'", u.name)
+	case !sig.hasBest:
+		return "", 1, fmt.Sprintf("step %s does not select a best run; add a 'best' setting to it, such as 'best: highest evaluate.accuracy'", sig.name)
 	case len(names) == 1:
-		return "", 1, fmt.Sprintf("steps.%s.best is a run; reference one of its outputs, such as steps.%s.best.%s", u.name, u.name, u.anyOutput())
+		return "", 1, fmt.Sprintf("steps.%s.best is a run; reference one of its outputs, such as steps.%s.best.%s", sig.name, sig.name, sig.anyOutput())
 	case names[1] != "each":
-		kind, used, problem = u.outputOfOne(names[1:])
-		return kind, used + 1, problem
-	case len(u.names) == 0 && len(names) > 2 && slices.Contains(u.parts, names[2]):
+		kind, consumed, problem = sig.outputOfOne(names[1:])
+		return kind, consumed + 1, problem
+	case len(sig.names) == 0 && len(names) > 2 && slices.Contains(sig.parts, names[2]):
 		return Any, 3, ""
-	case len(u.names) == 0:
+	case len(sig.names) == 0:
 		return Any, 2, ""
-	case len(names) == 2 || !slices.Contains(u.names, names[2]):
-		return "", len(names), fmt.Sprintf("expected a loop variable of step %s (available: %s)", u.name, operator.CommaList(u.names))
+	case len(names) == 2 || !slices.Contains(sig.names, names[2]):
+		return "", len(names), fmt.Sprintf("expected a loop variable of step %s (available: %s)", sig.name, operator.CommaList(sig.names))
 	}
 	return Any, 3, ""
 }
 
 // outputOfOne is like output, but for a single run of the step, ignoring its loop.
-func (u *signature) outputOfOne(names []string) (kind Kind, used int, problem string) {
+func (sig *signature) outputOfOne(names []string) (kind Kind, consumed int, problem string) {
 	switch {
-	case u.operator != nil:
-		kind, ok := u.operator.OutputKind(names[0])
+	case sig.operator != nil:
+		kind, ok := sig.operator.OutputKind(names[0])
 		if !ok {
-			return "", 1, fmt.Sprintf("step %s (%s) has no output %q%s", u.name, u.operator.Name, names[0],
-				cmp.Or(u.operator.MissingSettingHint(names[0]), Suggest(names[0], u.operator.OutputNames())))
+			return "", 1, fmt.Sprintf("step %s (%s) has no output %q%s", sig.name, sig.operator.Name, names[0],
+				cmp.Or(sig.operator.MissingSettingHint(names[0]), Suggest(names[0], sig.operator.OutputNames())))
 		}
 		return kind, 1, ""
-	case u.file != nil:
-		kind, ok := u.file.outputs[names[0]]
-		if !ok && u.file.root != nil {
-			problem = fmt.Sprintf("%s has no output %q%s", u.file.File, names[0], Suggest(names[0], sortedKeys(u.file.outputs)))
-			if len(u.file.outputs) == 0 {
-				problem = fmt.Sprintf("%s declares no outputs; add outputs: {%s: \"${steps.STEP.OUTPUT}\"} to it", u.file.File, names[0])
+	case sig.file != nil:
+		kind, ok := sig.file.outputs[names[0]]
+		if !ok && sig.file.root != nil {
+			problem = fmt.Sprintf("%s has no output %q%s", sig.file.File, names[0], Suggest(names[0], sortedKeys(sig.file.outputs)))
+			if len(sig.file.outputs) == 0 {
+				problem = fmt.Sprintf("%s declares no outputs; add outputs: {%s: \"${steps.STEP.OUTPUT}\"} to it", sig.file.File, names[0])
 			}
 		}
 		return kind, 1, problem
-	case u.steps == nil:
+	case sig.steps == nil:
 		return "", 1, ""
 	}
-	inner, ok := u.steps[names[0]]
+	inner, ok := sig.steps[names[0]]
 	if !ok {
-		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", u.name, names[0], Suggest(names[0], sortedKeys(u.steps)))
+		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", sig.name, names[0], Suggest(names[0], sortedKeys(sig.steps)))
 	}
 	if len(names) == 1 {
-		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s", u.name, names[0], u.name, names[0], inner.anyOutput())
+		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s", sig.name, names[0], sig.name, names[0], inner.anyOutput())
 	}
-	kind, used, problem = inner.output(names[1:])
-	return kind, used + 1, problem
+	kind, consumed, problem = inner.output(names[1:])
+	return kind, consumed + 1, problem
 }
 
 // anyOutput returns the name of one output of the step, as an example for a message.
-func (u *signature) anyOutput() string {
+func (sig *signature) anyOutput() string {
 	switch {
-	case u.operator != nil && len(u.operator.Outputs) > 0:
-		return u.operator.Outputs[0].Name
-	case u.file != nil && len(u.file.outputs) > 0:
-		return sortedKeys(u.file.outputs)[0]
-	case len(u.steps) > 0:
-		name := sortedKeys(u.steps)[0]
-		return name + "." + u.steps[name].anyOutput()
+	case sig.operator != nil && len(sig.operator.Outputs) > 0:
+		return sig.operator.Outputs[0].Name
+	case sig.file != nil && len(sig.file.outputs) > 0:
+		return sortedKeys(sig.file.outputs)[0]
+	case len(sig.steps) > 0:
+		name := sortedKeys(sig.steps)[0]
+		return name + "." + sig.steps[name].anyOutput()
 	}
 	return "OUTPUT"
 }

@@ -84,12 +84,12 @@ func (l literals) checkSetting(t Type, n *syntax.Node, p *syntax.Reporter) {
 	}
 	found, _ := expression.References(n.Text) // Compile has checked it.
 	for _, r := range found {
-		alone := r.End-r.Start == len(n.Text)
-		if alone && (t.Kind != Text || r.Path[0] == "inputs") { // An input that is declared as a number and used on its own is meant as a number.
+		isWholeValue := r.End-r.Start == len(n.Text)
+		if isWholeValue && (t.Kind != Text || r.Path[0] == "inputs") { // An input that is declared as a number and used on its own is meant as a number.
 			continue
 		}
 		for _, value := range l[strings.Join(r.Path, ".")] {
-			if !alone || !strings.Contains(strings.ToLower(value.Text), "e-") { // The same holds for a loop value such as 1e-3.
+			if !isWholeValue || !strings.Contains(strings.ToLower(value.Text), "e-") { // The same holds for a loop value such as 1e-3.
 				reportSpelling(value, p)
 			}
 		}
@@ -100,7 +100,7 @@ func reportSpelling(n *syntax.Node, p *syntax.Reporter) {
 	if n.Form != syntax.FormInteger && n.Form != syntax.FormNumber && n.Form != syntax.FormBoolean {
 		return
 	}
-	if printed := syntax.EncodeJSON(n.Value); printed != n.Text {
-		p.Report(n.At, "%s is not a string, so steps receive it as %s; write %q in quotes to keep it as it is, or write %[2]s", n.Text, printed, n.Text)
+	if encoded := syntax.EncodeJSON(n.Value); encoded != n.Text {
+		p.Report(n.At, "%s is not a string, so steps receive it as %s; write %q in quotes to keep it as it is, or write %[2]s", n.Text, encoded, n.Text)
 	}
 }

@@ -61,15 +61,15 @@ var resourcesType = operator.ObjectOf(
 // compileStep compiles one step. It returns nil after reporting a problem.
 func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if !operator.CompiledPattern(stepPattern).MatchString(f.Name) {
-		c.Report(f.At, "a step name must be %s, got %q", stepForm, f.Name)
+		c.Report(f.At, "a step name must be %s, got %q", stepNameDescription, f.Name)
 	}
-	u := c.signatures[f.Name]
-	if u.hasChildRuns() {
-		return c.compileChildRuns(f, u)
+	sig := c.signatures[f.Name]
+	if sig.hasChildRuns() {
+		return c.compileChildRuns(f, sig)
 	}
-	p := operator.Location{Path: "steps." + f.Name, At: f.At, Early: true}
+	location := operator.Location{Path: "steps." + f.Name, At: f.At, Early: true}
 	c.hasPlaceholder = false
-	value, ok := c.checker.Check(stepType, f.Value, p)
+	value, ok := c.checker.Check(stepType, f.Value, location)
 	if ok && f.Value.Get("operator") == nil {
 		c.Report(f.At, "the field \"operator\" is missing; set it to the operator that the step runs")
 	}
@@ -78,7 +78,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 			c.Report(n.At, "'%s' applies only to a loop, but this step has no 'each'", name)
 		}
 	}
-	op := u.operator
+	op := sig.operator
 	if op == nil {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		GraceMs:     uint64(intOr(settings["grace"], 0)),
 		Where:       whereOf(settings["where"]),
 	}
-	if preemptible, given := settings["preemptible"].(bool); given {
+	if preemptible, ok := settings["preemptible"].(bool); ok {
 		step.Preemptible = &preemptible
 	}
 	if config["processes"] != nil {
@@ -126,14 +126,14 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
 	c.compileSecrets(step, f)
 	for _, place := range op.Gang {
-		needed := resourcesOf(resources)
+		requested := resourcesOf(resources)
 		if place.Role == weirv1.Role_ROLE_PS {
-			needed.Gpus, needed.Devices, needed.DiskBytes = 0, nil, 0
+			requested.Gpus, requested.Devices, requested.DiskBytes = 0, nil, 0
 		}
 		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && f.Value.Get("resources").Get("memory") == nil {
-			needed.MemoryBytes = uint64(n) * pythonMemory
+			requested.MemoryBytes = uint64(n) * pythonMemory
 		}
-		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: needed}
+		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		}
@@ -158,20 +158,20 @@ func (c *compiler) addAfter(step *weirv1.Step, n *syntax.Node, names any) {
 				continue
 			}
 			step.After = append(step.After, name)
-			if _, noted := c.needs[name]; noted {
+			if _, recorded := c.deps[name]; recorded {
 				step.Reads = append(step.Reads, name)
 			} else {
-				c.needs[name] = at
+				c.deps[name] = at
 			}
 		}
 	}
-	step.Needs = sortedKeys(c.needs)
+	step.Needs = sortedKeys(c.deps)
 }
 
-// intOr returns a checked integer setting, or otherwise if it is absent.
-func intOr(value any, otherwise int) int {
+// intOr returns a checked integer setting, or fallback if it is absent.
+func intOr(value any, fallback int) int {
 	if value == nil {
-		return otherwise
+		return fallback
 	}
 	return int(syntax.ToUint64(value))
 }
@@ -252,10 +252,10 @@ func (c *compiler) compileCondition(n *syntax.Node) (source string, isHandler bo
 	isHandler, err := c.checkCondition(source, n)
 	if err != nil {
 		at := n.At
-		if located, ok := err.(*expression.ConditionError); ok {
+		if condErr, ok := err.(*expression.ConditionError); ok {
 			runes := []rune(source)
-			start := min(located.Start, len(runes))
-			at = n.Subspan(source, len(string(runes[:start])), len(string(runes[:min(max(located.End, start), len(runes))])))
+			start := min(condErr.Start, len(runes))
+			at = n.Subspan(source, len(string(runes[:start])), len(string(runes[:min(max(condErr.End, start), len(runes))])))
 		}
 		c.Report(at, "condition: %v", err)
 	}
@@ -271,7 +271,7 @@ func (c *compiler) checkCondition(source string, n *syntax.Node) (isHandler bool
 	runes := []rune(source)
 	for _, r := range found {
 		at := n.Subspan(source, len(string(runes[:r.Start])), len(string(runes[:r.End])))
-		target, ok := c.refer(r.Path, at)
+		target, ok := c.resolveReference(r.Path, at)
 		switch {
 		case !ok:
 			return isHandler, nil
@@ -316,8 +316,8 @@ func CountOf(group *weirv1.TaskGroup) Replicas {
 
 // Step names may also contain underscores, like variables.
 const (
-	stepPattern = `^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`
-	stepForm    = "1 to 63 lower-case letters, digits, '-' and '_', beginning and ending with a letter or digit"
+	stepPattern         = `^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$`
+	stepNameDescription = "1 to 63 lower-case letters, digits, '-' and '_', beginning and ending with a letter or digit"
 )
 
 var searchType = operator.ObjectOf(
@@ -327,24 +327,24 @@ var searchType = operator.ObjectOf(
 
 // The forms of node labels and node selectors. In a selector, "*" matches any string.
 const (
-	labelNamePattern  = `^[A-Za-z][A-Za-z0-9_./-]{0,62}$`
-	labelNameForm     = "letters, digits and any of _ . / -, beginning with a letter"
-	labelValuePattern = `^[A-Za-z0-9][A-Za-z0-9_.+-]{0,62}$`
-	labelValueForm    = "letters, digits and any of _ . + -, beginning with a letter or a digit"
-	wherePattern      = `^(not +)?[A-Za-z0-9_.+*-]{1,63}( +or +[A-Za-z0-9_.+*-]{1,63})*$`
-	whereForm         = `a value such as h100, alternatives such as "h100 or a100", or a negation such as "not a100"; * is a wildcard`
+	labelNamePattern      = `^[A-Za-z][A-Za-z0-9_./-]{0,62}$`
+	labelNameDescription  = "letters, digits and any of _ . / -, beginning with a letter"
+	labelValuePattern     = `^[A-Za-z0-9][A-Za-z0-9_.+-]{0,62}$`
+	labelValueDescription = "letters, digits and any of _ . + -, beginning with a letter or a digit"
+	wherePattern          = `^(not +)?[A-Za-z0-9_.+*-]{1,63}( +or +[A-Za-z0-9_.+*-]{1,63})*$`
+	whereDescription      = `a value such as h100, alternatives such as "h100 or a100", or a negation such as "not a100"; * is a wildcard`
 )
 
 // whereType is the type of a step's node selector.
-var whereType = Type{Kind: Map, Items: &Type{Kind: Text, Pattern: wherePattern, Form: whereForm}, AtMost: 20}
+var whereType = Type{Kind: Map, Items: &Type{Kind: Text, Pattern: wherePattern, Form: whereDescription}, AtMost: 20}
 
 // CheckLabel validates the key and value of a node label.
 func CheckLabel(name, value string) error {
 	if !operator.CompiledPattern(labelNamePattern).MatchString(name) {
-		return fmt.Errorf("a label key must consist of %s, got %q", labelNameForm, name)
+		return fmt.Errorf("a label key must consist of %s, got %q", labelNameDescription, name)
 	}
 	if !operator.CompiledPattern(labelValuePattern).MatchString(value) {
-		return fmt.Errorf("the value of label %s must be %s, got %q", name, labelValueForm, value)
+		return fmt.Errorf("the value of label %s must be %s, got %q", name, labelValueDescription, value)
 	}
 	return nil
 }
@@ -355,12 +355,12 @@ func whereOf(setting any) (where []*weirv1.Where) {
 	for _, label := range sortedKeys(labels) {
 		text, _ := labels[label].(string)
 		words := strings.Fields(text)
-		demand := &weirv1.Where{Label: label}
+		requirement := &weirv1.Where{Label: label}
 		if len(words) > 1 && words[0] == "not" {
-			demand.Not, words = true, words[1:]
+			requirement.Not, words = true, words[1:]
 		}
-		demand.Values = slices.DeleteFunc(words, func(word string) bool { return word == "or" })
-		where = append(where, demand)
+		requirement.Values = slices.DeleteFunc(words, func(word string) bool { return word == "or" })
+		where = append(where, requirement)
 	}
 	return where
 }

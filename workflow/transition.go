@@ -145,11 +145,11 @@ func RequeueStep(run *weirv1.Run, name, reason string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	worked := Worked(step, now)
+	elapsed := Worked(step, now)
 	if err := transitionStep(step, weirv1.StepState_STEP_STATE_QUEUED, now); err != nil {
 		return err
 	}
-	step.WorkedMs, step.Reason = uint64(worked.Milliseconds()), reason
+	step.WorkedMs, step.Reason = uint64(elapsed.Milliseconds()), reason
 	return nil
 }
 

@@ -15,8 +15,8 @@ var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 func TestStepTransitions(t *testing.T) {
 	const states = "waiting queued running succeeded failed skipped cancelled"
 	events := []struct {
-		name string
-		do   func(*weirv1.Run) error
+		name       string
+		transition func(*weirv1.Run) error
 		// to lists the new state for each of states; "-" means that the event is rejected.
 		to string
 	}{
@@ -33,9 +33,9 @@ func TestStepTransitions(t *testing.T) {
 			t.Run(event.name+" when "+from, func(t *testing.T) {
 				step := &weirv1.Step{Name: "a", State: stateNamed(t, from), Attempt: 1, MaxAttempts: 1}
 				run := &weirv1.Run{Id: "r", State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{step}}
-				err := event.do(run)
-				if refused := want == "-"; (err != nil) != refused {
-					t.Fatalf("got error %v, want rejection: %v", err, refused)
+				err := event.transition(run)
+				if wantErr := want == "-"; (err != nil) != wantErr {
+					t.Fatalf("got error %v, want rejection: %v", err, wantErr)
 				}
 				if want == "-" {
 					want = from
@@ -69,19 +69,19 @@ func stateNamed(t *testing.T, name string) weirv1.StepState {
 func TestRetriesBackOffExponentially(t *testing.T) {
 	step := &weirv1.Step{Name: "a", State: weirv1.StepState_STEP_STATE_QUEUED, Attempt: 1, MaxAttempts: 9, Restarts: 3}
 	run := &weirv1.Run{State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{step}}
-	var pauses []string
+	var backoffs []string
 	for now := epoch; step.State != weirv1.StepState_STEP_STATE_FAILED; now = step.NotBefore.AsTime() {
 		if err := FailStep(run, "a", &weirv1.Failure{Message: "no luck"}, now); err != nil {
 			t.Fatal(err)
 		}
 		if step.State == weirv1.StepState_STEP_STATE_QUEUED {
-			pauses = append(pauses, step.NotBefore.AsTime().Sub(now).String())
+			backoffs = append(backoffs, step.NotBefore.AsTime().Sub(now).String())
 			if step.Restarts != 0 {
 				t.Errorf("attempt %d begins with %d restarts used", step.Attempt, step.Restarts)
 			}
 		}
 	}
-	if got, want := fmt.Sprint(pauses), "[1s 2s 4s 8s 16s 32s 1m0s 1m0s]"; got != want {
+	if got, want := fmt.Sprint(backoffs), "[1s 2s 4s 8s 16s 32s 1m0s 1m0s]"; got != want {
 		t.Errorf("got backoffs %s, want %s", got, want)
 	}
 	if step.Attempt != 9 || run.Failure.GetMessage() != "no luck" || step.Reason != "no luck" {

@@ -25,7 +25,7 @@ var startType = Type{Kind: List, AtLeast: 1, AtMost: 100, Items: &Type{Kind: Obj
 	{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone of the cron schedule, such as Europe/Berlin. Default: UTC."},
 	{Name: "data", Type: Type{Kind: Text}, Doc: "Start a run when this dataset, such as clicks, has a new version. With an alias (clicks@approved), start one when the alias moves."},
 	{Name: "model", Type: Type{Kind: Text}, Doc: "Start a run when this model has a new version. With an alias (clicks@champion), start one when the alias moves."},
-	{Name: "run", Type: Type{Kind: Text, Pattern: namePattern, Form: nameForm}, Doc: "Start a run when a run of the named workflow succeeds."},
+	{Name: "run", Type: Type{Kind: Text, Pattern: namePattern, Form: nameDescription}, Doc: "Start a run when a run of the named workflow succeeds."},
 }}}
 
 // The top-level fields that configure a schedule.
@@ -72,10 +72,10 @@ func compileStarts(settings map[string]any, n *syntax.Node, report func(at synta
 }
 
 // Clock computes the firing times of a workflow's cron triggers.
-type Clock []clock
+type Clock []cronTrigger
 
-// clock is one cron trigger.
-type clock struct {
+// cronTrigger is one cron trigger.
+type cronTrigger struct {
 	schedule cron.Schedule
 	zone     *time.Location
 }
@@ -83,22 +83,22 @@ type clock struct {
 // triggerError is a problem with one setting of a trigger.
 type triggerError struct{ setting, message string }
 
-func parseCronTrigger(start *weirv1.Start) (clock, *triggerError) {
+func parseCronTrigger(start *weirv1.Start) (cronTrigger, *triggerError) {
 	if start.Cron == "" {
 		if start.Zone != "" {
-			return clock{}, &triggerError{"zone", "'zone' applies only to a 'cron' trigger"}
+			return cronTrigger{}, &triggerError{"zone", "'zone' applies only to a 'cron' trigger"}
 		}
-		return clock{}, nil
+		return cronTrigger{}, nil
 	}
 	schedule, err := cron.Parse(start.Cron)
 	if err != nil {
-		return clock{}, &triggerError{"cron", err.Error()}
+		return cronTrigger{}, &triggerError{"cron", err.Error()}
 	}
 	zone, err := datetime.Zone(start.Zone)
 	if err != nil {
-		return clock{}, &triggerError{"zone", err.Error()}
+		return cronTrigger{}, &triggerError{"zone", err.Error()}
 	}
-	return clock{schedule, zone}, nil
+	return cronTrigger{schedule, zone}, nil
 }
 
 // NewClock returns the clock for the cron triggers among starts. It is empty if there are none.
@@ -108,11 +108,11 @@ func NewClock(starts []*weirv1.Start) (Clock, error) {
 		if start.GetCron() == "" {
 			continue
 		}
-		one, err := parseCronTrigger(start)
+		trigger, err := parseCronTrigger(start)
 		if err != nil {
 			return nil, fmt.Errorf("%s", err.message)
 		}
-		all = append(all, one)
+		all = append(all, trigger)
 	}
 	return all, nil
 }

@@ -53,10 +53,10 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 		metric = scoreOf(inner.Get("with"))
 	}
 	switch {
-	case order == highest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
-		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, lowest, output)
-	case order == lowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
-		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, highest, output)
+	case order == bestHighest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
+		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
+	case order == bestLowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
+		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
 	}
 }
 
@@ -97,8 +97,8 @@ func OutlierWarning(column string, o dataloader.Outlier, isLabel bool, normalize
 // DescribeOutlier describes an outlier and the usual range of its column.
 func DescribeOutlier(o dataloader.Outlier) string {
 	text := func(x float32) string {
-		if plain := strconv.FormatFloat(float64(x), 'f', -1, 32); len(plain) <= 16 {
-			return plain
+		if decimal := strconv.FormatFloat(float64(x), 'f', -1, 32); len(decimal) <= 16 {
+			return decimal
 		}
 		return strconv.FormatFloat(float64(x), 'g', -1, 32)
 	}

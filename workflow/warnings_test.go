@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-const flowers = `apiVersion: weir/v1
+const flowersSpec = `apiVersion: weir/v1
 kind: Workflow
 name: flowers
 inputs:
@@ -27,15 +27,15 @@ steps:
 `
 
 func TestCheckColumns(t *testing.T) {
-	w, err := Compile("flowers.yaml", flowers, Options{})
+	w, err := Compile("flowers.yaml", flowersSpec, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	header := []string{"kind", "length", "width", "place", "time"}
-	var asked []string
-	err = w.CheckColumns(func(file string) []string { asked = append(asked, file); return header })
-	if err == nil || !slices.Equal(asked, []string{"flowers.csv.gz"}) {
-		t.Fatalf("got %v after reading the columns of %v", err, asked)
+	var requested []string
+	err = w.CheckColumns(func(file string) []string { requested = append(requested, file); return header })
+	if err == nil || !slices.Equal(requested, []string{"flowers.csv.gz"}) {
+		t.Fatalf("got %v after reading the columns of %v", err, requested)
 	}
 	for _, want := range []string{
 		`flowers.yaml:13:14: flowers.csv.gz has no column "kid" (did you mean "kind"?)`,
@@ -55,7 +55,7 @@ func TestCheckColumns(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	w, err := Compile("flowers.yaml", flowers, Options{})
+	w, err := Compile("flowers.yaml", flowersSpec, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestWarnings(t *testing.T) {
 
 // A loop must not maximize a metric for which lower is better, or vice versa.
 func TestWarnsIfBestSelectsWorstRun(t *testing.T) {
-	for best, worst := range map[string]bool{
+	for best, wantWarning := range map[string]bool{
 		"highest evaluate.accuracy": false, "lowest evaluate.accuracy": true,
 		"highest evaluate.log_loss": true, "lowest evaluate.log_loss": false,
 		"highest train.score": true, "lowest train.score": false,
@@ -90,7 +90,7 @@ steps:
 		if err != nil {
 			t.Fatal(err)
 		}
-		if found := w.Warnings(); len(found) > 0 != worst {
+		if found := w.Warnings(); len(found) > 0 != wantWarning {
 			t.Errorf("best: %s has the warnings %v", best, found)
 		}
 	}

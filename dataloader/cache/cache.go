@@ -183,7 +183,7 @@ func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, e
 			return false, &Error{fmt.Errorf("lock %s: %w", file.Name(), err)}
 		}
 		// A finished table is this same file, renamed and locked by its users, so the lock may never become free.
-		if !isAt(file, file.Name()) {
+		if !isFileAtPath(file, file.Name()) {
 			return false, nil
 		}
 		if locked {
@@ -198,12 +198,12 @@ func (f *Folder) awaitLock(ctx context.Context, file *os.File) (acquired bool, e
 	}
 }
 
-// isAt reports whether path still refers to the open file.
-func isAt(file *os.File, path string) bool {
-	opened, err := file.Stat()
+// isFileAtPath reports whether path still refers to the open file.
+func isFileAtPath(file *os.File, path string) bool {
+	fileInfo, err := file.Stat()
 	if err != nil {
 		return false
 	}
-	named, err := os.Stat(path)
-	return err == nil && os.SameFile(opened, named)
+	pathInfo, err := os.Stat(path)
+	return err == nil && os.SameFile(fileInfo, pathInfo)
 }

@@ -58,7 +58,7 @@ func (s *source) open(context.Context, string) (dataloader.Input, error) {
 	return memoryFile{bytes.NewReader(s.content)}, nil
 }
 
-func newFolder(t testing.TB) *cache.Folder {
+func newCacheDir(t testing.TB) *cache.Folder {
 	return &cache.Folder{Path: filepath.Join(t.TempDir(), "cache"), Logger: slog.New(slog.DiscardHandler)}
 }
 
@@ -88,7 +88,7 @@ func tables(t testing.TB, f *cache.Folder) []string {
 }
 
 func TestDataIsDecodedOnce(t *testing.T) {
-	f, s := newFolder(t), newSource(t, 20_000)
+	f, s := newCacheDir(t), newSource(t, 20_000)
 	const users = 8
 	var all, opened sync.WaitGroup
 	opened.Add(users)
@@ -119,17 +119,17 @@ func TestDataIsDecodedOnce(t *testing.T) {
 }
 
 func TestCorruptTableIsRebuilt(t *testing.T) {
-	f, s := newFolder(t), newSource(t, 100)
+	f, s := newCacheDir(t), newSource(t, 100)
 	_, release := mustOpen(t, f, s)
 	release()
 	path := tables(t, f)[0]
-	whole, err := os.ReadFile(path)
+	valid, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	changed := bytes.Clone(whole)
+	changed := bytes.Clone(valid)
 	changed[len(changed)/2] ^= 1
-	for i, content := range [][]byte{nil, whole[:len(whole)/2], changed} {
+	for i, content := range [][]byte{nil, valid[:len(valid)/2], changed} {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +142,7 @@ func TestCorruptTableIsRebuilt(t *testing.T) {
 }
 
 func TestEvictsLeastRecentlyUsed(t *testing.T) {
-	f := newFolder(t)
+	f := newCacheDir(t)
 	f.MaxBytes = 50_000 // enough for four tables
 	sources := make([]*source, 5)
 	for i := range sources {
@@ -162,24 +162,24 @@ func TestEvictsLeastRecentlyUsed(t *testing.T) {
 			t.Errorf("table %d: %v", i, err)
 		}
 	}
-	var full *cache.Error
-	if _, _, err := f.Open(t.Context(), sources[0].open, newSource(t, 10_000).data); !errors.As(err, &full) || !strings.Contains(err.Error(), "does not fit") {
+	var cacheErr *cache.Error
+	if _, _, err := f.Open(t.Context(), sources[0].open, newSource(t, 10_000).data); !errors.As(err, &cacheErr) || !strings.Contains(err.Error(), "does not fit") {
 		t.Errorf("a table that is too large: %v", err)
 	}
 }
 
 func TestEvictsTablesIdleForAWeek(t *testing.T) {
-	f := newFolder(t)
+	f := newCacheDir(t)
 	_, release := mustOpen(t, f, newSource(t, 1000))
 	release()
 	old := tables(t, f)[0]
-	long := time.Now().Add(-8 * 24 * time.Hour)
-	if err := os.Chtimes(old, long, long); err != nil {
+	eightDaysAgo := time.Now().Add(-8 * 24 * time.Hour)
+	if err := os.Chtimes(old, eightDaysAgo, eightDaysAgo); err != nil {
 		t.Fatal(err)
 	}
 	mustOpen(t, f, newSource(t, 1001))
-	if left := tables(t, f); len(left) != 1 || left[0] == old {
-		t.Errorf("left: %v", left)
+	if remaining := tables(t, f); len(remaining) != 1 || remaining[0] == old {
+		t.Errorf("left: %v", remaining)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestCacheErrorsAreDistinctFromDataErrors(t *testing.T) {
 	if err := os.WriteFile(occupied, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	full := newFolder(t)
+	full := newCacheDir(t)
 	if err := errors.Join(os.Mkdir(full.Path, 0o700), os.Symlink("/dev/full", filepath.Join(full.Path, s.data.Name()+".new"))); err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestCacheErrorsAreDistinctFromDataErrors(t *testing.T) {
 	}
 	s.content = []byte("x,city,y\n1,a,0\n")
 	var cacheErr *cache.Error
-	f := newFolder(t)
+	f := newCacheDir(t)
 	if _, _, err := f.Open(t.Context(), s.open, s.data); err == nil || errors.As(err, &cacheErr) {
 		t.Errorf("a changed file: %v", err)
 	}
@@ -228,7 +228,7 @@ func TestBuilderMayDie(t *testing.T) {
 		_, _, err := f.Open(t.Context(), func(context.Context, string) (dataloader.Input, error) { return blockingFile{}, nil }, s.data)
 		t.Fatal(err)
 	}
-	f := newFolder(t)
+	f := newCacheDir(t)
 	builder := exec.Command(os.Args[0], "-test.run=^TestBuilderMayDie$")
 	builder.Env = append(os.Environ(), "WEIR_TEST_CACHE="+f.Path)
 	output, err := builder.StdoutPipe()
@@ -240,9 +240,9 @@ func TestBuilderMayDie(t *testing.T) {
 		t.Errorf("builder printed %q, %v", line, err)
 	}
 	// A waiting process returns when it is canceled, and takes over when the builder dies.
-	waiting, stop := context.WithCancel(t.Context())
+	waitCtx, stop := context.WithCancel(t.Context())
 	stop()
-	if _, _, err := f.Open(waiting, s.open, s.data); !errors.Is(err, context.Canceled) {
+	if _, _, err := f.Open(waitCtx, s.open, s.data); !errors.Is(err, context.Canceled) {
 		t.Errorf("cancelled: %v", err)
 	}
 	opened := make(chan error, 1)

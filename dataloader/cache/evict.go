@@ -14,9 +14,9 @@ import (
 
 // entry is a table file in the cache.
 type entry struct {
-	path  string
-	bytes int64
-	used  time.Time
+	path     string
+	bytes    int64
+	lastUsed time.Time
 }
 
 // maxIdle is how long an unused table is kept if there is enough space.
@@ -45,13 +45,13 @@ func (f *Folder) evict(path string, size int64) error {
 		limit = (free + total) / 2
 	}
 	for _, e := range entries {
-		if total+size <= limit && time.Since(e.used) < maxIdle {
+		if total+size <= limit && time.Since(e.lastUsed) < maxIdle {
 			break
 		}
 		if removed, err := removeUnused(e.path); err != nil {
 			return &Error{err}
 		} else if removed {
-			f.Logger.Info("dataset evicted from the cache", "path", e.path, "bytes", e.bytes, "last used", e.used)
+			f.Logger.Info("dataset evicted from the cache", "path", e.path, "bytes", e.bytes, "last used", e.lastUsed)
 			total -= e.bytes
 		}
 	}
@@ -62,7 +62,7 @@ func (f *Folder) evict(path string, size int64) error {
 }
 
 // entries returns all tables except the one at the given path, least recently used first.
-func (f *Folder) entries(except string) ([]entry, error) {
+func (f *Folder) entries(exclude string) ([]entry, error) {
 	files, err := os.ReadDir(f.Path)
 	if err != nil {
 		return nil, err
@@ -70,14 +70,14 @@ func (f *Folder) entries(except string) ([]entry, error) {
 	var entries []entry
 	for _, file := range files {
 		path := filepath.Join(f.Path, file.Name())
-		if path == except || !strings.HasSuffix(path, finishedSuffix) && !strings.HasSuffix(path, unfinishedSuffix) {
+		if path == exclude || !strings.HasSuffix(path, finishedSuffix) && !strings.HasSuffix(path, unfinishedSuffix) {
 			continue
 		}
 		if info, err := file.Info(); err == nil { // Otherwise another process has just removed it.
 			entries = append(entries, entry{path, info.Size(), info.ModTime()})
 		}
 	}
-	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(a.used.Compare(b.used), cmp.Compare(a.path, b.path)) })
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(a.lastUsed.Compare(b.lastUsed), cmp.Compare(a.path, b.path)) })
 	return entries, nil
 }
 

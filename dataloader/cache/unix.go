@@ -49,9 +49,9 @@ func prefetch(memory []byte) {
 
 // pageAligned extends memory back to the start of its first page, as madvise requires.
 func pageAligned(memory []byte) []byte {
-	begin := unsafe.Pointer(unsafe.SliceData(memory))
-	before := int(uintptr(begin) % uintptr(os.Getpagesize()))
-	return unsafe.Slice((*byte)(unsafe.Add(begin, -before)), before+len(memory))
+	start := unsafe.Pointer(unsafe.SliceData(memory))
+	pageOffset := int(uintptr(start) % uintptr(os.Getpagesize()))
+	return unsafe.Slice((*byte)(unsafe.Add(start, -pageOffset)), pageOffset+len(memory))
 }
 
 func flock(file *os.File, how int) error {

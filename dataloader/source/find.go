@@ -52,13 +52,13 @@ func (a Access) listObjects(ctx context.Context, name string, flat bool) (Listin
 
 // isPrefix reports whether a URL refers to a directory.
 func isPrefix(url string) bool {
-	bare, _, _ := strings.Cut(url, "?")
-	return strings.HasSuffix(bare, "/")
+	base, _, _ := strings.Cut(url, "?")
+	return strings.HasSuffix(base, "/")
 }
 
 func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing, error) {
 	l := lister{open: a.Open, flat: flat, tree: func(root string) (directory.Tree, error) {
-		return &localTree{access: a, root: root, listed: make(map[string]*localEntries)}, nil
+		return &localTree{access: a, root: root, cache: make(map[string]*localEntries)}, nil
 	}}
 	var files, dirs []string
 	err := uid.Current().Do(func() error { // List with the permissions of the run's user.
@@ -87,14 +87,14 @@ func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing,
 type localTree struct {
 	access Access
 	root   string
-	listed map[string]*localEntries
+	cache  map[string]*localEntries
 }
 
 type localEntries struct{ files, dirs []string }
 
 // List implements directory.Tree. It follows symbolic links, except those that lead back to an enclosing directory.
 func (t *localTree) List(dir string) (files, dirs []string, err error) {
-	if known := t.listed[dir]; known != nil {
+	if known := t.cache[dir]; known != nil {
 		return known.files, known.dirs, nil
 	}
 	path := join(t.root, dir)
@@ -122,7 +122,7 @@ func (t *localTree) List(dir string) (files, dirs []string, err error) {
 		return err
 	})
 	if err == nil {
-		t.listed[dir] = &localEntries{files, dirs}
+		t.cache[dir] = &localEntries{files, dirs}
 	}
 	return files, dirs, err
 }
@@ -164,7 +164,7 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 	if bucket.IsURL(name) && !isPrefix(name) {
 		return selected
 	}
-	parts, matched := segments(name), len(selected)
+	parts, prevLen := segments(name), len(selected)
 	for pattern := range glob.Readings(strings.Join(parts, "/") + "/.") {
 		for _, file := range files {
 			if all := segments(file.GetPath()); len(all) > len(parts) && filepath.IsAbs(name) == filepath.IsAbs(file.GetPath()) {
@@ -173,7 +173,7 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 				}
 			}
 		}
-		if len(selected) > matched {
+		if len(selected) > prevLen {
 			break
 		}
 	}

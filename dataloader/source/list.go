@@ -53,7 +53,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	case *format == directory.Delta:
 		names, err = l.deltaFiles(ctx, root, tree)
 	default:
-		l.Unsupported = unsupported(root, format)
+		l.Unsupported = unsupportedError(root, format)
 	}
 	if err == nil && format != nil && l.Unsupported != nil {
 		names, err = directory.All(tree, ".")
@@ -64,7 +64,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	return err
 }
 
-func unsupported(root string, format *directory.Format) error {
+func unsupportedError(root string, format *directory.Format) error {
 	return fmt.Errorf("%s is an %s table, which Weir does not support; its data files include deleted records, so export the table as Parquet", root, format.Name)
 }
 
@@ -88,9 +88,9 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 
 // abbreviate joins the first few names and counts the rest.
 func abbreviate(names []string) string {
-	const listed = 3
-	if len(names) > listed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:listed], ", "), len(names)-listed)
+	const maxListed = 3
+	if len(names) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
 	}
 	return strings.Join(names, ", ")
 }
@@ -150,7 +150,7 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 			case isExplicit || l.flat || format == directory.Delta:
 				l.Warnings = append(l.Warnings, unappliedLog(dir, &format))
 			default:
-				l.Unsupported = unsupported(dir, &format)
+				l.Unsupported = unsupportedError(dir, &format)
 			}
 			return
 		}
@@ -205,8 +205,8 @@ func noDataError(name string) error {
 
 // addPaths is addMatches for a flat list of the files that a name matches or contains.
 func (l *lister) addPaths(ctx context.Context, name string, paths []string) error {
-	files, dirs, below := groupByDirectory(name, paths)
-	return l.addMatches(ctx, name, files, dirs, func(dir string) (directory.Tree, error) { return below[dir].tree(), nil })
+	files, dirs, dirContents := groupByDirectory(name, paths)
+	return l.addMatches(ctx, name, files, dirs, func(dir string) (directory.Tree, error) { return dirContents[dir].tree(), nil })
 }
 
 // Skipped returns a subdirectory that would be skipped when reading a directory with these relative file paths, or "".

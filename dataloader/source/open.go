@@ -110,7 +110,7 @@ func (f *Files) Of(data dataloader.Dataset) dataloader.Opener {
 // Open is a dataloader.Opener. A submitted file is read in place if it is unchanged on this machine, and otherwise from
 // the blob store.
 func (f *Files) Open(ctx context.Context, path string) (dataloader.Input, error) {
-	if rest, stored := strings.CutPrefix(path, storedScheme); stored {
+	if rest, isStored := strings.CutPrefix(path, storedScheme); isStored {
 		return f.openStored(ctx, rest)
 	}
 	if file := f.known[path]; file != nil {
@@ -126,11 +126,11 @@ func (f *Files) open(ctx context.Context, file *weirv1.InputFile) (dataloader.In
 	if f.store == nil || file.GetSha256() == "" {
 		return f.access.Open(ctx, file.GetPath())
 	}
-	stored, err := cas.New(f.store).Open(ctx, file.GetSha256())
+	reader, err := cas.New(f.store).Open(ctx, file.GetSha256())
 	if errors.Is(err, blob.ErrNotFound) {
 		return f.access.Open(ctx, file.GetPath()) // The reader verifies the digest.
 	}
-	return stored, err
+	return reader, err
 }
 
 // InPlace reports whether this machine has the submitted file unchanged, judging by its size and modification time.
@@ -225,8 +225,8 @@ func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, erro
 		all[i] = &weirv1.InputFile{Path: root + "/" + m.name}
 	}
 	l := lister{open: f.Open, flat: flat, tree: func(dir string) (directory.Tree, error) {
-		_, _, below := groupByDirectory(dir, pathsOf(Select(dir, all)))
-		return below[dir].tree(), nil
+		_, _, byDir := groupByDirectory(dir, pathsOf(Select(dir, all)))
+		return byDir[dir].tree(), nil
 	}}
 	inner = path.Join(".", inner) // The name may continue after the directory: "${steps.plan.parts}/*.csv".
 	name = path.Join(root, inner)

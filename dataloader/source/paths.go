@@ -51,8 +51,8 @@ func join(dir, name string) string {
 }
 
 func parent(name string) (string, bool) {
-	above := join(name, "..")
-	return above, len(segments(above)) < len(segments(name))
+	dir := join(name, "..")
+	return dir, len(segments(dir)) < len(segments(name))
 }
 
 // Relative returns the segments of a file's path below the directory that name refers to, or below the literal prefix
@@ -77,14 +77,14 @@ func CommonDirectory(files []string) string {
 	return dir
 }
 
-// contents maps relative paths to the full paths of the files below a directory.
-type contents map[string]string
+// pathMap maps relative paths to the full paths of the files below a directory.
+type pathMap map[string]string
 
-func (c contents) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
+func (c pathMap) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
 
 // groupByDirectory separates the paths that name matches from those below a directory that it matches.
-func groupByDirectory(name string, paths []string) (files, dirs []string, below map[string]contents) {
-	depth, below := len(segments(name)), make(map[string]contents)
+func groupByDirectory(name string, paths []string) (files, dirs []string, byDir map[string]pathMap) {
+	depth, byDir := len(segments(name)), make(map[string]pathMap)
 	for _, file := range paths {
 		all := segments(file)
 		if len(all) <= depth {
@@ -92,10 +92,10 @@ func groupByDirectory(name string, paths []string) (files, dirs []string, below 
 			continue
 		}
 		dir := join(file, strings.Repeat("../", len(all)-depth))
-		if below[dir] == nil {
-			dirs, below[dir] = append(dirs, dir), make(contents)
+		if byDir[dir] == nil {
+			dirs, byDir[dir] = append(dirs, dir), make(pathMap)
 		}
-		below[dir][strings.Join(all[depth:], "/")] = file
+		byDir[dir][strings.Join(all[depth:], "/")] = file
 	}
-	return files, dirs, below
+	return files, dirs, byDir
 }

@@ -94,7 +94,7 @@ func isValue(text string, want any) bool {
 // checkNumbers compares the numeric columns of a dataset, which take a different code path than strings.
 func checkNumbers(t *testing.T, got records, byID map[float64]map[string]any) {
 	t.Helper()
-	const gap = -12345
+	const missingValue = -12345
 	numeric := []string{"id", "price", "count", "year", "score", "noise", "share"}
 	if len(got.rows) < 2 {
 		return
@@ -102,7 +102,7 @@ func checkNumbers(t *testing.T, got records, byID map[float64]map[string]any) {
 	ignored := slices.DeleteFunc(slices.Clone(got.names), func(name string) bool { return slices.Contains(numeric, name) })
 	data, _, err := dataloader.Describe(t.Context(), source.Open, dataloader.Description{
 		Edition: edition.Newest, Files: got.files, Label: "id", Predict: "number", Ignore: ignored, Normalize: "none",
-		Missing: map[string]string{dataloader.AllColumns: strconv.Itoa(gap)},
+		Missing: map[string]string{dataloader.AllColumns: strconv.Itoa(missingValue)},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func checkNumbers(t *testing.T, got records, byID map[float64]map[string]any) {
 	batch := table.Block(0, table.Records())
 	for row, id := range batch.Targets {
 		for i, f := range features {
-			want := cmp.Or[any](byID[float64(id)][f.Name], float64(gap)).(float64)
+			want := cmp.Or[any](byID[float64(id)][f.Name], float64(missingValue)).(float64)
 			// Text is rounded to float32 directly, and the reference through float64: at most one ulp apart.
 			if x := batch.Features[row*len(features)+i]; math.Abs(float64(x)-want) > math.Abs(want)/(1<<23) {
 				t.Fatalf("id %v, feature %s: got %v, want %v", id, f.Name, x, want)

@@ -83,7 +83,7 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 		}
 		paths, t.Notes = listing.Paths, append(t.Notes, listing.Warnings...)
 	}
-	files, dirs, below := groupByDirectory(name, paths)
+	files, dirs, dirContents := groupByDirectory(name, paths)
 	if flat {
 		files, dirs = paths, nil
 	}
@@ -91,7 +91,7 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 		t.Files = append(t.Files, f.describe(path, nil))
 	}
 	for _, dir := range dirs {
-		if err := f.addDirectory(ctx, t, dir, below[dir], isListed); err != nil {
+		if err := f.addDirectory(ctx, t, dir, dirContents[dir], isListed); err != nil {
 			return err
 		}
 	}
@@ -99,8 +99,8 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 }
 
 // addDirectory repeats the selection of lister.addDirectory on the files that it listed.
-func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, below contents, isListed bool) error {
-	tree := below.tree()
+func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pathMap, isListed bool) error {
+	tree := paths.tree()
 	format, err := directory.FormatOf(tree, ".")
 	switch {
 	case err != nil:
@@ -109,16 +109,16 @@ func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, below co
 		var l lister
 		names, err := l.walk(dir, tree)
 		for _, name := range names {
-			t.Files = append(t.Files, f.describe(below[name], nil))
+			t.Files = append(t.Files, f.describe(paths[name], nil))
 		}
 		if !isListed { // A client may have recorded more files than are read.
 			t.Notes = append(t.Notes, l.Warnings...)
 		}
 		return err
 	case *format != directory.Delta:
-		return unsupported(dir, format)
+		return unsupportedError(dir, format)
 	}
-	files, _, err := readDelta(ctx, f.Open, dir, tree, func(name string) string { return below[name] })
+	files, _, err := readDelta(ctx, f.Open, dir, tree, func(name string) string { return paths[name] })
 	if err != nil {
 		return err
 	}
@@ -126,8 +126,8 @@ func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, below co
 		return fmt.Errorf("%s: the latest version of the Delta Lake table has no records", dir)
 	}
 	for _, file := range files {
-		path, listed := below[file.Path]
-		if !listed {
+		path, found := paths[file.Path]
+		if !found {
 			return fmt.Errorf("%s: the Delta Lake log lists %s, which does not exist; copy the whole table", dir, file.Path)
 		}
 		t.Files = append(t.Files, f.describe(path, file.Options))

@@ -183,9 +183,9 @@ func TestFileDialects(t *testing.T) {
 	one, zero := 1, 0
 	const header = `<row r="2"><c r="B2" t="str"><v>day</v></c><c r="C2" t="str"><v>rent</v></c></row>`
 	book := workbook(t, header+`<row r="3"><c r="B3" s="1"><v>45351</v></c><c r="C3"><v>44.799999999999997</v></c></row><row r="5"><c r="B5" s="1"><v>45351.5</v></c></row>`)
-	many := tree{}
+	manyFiles := tree{}
 	for i := range 10_001 {
-		many[fmt.Sprint(i, "/")] = ""
+		manyFiles[fmt.Sprint(i, "/")] = ""
 	}
 	for _, c := range []tableCase{
 		{title: "decimal comma", files: tree{"a.csv": "city;rent\nBonn;1463,5\nUlm;880\n"}, want: rents, note: `column "rent" is read with a decimal comma`},
@@ -236,7 +236,7 @@ func TestFileDialects(t *testing.T) {
 		{title: "truncated zip", files: tree{"a.zip": zipped(t, tree{"a.csv": csv})[:60]}, error: "is truncated"},
 		{title: "huge zip", files: tree{"a.zip": zipWithDeclaredSize(t, "a.csv", 17<<30)}, error: "limit of 16 GiB"},
 		{title: "large Parquet in a zip", files: tree{"a.zip": zipWithDeclaredSize(t, "a.parquet", 257<<20)}, error: "limit of 256 MiB"},
-		{title: "zip with many entries", files: tree{"a.zip": zipped(t, many)}, error: "the limit is 10000"},
+		{title: "zip with many entries", files: tree{"a.zip": zipped(t, manyFiles)}, error: "the limit is 10000"},
 
 		{title: "xlsx", files: tree{"a.xlsx": book}, want: "day|rent\n2024-02-29|44.8\n2024-02-29 12:00:00|"},
 		{
@@ -321,8 +321,8 @@ func parquetOf(t *testing.T, name string, values ...string) string {
 }
 
 // deltaTable returns a table that is partitioned by k. Its second commit replaces a file and ends with the actions in
-// more.
-func deltaTable(t *testing.T, more string) tree {
+// extraActions.
+func deltaTable(t *testing.T, extraActions string) tree {
 	return tree{
 		"_delta_log/00000000000000000000.json": `{"protocol":{"minReaderVersion":1}}
 {"metaData":{"partitionColumns":["k"],"schemaString":"{\"fields\":[{\"name\":\"x\",\"type\":\"long\"},{\"name\":\"k\",\"type\":\"string\"}]}"}}
@@ -330,7 +330,7 @@ func deltaTable(t *testing.T, more string) tree {
 {"add":{"path":"k=wrong/b%20c.parquet","partitionValues":{"k":null}}}`,
 		"_delta_log/00000000000000000001.json": `{"remove":{"path":"old.parquet"}}
 {"add":{"path":"new.parquet","partitionValues":{"k":"a"}}}
-` + more,
+` + extraActions,
 		"old.parquet": parquetOf(t, "x", "1", "2"), "new.parquet": parquetOf(t, "x", "1"), "k=wrong/b c.parquet": parquetOf(t, "x", "3"),
 		"uncommitted.parquet": parquetOf(t, "x", "9"),
 	}
@@ -339,7 +339,7 @@ func deltaTable(t *testing.T, more string) tree {
 const deltaRecords = "x|k\n3|\n1|a"
 
 func TestDeltaTables(t *testing.T) {
-	without := func(name string) tree {
+	withoutFile := func(name string) tree {
 		files := deltaTable(t, "")
 		delete(files, name)
 		return files
@@ -360,8 +360,8 @@ func TestDeltaTables(t *testing.T) {
 		{title: "shallow clone", files: deltaTable(t, `{"add":{"path":"s3://other/a.parquet"}}`), error: "outside its directory"},
 		{title: "path above the table", files: deltaTable(t, `{"add":{"path":"%2E%2E/a.parquet"}}`), error: "outside its directory"},
 		{title: "truncated commit", files: deltaTable(t, `{"remove":{"pa`), error: "00000000000000000001.json: line 3 is damaged"},
-		{title: "missing commit", files: without("_delta_log/00000000000000000000.json"), error: "is missing version 0"},
-		{title: "missing file", files: without("new.parquet"), error: "new.parquet"},
+		{title: "missing commit", files: withoutFile("_delta_log/00000000000000000000.json"), error: "is missing version 0"},
+		{title: "missing file", files: withoutFile("new.parquet"), error: "new.parquet"},
 		{title: "one partition", files: deltaTable(t, ""), name: "k=wrong", want: "x\n3", note: "read without its log"},
 		{title: "explicit files", files: deltaTable(t, ""), name: "o*.parquet", want: "x\n1\n2", note: "read without its log"},
 	} {

@@ -42,11 +42,11 @@ type Truth struct {
 const (
 	user = iota
 	item
-	hour
-	place
+	fieldHour
+	fieldPlace
 	numFields
 
-	hours, places = 24, 8
+	numHours, numPlaces = 24, 8
 	// numFactors is the number of latent factors of a user or an item.
 	numFactors = 4
 	header     = "user,item,hour,place,click\n"
@@ -71,7 +71,7 @@ func (c Clicks) WriteCSV(w io.Writer) (Truth, error) {
 	text := bufio.NewWriter(w)
 	_, _ = text.WriteString(header) // Flush returns its error
 	truth, err := c.write(func(r *[numFields]int, label int32) error {
-		_, err := fmt.Fprintf(text, "u%d,i%d,%d,%d,%d\n", r[user], r[item], r[hour], r[place], label)
+		_, err := fmt.Fprintf(text, "u%d,i%d,%d,%d,%d\n", r[user], r[item], r[fieldHour], r[fieldPlace], label)
 		return err
 	})
 	if err != nil {
@@ -85,19 +85,19 @@ func (c Clicks) write(add func(record *[numFields]int, label int32) error) (Trut
 	if err := c.Check(); err != nil {
 		return Truth{}, err
 	}
-	m := generator{clicks: c, users: newPopularity(c.Users), items: newPopularity(c.Items)}
+	g := generator{clicks: c, users: newPopularity(c.Users), items: newPopularity(c.Items)}
 	var scores [2][]float32
 	loss := 0.0
 	for first := 0; first < c.Records; first += blockRecords {
 		n := min(blockRecords, c.Records-first)
-		m.generate(c.First+first, n)
+		g.generate(c.First+first, n)
 		for i := range n {
-			if err := add(&m.records[i], m.labels[i]); err != nil {
+			if err := add(&g.records[i], g.labels[i]); err != nil {
 				return Truth{}, err
 			}
-			scores[m.labels[i]] = append(scores[m.labels[i]], m.logits[i])
+			scores[g.labels[i]] = append(scores[g.labels[i]], g.logits[i])
 		}
-		loss += kernel.SigmoidCrossEntropy(m.logits[:n], m.labels[:n], m.probabilities[:n])
+		loss += kernel.SigmoidCrossEntropy(g.logits[:n], g.labels[:n], g.probabilities[:n])
 	}
 	t := Truth{LogLoss: loss / float64(c.Records), Clicked: float64(len(scores[1])) / float64(c.Records)}
 	if len(scores[0]) > 0 && len(scores[1]) > 0 {
@@ -116,45 +116,45 @@ type generator struct {
 	labels                [blockRecords]int32
 }
 
-func (m *generator) generate(first, n int) {
+func (g *generator) generate(first, n int) {
 	for i := range n {
-		r := &m.records[i]
-		number := uint64(first + i)
-		r[user], r[item] = m.users.pick(m.draw(user, number)), m.items.pick(m.draw(item, number))
-		r[hour], r[place] = int(m.draw(hour, number)*hours), int(m.draw(place, number)*places)
-		m.logits[i] = m.logit(r)
+		r := &g.records[i]
+		index := uint64(first + i)
+		r[user], r[item] = g.users.sample(g.uniform(user, index)), g.items.sample(g.uniform(item, index))
+		r[fieldHour], r[fieldPlace] = int(g.uniform(fieldHour, index)*numHours), int(g.uniform(fieldPlace, index)*numPlaces)
+		g.logits[i] = g.logit(r)
 	}
-	kernel.Sigmoid(m.probabilities[:n], m.logits[:n])
-	for i, p := range m.probabilities[:n] {
-		m.labels[i] = 0
-		if m.draw(numFields, uint64(first+i)) < float64(p) {
-			m.labels[i] = 1
+	kernel.Sigmoid(g.probabilities[:n], g.logits[:n])
+	for i, p := range g.probabilities[:n] {
+		g.labels[i] = 0
+		if g.uniform(numFields, uint64(first+i)) < float64(p) {
+			g.labels[i] = 1
 		}
 	}
 }
 
-// draw returns a uniform random number in [0, 1) for a field of a record.
-func (m *generator) draw(field int, record uint64) float64 {
-	key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: uint64(field)}
+// uniform returns a uniform random number in [0, 1) for a field of a record.
+func (g *generator) uniform(field int, record uint64) float64 {
+	key := random.Key{Seed: g.clicks.Seed, Purpose: random.Synthesis, Stream: uint64(field)}
 	return float64(random.Uint64(key, record)>>11) / (1 << 53)
 }
 
 // logit returns the log-odds of a click.
-func (m *generator) logit(r *[numFields]int) float32 {
+func (g *generator) logit(r *[numFields]int) float32 {
 	const (
 		bias              = -2.5 // Most records have no click.
 		mainWeight        = 1.2  // weight of the user's and the item's main effects
 		interactionWeight = 1.5  // weight of their interaction
 		contextWeight     = 0.4  // weight of the hour and the position
 	)
-	var traits [numFields][1 + numFactors]float32
+	var latent [numFields][1 + numFactors]float32
 	for field, id := range r {
 		// These streams do not overlap with those of draw.
-		key := random.Key{Seed: m.clicks.Seed, Purpose: random.Synthesis, Stream: 1<<32 + uint64(field)}
-		random.Uniform(traits[field][:], key, uint64(id)*uint64(len(traits[field])))
+		key := random.Key{Seed: g.clicks.Seed, Purpose: random.Synthesis, Stream: 1<<32 + uint64(field)}
+		random.Uniform(latent[field][:], key, uint64(id)*uint64(len(latent[field])))
 	}
-	sum := bias + float32(mainWeight*(traits[user][0]+traits[item][0])) + float32(contextWeight*(traits[hour][0]+traits[place][0]))
-	return sum + float32(interactionWeight*kernel.Dot(traits[user][1:], traits[item][1:]))
+	sum := bias + float32(mainWeight*(latent[user][0]+latent[item][0])) + float32(contextWeight*(latent[fieldHour][0]+latent[fieldPlace][0]))
+	return sum + float32(interactionWeight*kernel.Dot(latent[user][1:], latent[item][1:]))
 }
 
 // popularity samples ids by Zipf's law: the id of rank k is 1/k as frequent as the first.
@@ -170,8 +170,8 @@ func newPopularity(ids int) popularity {
 	return p
 }
 
-func (p popularity) pick(draw float64) int {
-	target := draw * p[len(p)-1]
+func (p popularity) sample(u float64) int {
+	target := u * p[len(p)-1]
 	return min(sort.SearchFloat64s(p, target), len(p)-1)
 }
 
@@ -197,7 +197,7 @@ func (c Clicks) WriteParquet(w io.Writer) (Truth, error) {
 		return err
 	}
 	truth, err := c.write(func(r *[numFields]int, label int32) error {
-		rows = append(rows, click{fmt.Sprintf("u%d", r[user]), fmt.Sprintf("i%d", r[item]), int32(r[hour]), int32(r[place]), label})
+		rows = append(rows, click{fmt.Sprintf("u%d", r[user]), fmt.Sprintf("i%d", r[item]), int32(r[fieldHour]), int32(r[fieldPlace]), label})
 		if len(rows) < cap(rows) {
 			return nil
 		}

@@ -30,12 +30,12 @@ func TestRoundTrip(t *testing.T) {
 			t.Errorf("%s lacks %s", content, want)
 		}
 	}
-	again := new(weirv1.Run)
-	if err := apijson.Read(content, again); err != nil {
+	decoded := new(weirv1.Run)
+	if err := apijson.Read(content, decoded); err != nil {
 		t.Fatal(err)
 	}
-	if !proto.Equal(run, again) {
-		t.Errorf("wrote %v\nread  %v", run, again)
+	if !proto.Equal(run, decoded) {
+		t.Errorf("wrote %v\nread  %v", run, decoded)
 	}
 }
 
@@ -45,9 +45,9 @@ func TestListsOfJSON(t *testing.T) {
 	if want := `"deployments":[{"model":"a@1"},{"model":"b@2","traffic":0.1}]`; err != nil || !strings.Contains(string(content), want) {
 		t.Errorf("%s lacks %s (%v)", content, want, err)
 	}
-	again := new(weirv1.DeployRequest)
-	if err := apijson.Read(content, again); err != nil || !proto.Equal(request, again) {
-		t.Errorf("round trip returned %v (%v)", again, err)
+	decoded := new(weirv1.DeployRequest)
+	if err := apijson.Read(content, decoded); err != nil || !proto.Equal(request, decoded) {
+		t.Errorf("round trip returned %v (%v)", decoded, err)
 	}
 }
 
@@ -107,13 +107,13 @@ func FuzzRead(f *testing.F) {
 		if apijson.Read([]byte(content), read) != nil {
 			return
 		}
-		written, err := json.Marshal(apijson.Value(read))
+		encoded, err := json.Marshal(apijson.Value(read))
 		if err != nil {
 			t.Fatal(err)
 		}
-		again := new(weirv1.GetRunResponse)
-		if err := apijson.Read(written, again); err != nil || !proto.Equal(read, again) {
-			t.Errorf("%s became %s (%v)", content, written, err)
+		decoded := new(weirv1.GetRunResponse)
+		if err := apijson.Read(encoded, decoded); err != nil || !proto.Equal(read, decoded) {
+			t.Errorf("%s became %s (%v)", content, encoded, err)
 		}
 	})
 }

@@ -94,15 +94,15 @@ func fieldNamed(path, name string, m protoreflect.Message) (protoreflect.FieldDe
 
 func readObject(path string, object map[string]any, m protoreflect.Message) error {
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		at := strings.TrimPrefix(path+"."+name, ".")
-		field, err := fieldNamed(at, name, m)
+		fieldPath := strings.TrimPrefix(path+"."+name, ".")
+		field, err := fieldNamed(fieldPath, name, m)
 		if err != nil {
 			return err
 		}
 		if object[name] == nil {
 			continue // null is the same as an absent field
 		}
-		if err := readField(at, object[name], field, m); err != nil {
+		if err := readField(fieldPath, object[name], field, m); err != nil {
 			return err
 		}
 	}
@@ -177,7 +177,7 @@ func toJSONString(value any) any {
 	return string(content)
 }
 
-func readSingle(path string, value any, field protoreflect.FieldDescriptor, empty func() protoreflect.Value) (protoreflect.Value, error) {
+func readSingle(path string, value any, field protoreflect.FieldDescriptor, newValue func() protoreflect.Value) (protoreflect.Value, error) {
 	number, _ := value.(json.Number)
 	switch kind := field.Kind(); kind {
 	case protoreflect.StringKind:
@@ -204,7 +204,7 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 		}
 		return protoreflect.Value{}, typeError(path, "one of the allowed values", value)
 	case protoreflect.MessageKind:
-		return readMessage(path, value, empty())
+		return readMessage(path, value, newValue())
 	case protoreflect.DoubleKind, protoreflect.FloatKind:
 		if text, ok := value.(string); ok && (text == "NaN" || text == "Infinity" || text == "-Infinity") {
 			number = json.Number(text)
@@ -236,29 +236,29 @@ func readSingle(path string, value any, field protoreflect.FieldDescriptor, empt
 	return protoreflect.Value{}, typeError(path, "an integer within its range", value)
 }
 
-func readMessage(path string, value any, into protoreflect.Value) (protoreflect.Value, error) {
+func readMessage(path string, value any, dst protoreflect.Value) (protoreflect.Value, error) {
 	text, _ := value.(string)
-	switch m := into.Message().Interface().(type) {
+	switch m := dst.Message().Interface().(type) {
 	case *timestamppb.Timestamp:
 		t, err := time.Parse(time.RFC3339Nano, text)
 		if err != nil {
-			return into, typeError(path, "a time such as 2026-01-31T08:00:00Z", value)
+			return dst, typeError(path, "a time such as 2026-01-31T08:00:00Z", value)
 		}
 		proto.Merge(m, timestamppb.New(t))
-		return into, nil
+		return dst, nil
 	case *durationpb.Duration:
 		d, err := time.ParseDuration(text)
 		if err != nil {
-			return into, typeError(path, "a duration such as 30s", value)
+			return dst, typeError(path, "a duration such as 30s", value)
 		}
 		proto.Merge(m, durationpb.New(d))
-		return into, nil
+		return dst, nil
 	}
 	object, ok := value.(map[string]any)
 	if !ok {
-		return into, typeError(path, "an object", value)
+		return dst, typeError(path, "an object", value)
 	}
-	return into, readObject(path, object, into.Message())
+	return dst, readObject(path, object, dst.Message())
 }
 
 func isNumber(kind protoreflect.Kind) bool {

@@ -55,8 +55,8 @@ const repeats = 5
 // benchmark is a measurement and its reference.
 type benchmark struct {
 	name, unit string
-	// against describes the reference.
-	against string
+	// referenceName describes the reference.
+	referenceName string
 	// clock is "processor" for CPU time, which excludes other load on the machine, or "wall" for elapsed time.
 	clock string
 	// value and reference each take one measurement that lasts about budget.
@@ -72,11 +72,11 @@ type suite struct {
 
 func newSuite(o Options) *suite { return &suite{options: o, host: describeHost(o.Version)} }
 
-func (s *suite) selected(name string) bool { return strings.Contains(name, s.options.Only) }
+func (s *suite) isSelected(name string) bool { return strings.Contains(name, s.options.Only) }
 
 // run measures a benchmark and its reference alternately, and adds a row with their medians.
-func (s *suite) run(ctx context.Context, f benchmark) error {
-	if !s.selected(f.name) {
+func (s *suite) run(ctx context.Context, b benchmark) error {
+	if !s.isSelected(b.name) {
 		return nil
 	}
 	budget := time.Duration(s.options.Seconds * float64(time.Second) / (2 * repeats))
@@ -85,18 +85,18 @@ func (s *suite) run(ctx context.Context, f benchmark) error {
 		for _, side := range []struct {
 			measure func(context.Context, time.Duration) (float64, error)
 			results *[]float64
-		}{{f.value, &values}, {f.reference, &references}} {
+		}{{b.value, &values}, {b.reference, &references}} {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
 			result, err := side.measure(ctx, budget)
 			if err != nil {
-				return fmt.Errorf("%s: %w", f.name, err)
+				return fmt.Errorf("%s: %w", b.name, err)
 			}
 			*side.results = append(*side.results, result)
 		}
 	}
-	s.add(f, values, references)
+	s.add(b, values, references)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func (s *suite) run(ctx context.Context, f benchmark) error {
 func (s *suite) add(f benchmark, values, references []float64) {
 	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host}
 	row.Ratio = row.Value / row.Reference
-	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.against, f.clock, len(values)
+	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.referenceName, f.clock, len(values)
 	row.Conditions.Load = loadAverage()
 	s.rows = append(s.rows, row)
 	if s.options.Report != nil {
@@ -122,13 +122,13 @@ func median(values []float64) float64 {
 func rate(clock func() time.Duration, amount float64, work func() error) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		for calls := 1; ; calls *= 2 {
-			began := clock()
+			start := clock()
 			for range calls {
 				if err := work(); err != nil {
 					return 0, err
 				}
 			}
-			elapsed := clock() - began
+			elapsed := clock() - start
 			if elapsed > 0 && 4*elapsed >= budget {
 				return amount * float64(calls) / elapsed.Seconds(), nil
 			}
@@ -151,8 +151,8 @@ func wallTime() time.Duration { return time.Since(start) }
 
 // cpuTime returns the user and system CPU time of this process.
 func cpuTime() time.Duration {
-	var use syscall.Rusage
+	var usage syscall.Rusage
 	// Cannot fail: the arguments are constant.
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &use)
-	return time.Duration(use.Utime.Nano() + use.Stime.Nano())
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }

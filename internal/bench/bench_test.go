@@ -54,9 +54,9 @@ func check(t *testing.T, rows []Row, err error, want int) {
 	}
 }
 
-// quick returns options with the smallest possible time budget.
-func quick(only string) Options {
-	return Options{Seconds: 1e-9, Only: only, Version: "test", Weir: startSelf}
+// quickOptions returns options with the smallest possible time budget.
+func quickOptions(filter string) Options {
+	return Options{Seconds: 1e-9, Only: filter, Version: "test", Weir: startSelf}
 }
 
 func TestRowsAreWellFormed(t *testing.T) {
@@ -76,7 +76,7 @@ func TestRowsAreWellFormed(t *testing.T) {
 		"train":   {func(ctx context.Context, o Options) ([]Row, error) { return Train(ctx, o) }, "logistic", 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			rows, err := test.bench(t.Context(), quick(test.only))
+			rows, err := test.bench(t.Context(), quickOptions(test.only))
 			check(t, rows, err, test.want)
 		})
 	}
@@ -91,7 +91,7 @@ func TestModelParallelIsComparedWithUnsharded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := Train(t.Context(), quick(""), Workload{Name: "small", Config: workflow.TrainConfig{
+	rows, err := Train(t.Context(), quickOptions(""), Workload{Name: "small", Config: workflow.TrainConfig{
 		Data: data, Batch: 32, Replicas: 2, Partitions: 4, Workers: 3, Servers: 2, Optimizer: optim.Spec{Name: "sgd", Rate: 0.01},
 		ModelParallel: model.Parallel{Shards: 2, Split: model.SplitLayers},
 	}})

@@ -30,8 +30,8 @@ import (
 // process, connected by shared memory, with a blob store in the system's temporary directory.
 func Checkpoints(ctx context.Context, o Options) ([]Row, error) {
 	s := newSuite(o)
-	for _, mebibytes := range []int{64, 1024} {
-		for _, w := range []checkpointWorkload{denseWorkload(mebibytes), sparseWorkload(mebibytes)} {
+	for _, mib := range []int{64, 1024} {
+		for _, w := range []checkpointWorkload{denseWorkload(mib), sparseWorkload(mib)} {
 			if err := s.measureCheckpoints(ctx, w); err != nil {
 				return nil, fmt.Errorf("%s: %w", w.name, err)
 			}
@@ -77,12 +77,12 @@ func sparseWorkload(mebibytes int) checkpointWorkload {
 // as a warm-up.
 func (s *suite) measureCheckpoints(ctx context.Context, w checkpointWorkload) (err error) {
 	benchmarks := []benchmark{
-		{name: "stall", unit: "s", against: "the median step without a checkpoint"},
-		{name: "steps", unit: "1/s", against: "steps without a checkpoint"},
-		{name: "durable", unit: "GB/s", against: "writing and syncing the same number of bytes to one file"},
-		{name: "memory", unit: "GB", against: "the process before the checkpoint"},
+		{name: "stall", unit: "s", referenceName: "the median step without a checkpoint"},
+		{name: "steps", unit: "1/s", referenceName: "steps without a checkpoint"},
+		{name: "durable", unit: "GB/s", referenceName: "writing and syncing the same number of bytes to one file"},
+		{name: "memory", unit: "GB", referenceName: "the process before the checkpoint"},
 	}
-	if !slices.ContainsFunc(benchmarks, func(f benchmark) bool { return s.selected(w.name + f.name) }) && !s.selected(w.name+"restore") {
+	if !slices.ContainsFunc(benchmarks, func(b benchmark) bool { return s.isSelected(w.name + b.name) }) && !s.isSelected(w.name+"restore") {
 		return nil
 	}
 	dir, err := os.MkdirTemp("", "weir-bench-")
@@ -120,14 +120,14 @@ func (s *suite) measureCheckpoints(ctx context.Context, w checkpointWorkload) (e
 			values[i], references[i] = append(values[i], got[i][0]), append(references[i], got[i][1])
 		}
 	}
-	for i, f := range benchmarks {
-		f.name, f.clock = w.name+f.name, "wall"
-		if s.selected(f.name) {
-			s.add(f, values[i], references[i])
+	for i, b := range benchmarks {
+		b.name, b.clock = w.name+b.name, "wall"
+		if s.isSelected(b.name) {
+			s.add(b, values[i], references[i])
 		}
 	}
-	restore := benchmark{name: w.name + "restore", unit: "GB/s", against: "reading the same number of bytes from one file", clock: "wall"}
-	if !s.selected(restore.name) {
+	restore := benchmark{name: w.name + "restore", unit: "GB/s", referenceName: "reading the same number of bytes from one file", clock: "wall"}
+	if !s.isSelected(restore.name) {
 		return nil
 	}
 	var restored, read []float64
@@ -148,9 +148,9 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	if _, err := writeFile(path, size); err != nil {
 		return 0, 0, err
 	}
-	began := wallTime()
+	start := wallTime()
 	err = readFile(path)
-	reference = float64(size) / 1e9 / (wallTime() - began).Seconds()
+	reference = float64(size) / 1e9 / (wallTime() - start).Seconds()
 	if err := errors.Join(err, os.Remove(path)); err != nil {
 		return 0, 0, err
 	}
@@ -162,7 +162,7 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	}
 	next.Restore = s.committed
 	s.assignment = next
-	began = wallTime()
+	start = wallTime()
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: next}}
 	t, err := s.connect(ctx)
 	if err != nil {
@@ -170,7 +170,7 @@ func (s *server) restore(ctx context.Context, size int, path string) (value, ref
 	}
 	defer t.close()
 	version, err := t.client.Newest()
-	value = float64(size) / 1e9 / (wallTime() - began).Seconds()
+	value = float64(size) / 1e9 / (wallTime() - start).Seconds()
 	if err == nil && version != s.committed.Version {
 		err = fmt.Errorf("restored step %d, want %d", version, s.committed.Version)
 	}
@@ -196,13 +196,13 @@ func readFile(path string) error {
 // checkpointOnce trains without a checkpoint for a while, and then for the duration of one checkpoint. It returns a
 // value and a reference for each benchmark.
 func (s *suite) checkpointOnce(ctx context.Context, w checkpointWorkload, server *server, t *trainer, dir string) (benchmarks [4][2]float64, err error) {
-	var before, during []float64 // step durations in seconds
-	for began := wallTime(); len(before) < 3 || (wallTime()-began).Seconds() < s.options.Seconds; {
-		took, err := t.timedStep(false)
+	var stepsBefore, stepsDuring []float64 // step durations in seconds
+	for start := wallTime(); len(stepsBefore) < 3 || (wallTime()-start).Seconds() < s.options.Seconds; {
+		elapsed, err := t.timedStep(false)
 		if err != nil {
 			return benchmarks, err
 		}
-		before = append(before, took)
+		stepsBefore = append(stepsBefore, elapsed)
 	}
 	path := filepath.Join(dir, "raw")
 	raw, err := writeFile(path, w.bytes)
@@ -213,25 +213,25 @@ func (s *suite) checkpointOnce(ctx context.Context, w checkpointWorkload, server
 	memoryBefore := currentMemory()
 	resetPeakMemory()
 
-	began, parts := wallTime(), []checkpoint.Part(nil)
-	var durable time.Duration
+	start, parts := wallTime(), []checkpoint.Part(nil)
+	var timeToDurable time.Duration
 	for freeze := true; len(parts) < w.server.partitions; freeze = false {
-		took, err := t.timedStep(freeze)
+		elapsed, err := t.timedStep(freeze)
 		if err != nil {
 			return benchmarks, err
 		}
-		during = append(during, took)
+		stepsDuring = append(stepsDuring, elapsed)
 		for len(server.parts) > 0 {
 			parts = append(parts, <-server.parts)
-			durable = wallTime() - began
+			timeToDurable = wallTime() - start
 		}
 	}
 	peak := peakMemory()
 	err = server.commit(ctx, w.server.store, parts)
 	return [4][2]float64{
-		{slices.Max(during) - median(before), median(before)},
-		{stepsPerSecond(during), stepsPerSecond(before)},
-		{float64(w.bytes) / 1e9 / durable.Seconds(), raw},
+		{slices.Max(stepsDuring) - median(stepsBefore), median(stepsBefore)},
+		{stepsPerSecond(stepsDuring), stepsPerSecond(stepsBefore)},
+		{float64(w.bytes) / 1e9 / timeToDurable.Seconds(), raw},
 		{float64(peak) / 1e9, float64(memoryBefore) / 1e9},
 	}, err
 }
@@ -251,13 +251,13 @@ func writeFile(path string, size int) (float64, error) {
 		return 0, err
 	}
 	buf := randomFloats(1<<20, 3)
-	began := wallTime()
+	start := wallTime()
 	for written := 0; written < size && err == nil; written += 4 * len(buf) {
 		_, err = file.Write(wire.Bytes(buf))
 	}
 	err = errors.Join(err, file.Sync())
-	took := wallTime() - began
-	return float64(size) / 1e9 / took.Seconds(), errors.Join(err, file.Close())
+	elapsed := wallTime() - start
+	return float64(size) / 1e9 / elapsed.Seconds(), errors.Join(err, file.Close())
 }
 
 // commit commits parts as a checkpoint, so that the next checkpoint can reuse unchanged chunks.
@@ -320,7 +320,7 @@ func (t *trainer) populateTable(rows, dimension int) error {
 // timedStep runs one training step and returns its duration in seconds.
 func (t *trainer) timedStep(freeze bool) (float64, error) {
 	t.freeze = freeze
-	began := wallTime()
+	start := wallTime()
 	err := t.step()
-	return (wallTime() - began).Seconds(), err
+	return (wallTime() - start).Seconds(), err
 }

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// watchers is the number of clients that each watch one run while others submit.
-	watchers = 1000
+	// numWatchers is the number of clients that each watch one run while others submit.
+	numWatchers = 1000
 	// stepsPerRun is the number of independent steps in each run of control/steps and control/commands.
 	stepsPerRun = 50
 	// entryBytes is the approximate size of a submission in the Raft log.
@@ -33,8 +33,8 @@ const (
 // each task immediately. The busy node keeps its first task running and stays full. One has more cores than any real
 // machine and the other more memory, so each request fits exactly one node.
 const (
-	forQuick = "{cpu: 100}"
-	forBusy  = "{memory: 16TiB}"
+	quickNodeResources = "{cpu: 100}"
+	busyNodeResources  = "{memory: 16TiB}"
 )
 
 func nodes() map[string]*weirv1.Resources {
@@ -73,22 +73,22 @@ func Control(ctx context.Context, o Options) (rows []Row, err error) {
 }
 
 func (p *controlPlane) measure(ctx context.Context, s *suite) error {
-	const disk = "repeated synced writes of 3 kB"
-	for _, f := range []benchmark{
-		{name: "control/submit/1", unit: "runs/s", against: disk, value: p.submissions(1, 1), reference: p.writeRate},
-		{name: "control/submit/32-in-flight", unit: "runs/s", against: disk, value: p.submissions(1, 32), reference: p.writeRate},
-		{name: "control/submit/16-clients", unit: "runs/s", against: disk, value: p.submissions(16, 1), reference: p.writeRate},
-		{name: "control/start", unit: "ms", against: disk, value: p.startLatency, reference: p.writeLatency},
-		{name: "control/runs", unit: "runs/s", against: disk, value: p.runs(spec(1, forQuick), 1), reference: p.writeRate},
-		{name: "control/steps", unit: "steps/s", against: disk, value: p.runs(spec(stepsPerRun, forQuick), stepsPerRun), reference: p.writeRate},
-		{name: "control/commands", unit: "steps/s", against: "starting the same command in a loop", value: p.runs(spec(stepsPerRun, "{}"), stepsPerRun), reference: commandRate},
+	const diskReference = "repeated synced writes of 3 kB"
+	for _, b := range []benchmark{
+		{name: "control/submit/1", unit: "runs/s", referenceName: diskReference, value: p.submissionRate(1, 1), reference: p.writeRate},
+		{name: "control/submit/32-in-flight", unit: "runs/s", referenceName: diskReference, value: p.submissionRate(1, 32), reference: p.writeRate},
+		{name: "control/submit/16-clients", unit: "runs/s", referenceName: diskReference, value: p.submissionRate(16, 1), reference: p.writeRate},
+		{name: "control/start", unit: "ms", referenceName: diskReference, value: p.startLatency, reference: p.writeLatency},
+		{name: "control/runs", unit: "runs/s", referenceName: diskReference, value: p.runRate(spec(1, quickNodeResources), 1), reference: p.writeRate},
+		{name: "control/steps", unit: "steps/s", referenceName: diskReference, value: p.runRate(spec(stepsPerRun, quickNodeResources), stepsPerRun), reference: p.writeRate},
+		{name: "control/commands", unit: "steps/s", referenceName: "starting the same command in a loop", value: p.runRate(spec(stepsPerRun, "{}"), stepsPerRun), reference: commandRate},
 		{
-			name: "control/watchers", unit: "runs/s", against: "the same without 1,000 clients watching other runs",
-			value: p.withWatchers(p.submissions(1, 32)), reference: p.submissions(1, 32),
+			name: "control/watchers", unit: "runs/s", referenceName: "the same without 1,000 clients watching other runs",
+			value: p.withWatchers(p.submissionRate(1, 32)), reference: p.submissionRate(1, 32),
 		},
 	} {
-		f.clock = "wall"
-		if err := s.run(ctx, f); err != nil {
+		b.clock = "wall"
+		if err := s.run(ctx, b); err != nil {
 			return err
 		}
 	}
@@ -111,10 +111,10 @@ type controlPlane struct {
 	clients       []*control.Client
 	stopNodes     context.CancelFunc
 	nodes         sync.WaitGroup
-	ended         chan error // exit errors of the simulated nodes
+	nodeErrs      chan error // exit errors of the simulated nodes
 	lastRequestID atomic.Uint64
 	outputs       func(*weirv1.TaskSpec) map[string]string // outputs of a task on the quick node; nil for none
-	placed        chan string                              // tasks received by the quick node while startLatency runs
+	placedTasks   chan string                              // tasks received by the quick node while startLatency runs
 	timingStarts  atomic.Bool
 }
 
@@ -132,7 +132,7 @@ func (p *controlPlane) open(ctx context.Context) error {
 		p.clients = append(p.clients, client)
 	}
 	ctx, p.stopNodes = context.WithCancel(ctx)
-	p.ended, p.placed = make(chan error, 2), make(chan string, 1)
+	p.nodeErrs, p.placedTasks = make(chan error, 2), make(chan string, 1)
 	registered := make(chan struct{}, 2)
 	for name, capacity := range nodes() {
 		client, err := control.New(control.Config{Addresses: dev.Addresses, Token: coordinator.NodeToken(dev.Token), Keys: pki.KeyringOf(dev.Token)})
@@ -141,17 +141,17 @@ func (p *controlPlane) open(ctx context.Context) error {
 		}
 		p.nodes.Go(func() {
 			err := p.simulateNode(ctx, client, name, capacity, registered)
-			p.ended <- errors.Join(err, client.Close())
+			p.nodeErrs <- errors.Join(err, client.Close())
 		})
 	}
 	for range 2 {
 		select {
 		case <-registered:
-		case err := <-p.ended:
+		case err := <-p.nodeErrs:
 			return fmt.Errorf("simulated node: %w", err)
 		}
 	}
-	return p.submit(ctx, p.clients[0], spec(1, forBusy)) // fills the busy node
+	return p.submit(ctx, p.clients[0], spec(1, busyNodeResources)) // fills the busy node
 }
 
 func (p *controlPlane) close() (err error) {
@@ -173,10 +173,10 @@ func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client,
 		return err
 	}
 	registered <- struct{}{}
-	var sending sync.Mutex
+	var sendMu sync.Mutex
 	send := func(report *weirv1.NodeReport) error {
-		sending.Lock()
-		defer sending.Unlock()
+		sendMu.Lock()
+		defer sendMu.Unlock()
 		return stream.Send(report)
 	}
 	ticks := time.Tick(time.Second)
@@ -202,7 +202,7 @@ func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client,
 			if name == "busy" {
 				status.State, status.Exit = weirv1.TaskState_TASK_STATE_RUNNING, nil
 			} else if p.timingStarts.Load() {
-				p.placed <- task.TaskId
+				p.placedTasks <- task.TaskId
 			}
 			if err := send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: status}}); err != nil {
 				return err
@@ -243,14 +243,14 @@ func (p *controlPlane) submit(ctx context.Context, client *control.Client, spec 
 func (p *controlPlane) throughput(ctx context.Context, clients, inFlight int, budget time.Duration, work func(client *control.Client) error) (float64, error) {
 	var calls atomic.Int64
 	var workers sync.WaitGroup
-	failures := make(chan error, clients*inFlight)
-	began := time.Now()
+	errs := make(chan error, clients*inFlight)
+	start := time.Now()
 	for _, client := range p.clients[:clients] {
 		for range inFlight {
 			workers.Go(func() {
-				for again := true; again; again = time.Since(began) < budget && ctx.Err() == nil {
+				for running := true; running; running = time.Since(start) < budget && ctx.Err() == nil {
 					if err := work(client); err != nil {
-						failures <- err
+						errs <- err
 						return
 					}
 					calls.Add(1)
@@ -259,25 +259,25 @@ func (p *controlPlane) throughput(ctx context.Context, clients, inFlight int, bu
 		}
 	}
 	workers.Wait()
-	elapsed := time.Since(began)
+	elapsed := time.Since(start)
 	select {
-	case err := <-failures:
+	case err := <-errs:
 		return 0, err
 	default:
 		return float64(calls.Load()) / elapsed.Seconds(), nil
 	}
 }
 
-// submissions measures accepted runs per second. The runs stay queued for the busy node.
-func (p *controlPlane) submissions(clients, inFlight int) func(context.Context, time.Duration) (float64, error) {
-	text := spec(1, forBusy)
+// submissionRate measures accepted runs per second. The runs stay queued for the busy node.
+func (p *controlPlane) submissionRate(clients, inFlight int) func(context.Context, time.Duration) (float64, error) {
+	text := spec(1, busyNodeResources)
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		return p.throughput(ctx, clients, inFlight, budget, func(client *control.Client) error { return p.submit(ctx, client, text) })
 	}
 }
 
-// runs measures the throughput of runs, from submission until a watcher sees them end. amount is the work per run.
-func (p *controlPlane) runs(text string, amount float64) func(context.Context, time.Duration) (float64, error) {
+// runRate measures the throughput of runs, from submission until a watcher sees them end. amount is the work per run.
+func (p *controlPlane) runRate(text string, amount float64) func(context.Context, time.Duration) (float64, error) {
 	inFlight := 32
 	if amount > 1 {
 		inFlight = 4
@@ -295,37 +295,37 @@ func (p *controlPlane) runs(text string, amount float64) func(context.Context, t
 func (p *controlPlane) startLatency(ctx context.Context, budget time.Duration) (float64, error) {
 	p.timingStarts.Store(true)
 	defer p.timingStarts.Store(false)
-	text := spec(1, forQuick)
-	var took []float64
-	for began := time.Now(); len(took) == 0 || time.Since(began) < budget; {
+	text := spec(1, quickNodeResources)
+	var latencies []float64
+	for start := time.Now(); len(latencies) == 0 || time.Since(start) < budget; {
 		submitted := time.Now()
 		if err := p.submit(ctx, p.clients[0], text); err != nil {
 			return 0, err
 		}
 		select {
-		case <-p.placed:
-			took = append(took, milliseconds(time.Since(submitted)))
+		case <-p.placedTasks:
+			latencies = append(latencies, milliseconds(time.Since(submitted)))
 		case <-ctx.Done():
 			return 0, context.Cause(ctx)
 		}
 	}
-	return median(took), nil
+	return median(latencies), nil
 }
 
 // withWatchers wraps a measurement so that it runs while many clients watch queued runs.
 func (p *controlPlane) withWatchers(value func(context.Context, time.Duration) (float64, error)) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		watching, end := context.WithCancel(ctx)
+		watchCtx, cancel := context.WithCancel(ctx)
 		var readers sync.WaitGroup
 		defer readers.Wait()
-		defer end()
-		for i := range watchers {
+		defer cancel()
+		for i := range numWatchers {
 			client := p.clients[1+i%(len(p.clients)-1)].Control()
-			submitted, err := client.SubmitRun(ctx, p.request(spec(1, forBusy)))
+			submitted, err := client.SubmitRun(ctx, p.request(spec(1, busyNodeResources)))
 			if err != nil {
 				return 0, err
 			}
-			stream, err := client.WatchRun(watching, &weirv1.WatchRunRequest{Run: submitted.GetRun().GetId()})
+			stream, err := client.WatchRun(watchCtx, &weirv1.WatchRunRequest{Run: submitted.GetRun().GetId()})
 			if err == nil {
 				_, err = stream.Recv()
 			}

@@ -33,9 +33,9 @@ type flight struct {
 // flightCategories derives seven categorical features from a flight.
 var flightCategories = []string{"origin", "destination", "origin * destination", "hour", "weekday", "origin * hour", "bin(distance, 250)"}
 
-func makeFlight(number int) flight {
-	draw := func(purpose, below uint64) uint64 {
-		return random.Uint64(random.Key{Stream: purpose}, uint64(number)) % below
+func makeFlight(index int) flight {
+	draw := func(purpose, n uint64) uint64 {
+		return random.Uint64(random.Key{Stream: purpose}, uint64(index)) % n
 	}
 	const airports, neighbors = 200, 15
 	// Taking the smaller of two draws makes some airports busier than others. Each airport serves a limited set of
@@ -56,17 +56,17 @@ func makeFlight(number int) flight {
 // writeFlights writes the same records as CSV and as Parquet.
 func writeFlights(dir string, records int) (csvPath, parquetPath string, err error) {
 	csvPath, parquetPath = filepath.Join(dir, "flights.csv"), filepath.Join(dir, "flights.parquet")
-	plain, err := os.Create(csvPath)
+	csvFile, err := os.Create(csvPath)
 	if err != nil {
 		return "", "", err
 	}
-	defer plain.Close()
+	defer csvFile.Close()
 	columns, err := os.Create(parquetPath)
 	if err != nil {
 		return "", "", err
 	}
 	defer columns.Close()
-	text, table := bufio.NewWriter(plain), parquet.NewGenericWriter[flight](columns)
+	text, table := bufio.NewWriter(csvFile), parquet.NewGenericWriter[flight](columns)
 	fmt.Fprintln(text, "origin,destination,hour,weekday,distance,late") // Flush reports any error
 	for i := range records {
 		f := makeFlight(i)
@@ -75,7 +75,7 @@ func writeFlights(dir string, records int) (csvPath, parquetPath string, err err
 			return "", "", fmt.Errorf("write %s: %w", parquetPath, err)
 		}
 	}
-	return csvPath, parquetPath, errors.Join(text.Flush(), table.Close(), plain.Close(), columns.Close())
+	return csvPath, parquetPath, errors.Join(text.Flush(), table.Close(), csvFile.Close(), columns.Close())
 }
 
 // Data measures how fast files are converted to batches. The reference is encoding/csv, which only splits the same
@@ -102,7 +102,7 @@ func Data(ctx context.Context, o Options) ([]Row, error) {
 		{"data/parquet/numbers", parquetPath, nil},
 		{"data/parquet/categories", parquetPath, flightCategories},
 	} {
-		if !s.selected(source.name) {
+		if !s.isSelected(source.name) {
 			continue
 		}
 		data, err := describeFlights(ctx, source.path, source.categories)
@@ -110,7 +110,7 @@ func Data(ctx context.Context, o Options) ([]Row, error) {
 			return nil, err
 		}
 		err = s.run(ctx, benchmark{
-			name: source.name, unit: "Mrecords/s", clock: "processor", against: "encoding/csv splitting the same records into fields",
+			name: source.name, unit: "Mrecords/s", clock: "processor", referenceName: "encoding/csv splitting the same records into fields",
 			value: rate(cpuTime, float64(records)/1e6, func() error {
 				_, err := dataloader.Open(ctx, worker.OpenFile, data)
 				return err

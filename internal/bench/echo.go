@@ -12,17 +12,17 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-// echo is a minimal server that reads fixed-size requests and sends fixed-size responses. It is the reference for the
-// data plane on the same kind of socket.
-type echo struct {
+// echoServer is a minimal server that reads fixed-size requests and sends fixed-size responses. It is the reference for
+// the data plane on the same kind of socket.
+type echoServer struct {
 	medium            medium
 	digest            []byte // certificate digest; nil without TLS
 	listener          net.Listener
 	request, response int // bytes
-	serving           sync.WaitGroup
+	wg                sync.WaitGroup
 }
 
-func startEcho(m medium, request, response int) (*echo, error) {
+func startEcho(m medium, request, response int) (*echoServer, error) {
 	if m.network == "unix" {
 		m.address += "-echo"
 	}
@@ -32,28 +32,28 @@ func startEcho(m medium, request, response int) (*echo, error) {
 	}
 	var digest []byte
 	if m.name == encrypted {
-		certificate, of, err := pki.NewSelfSigned()
+		certificate, fingerprint, err := pki.NewSelfSigned()
 		if err != nil {
 			return nil, errors.Join(err, listener.Close())
 		}
-		digest = of
+		digest = fingerprint
 		listener = tls.NewListener(listener, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}})
 	}
-	e := &echo{digest: digest, medium: m, listener: listener, request: request, response: response}
-	e.serving.Go(func() {
+	e := &echoServer{digest: digest, medium: m, listener: listener, request: request, response: response}
+	e.wg.Go(func() {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
 				return // closed by stop
 			}
-			e.serving.Go(func() { e.serve(conn) })
+			e.wg.Go(func() { e.serve(conn) })
 		}
 	})
 	return e, nil
 }
 
 // serve handles one connection until the client closes it.
-func (e *echo) serve(conn net.Conn) {
+func (e *echoServer) serve(conn net.Conn) {
 	defer conn.Close()
 	request, response := make([]byte, e.request), touchedBuffer(e.response)
 	for {
@@ -67,9 +67,9 @@ func (e *echo) serve(conn net.Conn) {
 }
 
 // stop closes the listener and waits until all clients have disconnected.
-func (e *echo) stop() error {
+func (e *echoServer) stop() error {
 	err := e.listener.Close()
-	e.serving.Wait()
+	e.wg.Wait()
 	return err
 }
 
@@ -79,7 +79,7 @@ type echoClient struct {
 	request, response []byte
 }
 
-func (e *echo) connect(ctx context.Context) (*echoClient, error) {
+func (e *echoServer) connect(ctx context.Context) (*echoClient, error) {
 	conn, err := e.medium.dial(ctx, e.listener.Addr().String())
 	if err != nil {
 		return nil, err

@@ -32,11 +32,11 @@ func Servers(ctx context.Context, o Options) ([]Row, error) {
 	s := newSuite(o)
 	for _, m := range media(dir) {
 		for _, megabytes := range []int{1, 4, 16, 64} {
-			if err := s.dense(ctx, m, megabytes); err != nil {
+			if err := s.measureDense(ctx, m, megabytes); err != nil {
 				return nil, err
 			}
 		}
-		for _, measure := range []func(context.Context, medium) error{s.sparse, s.latency, s.requests} {
+		for _, measure := range []func(context.Context, medium) error{s.measureSparse, s.measureLatency, s.measureRequests} {
 			if err := measure(ctx, m); err != nil {
 				return nil, err
 			}
@@ -55,12 +55,12 @@ func layeredModel(units int) (model.Spec, model.Schema) {
 type peers struct {
 	server      *server
 	trainers    []*trainer
-	echo        *echo
+	echo        *echoServer
 	echoClients []*echoClient
 }
 
-// exchange configures a set of peers.
-type exchange struct {
+// peersConfig configures a set of peers.
+type peersConfig struct {
 	medium              medium
 	clients, partitions int
 	spec                model.Spec
@@ -68,18 +68,18 @@ type exchange struct {
 	request, response   int // message sizes of the echo server in bytes
 }
 
-func (x exchange) start(ctx context.Context) (*peers, error) {
+func (c peersConfig) start(ctx context.Context) (*peers, error) {
 	p := &peers{}
 	var err error
-	if p.server, err = startServer(ctx, x.medium, serverConfig{
-		partitions: x.partitions, spec: x.spec, schema: x.schema, optimizer: optim.Spec{Name: "sgd", Rate: 1e-6},
+	if p.server, err = startServer(ctx, c.medium, serverConfig{
+		partitions: c.partitions, spec: c.spec, schema: c.schema, optimizer: optim.Spec{Name: "sgd", Rate: 1e-6},
 	}); err != nil {
 		return nil, err
 	}
-	if p.echo, err = startEcho(x.medium, x.request, x.response); err != nil {
+	if p.echo, err = startEcho(c.medium, c.request, c.response); err != nil {
 		return nil, errors.Join(err, p.stop())
 	}
-	for range x.clients {
+	for range c.clients {
 		t, err := p.server.connect(ctx)
 		if err != nil {
 			return nil, errors.Join(err, p.stop())
@@ -111,8 +111,8 @@ func (p *peers) stop() error {
 
 // compare starts peers, runs the named benchmarks against them, and stops them. It starts nothing if none of the names
 // is selected.
-func (s *suite) compare(ctx context.Context, x exchange, names []string, benchmarks func(p *peers) ([]benchmark, error)) (err error) {
-	if !slices.ContainsFunc(names, s.selected) {
+func (s *suite) compare(ctx context.Context, x peersConfig, names []string, benchmarks func(p *peers) ([]benchmark, error)) (err error) {
+	if !slices.ContainsFunc(names, s.isSelected) {
 		return nil
 	}
 	p, err := x.start(ctx)
@@ -124,34 +124,35 @@ func (s *suite) compare(ctx context.Context, x exchange, names []string, benchma
 	if err != nil {
 		return fmt.Errorf("%s: %w", names[0], err)
 	}
-	for i, f := range list {
-		f.name, f.clock = names[i], "wall"
-		if err := s.run(ctx, f); err != nil {
+	for i, b := range list {
+		b.name, b.clock = names[i], "wall"
+		if err := s.run(ctx, b); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// dense measures pushing a dense gradient and pulling the updated parameters.
-func (s *suite) dense(ctx context.Context, m medium, megabytes int) error {
+// measureDense measures pushing a dense gradient and pulling the updated parameters.
+func (s *suite) measureDense(ctx context.Context, m medium, megabytes int) error {
 	units := megabytes << 20 / 4 / layerWidth
 	spec, schema := layeredModel(units)
 	size := 4 * (layerWidth*units + 2)
-	x := exchange{medium: m, clients: 1, partitions: defaultPartitions, spec: spec, schema: schema, request: size, response: size}
+	x := peersConfig{medium: m, clients: 1, partitions: defaultPartitions, spec: spec, schema: schema, request: size, response: size}
 	return s.compare(ctx, x, []string{fmt.Sprintf("ps/dense/%dMiB/%s", megabytes, m.name)}, func(p *peers) ([]benchmark, error) {
-		work := float64(2*size) / 1e9
+		gigabytes := float64(2*size) / 1e9
 		return []benchmark{{
-			unit: "GB/s", against: "a socket round trip with the same number of bytes",
-			value: rate(wallTime, work, p.trainers[0].step), reference: rate(wallTime, work, p.echoClients[0].call),
+			unit: "GB/s", referenceName: "a socket round trip with the same number of bytes",
+			value: rate(wallTime, gigabytes, p.trainers[0].step), reference: rate(wallTime, gigabytes, p.echoClients[0].call),
 		}}, nil
 	})
 }
 
-// sparse measures pushing gradients for some rows and pulling other rows, on a table that exceeds the CPU caches.
-func (s *suite) sparse(ctx context.Context, m medium) error {
+// measureSparse measures pushing gradients for some rows and pulling other rows, on a table that exceeds the CPU
+// caches.
+func (s *suite) measureSparse(ctx context.Context, m medium) error {
 	const lists, rows, dimension = 32, 4096, 64
-	x := exchange{
+	x := peersConfig{
 		medium: m, clients: 1, partitions: defaultPartitions,
 		// A row is one weight followed by the factors.
 		spec: model.Spec{Factors: dimension - 1}, schema: model.Schema{Categories: []string{"id"}, Classes: []string{"a", "b"}},
@@ -166,30 +167,30 @@ func (s *suite) sparse(ctx context.Context, m medium) error {
 		}
 		plain := newPlainRows(lists, rows, dimension)
 		return []benchmark{{
-			unit: "Mrows/s", against: "a loop that reads and updates the same rows in a local table",
+			unit: "Mrows/s", referenceName: "a loop that reads and updates the same rows in a local table",
 			value: rate(wallTime, rows/1e6, p.trainers[0].step), reference: rate(wallTime, rows/1e6, noError(plain.step)),
 		}}, nil
 	})
 }
 
-// smallExchange returns an exchange with 4 KiB of parameters per partition.
-func smallExchange(m medium, partitions int) exchange {
+// smallExchange returns a configuration with 4 KiB of parameters per partition.
+func smallExchange(m medium, partitions int) peersConfig {
 	units := partitions * 4096 / 4 / layerWidth
 	spec, schema := layeredModel(units)
-	return exchange{
+	return peersConfig{
 		medium: m, clients: 1, partitions: partitions, spec: spec, schema: schema,
 		request: partitions * frameBytes, response: partitions*frameBytes + 4*(layerWidth*units+2),
 	}
 }
 
-// latency measures small sequential pulls.
-func (s *suite) latency(ctx context.Context, m medium) error {
+// measureLatency measures small sequential pulls.
+func (s *suite) measureLatency(ctx context.Context, m medium) error {
 	names := []string{"ps/pull/4KiB/p50/" + m.name, "ps/pull/4KiB/p99/" + m.name}
 	return s.compare(ctx, smallExchange(m, 1), names, func(p *peers) ([]benchmark, error) {
 		var benchmarks []benchmark
 		for _, quantile := range []float64{0.5, 0.99} {
 			benchmarks = append(benchmarks, benchmark{
-				unit: "µs", against: "a socket round trip with the same number of bytes",
+				unit: "µs", referenceName: "a socket round trip with the same number of bytes",
 				value: latencyQuantile(quantile, p.trainers[0].pull), reference: latencyQuantile(quantile, p.echoClients[0].call),
 			})
 		}
@@ -201,25 +202,25 @@ func (s *suite) latency(ctx context.Context, m medium) error {
 func latencyQuantile(quantile float64, call func() error) func(context.Context, time.Duration) (float64, error) {
 	return func(_ context.Context, budget time.Duration) (float64, error) {
 		var times []time.Duration
-		for began := wallTime(); len(times) == 0 || wallTime()-began < budget; {
-			before := wallTime()
+		for start := wallTime(); len(times) == 0 || wallTime()-start < budget; {
+			callStart := wallTime()
 			if err := call(); err != nil {
 				return 0, err
 			}
-			times = append(times, wallTime()-before)
+			times = append(times, wallTime()-callStart)
 		}
 		slices.Sort(times)
 		return float64(times[int(quantile*float64(len(times)))]) / 1e3, nil
 	}
 }
 
-// requests measures pipelined pulls: one small request per partition, all in flight on one connection.
-func (s *suite) requests(ctx context.Context, m medium) error {
+// measureRequests measures pipelined pulls: one small request per partition, all in flight on one connection.
+func (s *suite) measureRequests(ctx context.Context, m medium) error {
 	const inFlight = 16
 	x := smallExchange(m, inFlight)
 	return s.compare(ctx, x, []string{"ps/pull/4KiB/16-in-flight/" + m.name}, func(p *peers) ([]benchmark, error) {
 		return []benchmark{{
-			unit: "k/s", against: "a socket round trip with the same number of bytes",
+			unit: "k/s", referenceName: "a socket round trip with the same number of bytes",
 			value: rate(wallTime, inFlight/1e3, p.trainers[0].pull), reference: rate(wallTime, inFlight/1e3, p.echoClients[0].call),
 		}}, nil
 	})

@@ -32,8 +32,8 @@ const (
 	// fleetSize is the number of simulated agents, each of which sends one heartbeat per second. The open file limit
 	// may reduce it.
 	fleetSize = 10_000
-	// otherFiles is the number of file descriptors reserved for other uses.
-	otherFiles = 500
+	// reservedFDs is the number of file descriptors reserved for other uses.
+	reservedFDs = 500
 	// concurrentJoins is the number of agents that register concurrently.
 	concurrentJoins = 100
 	// heartbeatSenders is the number of goroutines that send heartbeats.
@@ -45,7 +45,7 @@ const (
 // measureFleet measures the leader's CPU usage and per-agent memory with idle agents. The reference is a gRPC server
 // that only reads the same messages.
 func (p *controlPlane) measureFleet(ctx context.Context, s *suite, clusterPID int) error {
-	if !s.selected("control/agents") {
+	if !s.isSelected("control/agents") {
 		return nil
 	}
 	dev, err := readContext(p.contextPath)
@@ -75,7 +75,7 @@ func (p *controlPlane) measureFleet(ctx context.Context, s *suite, clusterPID in
 		return err
 	}
 	defer func() {
-		_ = listener.Process.Kill() // stateless
+		_ = listener.Process.Kill() // The listener has no state to save.
 		_ = listener.Wait()
 	}()
 	address := make([]byte, 64)
@@ -93,9 +93,9 @@ func (p *controlPlane) measureFleet(ctx context.Context, s *suite, clusterPID in
 	if err != nil {
 		return err
 	}
-	const against = "a gRPC server that only reads the same messages"
-	s.add(benchmark{name: "control/agents", unit: "cores", against: against, clock: "processor"}, value.cores, reference.cores)
-	s.add(benchmark{name: "control/agents/memory", unit: "KiB/agent", against: against, clock: "processor"}, value.memory, reference.memory)
+	const referenceName = "a gRPC server that only reads the same messages"
+	s.add(benchmark{name: "control/agents", unit: "cores", referenceName: referenceName, clock: "processor"}, value.cores, reference.cores)
+	s.add(benchmark{name: "control/agents/memory", unit: "KiB/agent", referenceName: referenceName, clock: "processor"}, value.memory, reference.memory)
 	return nil
 }
 
@@ -103,49 +103,49 @@ func (p *controlPlane) measureFleet(ctx context.Context, s *suite, clusterPID in
 type fleetUsage struct{ cores, memory []float64 }
 
 // runFleet connects a fleet of simulated agents to a server and measures the server's resource usage.
-func runFleet(ctx context.Context, address, token string, pid int, budget time.Duration) (h fleetUsage, err error) {
+func runFleet(ctx context.Context, address, token string, pid int, budget time.Duration) (usage fleetUsage, err error) {
 	size := fleetSize
 	var files unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil && files.Cur < fleetSize+otherFiles {
-		size = int(files.Cur) - otherFiles
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err == nil && files.Cur < fleetSize+reservedFDs {
+		size = int(files.Cur) - reservedFDs
 	}
-	before := memoryOfProcess(pid)
-	ctx, end := context.WithCancel(ctx)
-	defer end()
+	baseMemory := memoryOfProcess(pid)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	streams := make([]atomic.Pointer[agentStream], size)
 	var senders sync.WaitGroup
 	defer senders.Wait()
-	defer end()
+	defer cancel()
 	var failed atomic.Int64
 	for i := range heartbeatSenders {
-		own := streams[i*size/heartbeatSenders : (i+1)*size/heartbeatSenders]
-		senders.Go(func() { sendHeartbeats(ctx, own, &failed) }) // Start now, or the first agents would time out before the last ones join.
+		shard := streams[i*size/heartbeatSenders : (i+1)*size/heartbeatSenders]
+		senders.Go(func() { sendHeartbeats(ctx, shard, &failed) }) // Start now, or the first agents would time out before the last ones join.
 	}
 	disconnect, err := connectFleet(ctx, streams, address, token)
 	defer disconnect()
 	if err != nil {
-		return h, err
+		return usage, err
 	}
-	whole := float64(fleetSize) / float64(size)
+	scale := float64(fleetSize) / float64(size)
 	for range repeats {
 		if err := sleep(ctx, settleTime); err != nil {
-			return h, err
+			return usage, err
 		}
-		began, used := time.Now(), cpuTimeOf(pid)
+		start, startCPU := time.Now(), cpuTimeOf(pid)
 		if err := sleep(ctx, budget); err != nil {
-			return h, err
+			return usage, err
 		}
-		h.cores = append(h.cores, whole*float64(cpuTimeOf(pid)-used)/float64(time.Since(began)))
-		h.memory = append(h.memory, float64(memoryOfProcess(pid)-before)/1024/float64(size))
+		usage.cores = append(usage.cores, scale*float64(cpuTimeOf(pid)-startCPU)/float64(time.Since(start)))
+		usage.memory = append(usage.memory, float64(memoryOfProcess(pid)-baseMemory)/1024/float64(size))
 	}
 	if n := failed.Load(); n > 0 {
-		return h, fmt.Errorf("%d heartbeats from %d agents were not delivered", n, size)
+		return usage, fmt.Errorf("%d heartbeats from %d agents were not delivered", n, size)
 	}
-	return h, nil
+	return usage, nil
 }
 
-func sleep(ctx context.Context, pause time.Duration) error {
-	if !wait.Sleep(ctx, pause) {
+func sleep(ctx context.Context, d time.Duration) error {
+	if !wait.Sleep(ctx, d) {
 		return context.Cause(ctx)
 	}
 	return nil
@@ -166,7 +166,7 @@ func connectFleet(ctx context.Context, streams []atomic.Pointer[agentStream], ad
 			}
 		}
 	}
-	calls := metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+token)
+	authCtx := metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+token)
 	group, _ := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentJoins)
 	for i := range streams {
@@ -176,7 +176,7 @@ func connectFleet(ctx context.Context, streams []atomic.Pointer[agentStream], ad
 			if err != nil {
 				return err
 			}
-			stream, err := weirv1.NewNodeServiceClient(conns[i]).Connect(calls)
+			stream, err := weirv1.NewNodeServiceClient(conns[i]).Connect(authCtx)
 			if err != nil {
 				return err
 			}
@@ -200,16 +200,16 @@ func connectFleet(ctx context.Context, streams []atomic.Pointer[agentStream], ad
 // sendHeartbeats sends one heartbeat per second for each connected agent, spread evenly over the second.
 func sendHeartbeats(ctx context.Context, streams []atomic.Pointer[agentStream], failed *atomic.Int64) {
 	heartbeat := &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}
-	for began := time.Now(); ctx.Err() == nil; began = began.Add(time.Second) {
+	for start := time.Now(); ctx.Err() == nil; start = start.Add(time.Second) {
 		for i := range streams {
 			if i%16 == 0 {
-				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(len(streams)))))
+				time.Sleep(time.Until(start.Add(time.Duration(i) * time.Second / time.Duration(len(streams)))))
 			}
 			if stream := streams[i].Load(); stream != nil && stream.Send(heartbeat) != nil && ctx.Err() == nil {
 				failed.Add(1)
 			}
 		}
-		time.Sleep(time.Until(began.Add(time.Second)))
+		time.Sleep(time.Until(start.Add(time.Second)))
 	}
 }
 
@@ -231,30 +231,30 @@ func (sinkServer) Connect(stream weirv1.NodeService_ConnectServer) error {
 	}
 }
 
-// Listen runs the reference server of the fleet benchmark, in a separate process. It prints its address to out and
-// serves until ctx is canceled.
+// ServeReference runs the reference server of the fleet benchmark, in a separate process. It prints its address to out
+// and serves until ctx is canceled.
 func Listen(ctx context.Context, out io.Writer) error {
-	socket, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintln(out, socket.Addr()); err != nil {
+	if _, err := fmt.Fprintln(out, listener.Addr()); err != nil {
 		return err
 	}
 	server := grpc.NewServer()
 	weirv1.RegisterNodeServiceServer(server, sinkServer{})
 	defer context.AfterFunc(ctx, server.Stop)()
-	return server.Serve(socket)
+	return server.Serve(listener)
 }
 
 // childOf returns the child of pid whose command line contains the given consecutive arguments, or 0 if there is none.
 func childOf(pid int, arguments ...string) int {
-	wanted := "\x00" + strings.Join(arguments, "\x00") + "\x00"
+	want := "\x00" + strings.Join(arguments, "\x00") + "\x00"
 	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // the pattern is valid
 	for _, task := range tasks {
 		content, _ := os.ReadFile(task) // Linux only
 		for child := range strings.FieldsSeq(string(content)) {
-			if line, _ := os.ReadFile("/proc/" + child + "/cmdline"); strings.Contains(string(line), wanted) {
+			if line, _ := os.ReadFile("/proc/" + child + "/cmdline"); strings.Contains(string(line), want) {
 				found, _ := strconv.Atoi(child) // always numeric
 				return found
 			}

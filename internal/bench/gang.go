@@ -22,44 +22,44 @@ import (
 // gang runs the processes of a training job and acts as a minimal coordinator. It sends one assignment, and treats the
 // final checkpoint as committed as soon as its digest is reported.
 type gang struct {
-	weir func(ctx context.Context, arguments ...string) *exec.Cmd // see Options
-	spec *weirv1.TaskSpec
+	command func(ctx context.Context, arguments ...string) *exec.Cmd // see Options
+	spec    *weirv1.TaskSpec
 	// Replicas, or their shards, are spread over the workers, and partitions over the servers. With no servers, a
 	// single process trains alone.
 	replicas, shards, partitions int
 	workers, servers             int
 	copies                       int // of each partition; 0 means one
 
-	tasks     []*task
-	listening int // servers whose address is known
-	digest    string
-	ended     time.Time // when the digest arrived
-	reports   chan report
-	reading   sync.WaitGroup
+	tasks        []*task
+	numListening int // servers whose address is known
+	digest       string
+	endTime      time.Time // when the digest arrived
+	reports      chan report
+	readers      sync.WaitGroup
 }
 
 // outcome is the result of a training job.
 type outcome struct {
 	digest string
-	// used is the CPU time of all processes, excluding startup and data loading.
-	used time.Duration
-	// took is the time from when all workers had loaded their data until the final digest.
-	took time.Duration
+	// cpuTime is the CPU time of all processes, excluding startup and data loading.
+	cpuTime time.Duration
+	// elapsed is the time from when all workers had loaded their data until the final digest.
+	elapsed time.Duration
 	// memory is the highest peak memory of any worker, in bytes.
 	memory int64
 }
 
 // task is a child process of the gang.
 type task struct {
-	id      string
-	command *exec.Cmd
-	orders  io.WriteCloser
-	stderr  bytes.Buffer // read only after the process exits
-	address string       // of a server
-	done    bool         // the fields below have been reported
-	began   time.Time
-	used    time.Duration
-	memory  int64
+	id        string
+	command   *exec.Cmd
+	orders    io.WriteCloser
+	stderr    bytes.Buffer // read only after the process exits
+	address   string       // of a server
+	done      bool         // the fields below have been reported
+	startTime time.Time
+	cpuTime   time.Duration
+	memory    int64
 }
 
 type report struct {
@@ -80,10 +80,10 @@ func (g *gang) run(ctx context.Context) (outcome, error) {
 	if err != nil {
 		cancel() // kills the remaining processes
 	}
-	go func() { g.reading.Wait(); close(g.reports) }()
+	go func() { g.readers.Wait(); close(g.reports) }()
 	for range g.reports {
 	}
-	result, began := outcome{digest: g.digest}, time.Time{}
+	result, start := outcome{digest: g.digest}, time.Time{}
 	for i, t := range g.tasks {
 		if i < g.workers {
 			result.memory = max(result.memory, t.memory)
@@ -91,12 +91,12 @@ func (g *gang) run(ctx context.Context) (outcome, error) {
 		if waitErr := t.command.Wait(); err == nil && waitErr != nil {
 			err = fmt.Errorf("task %s: %w: %s", t.id, waitErr, t.stderr.Bytes())
 		}
-		result.used += t.used
-		if t.began.After(began) {
-			began = t.began
+		result.cpuTime += t.cpuTime
+		if t.startTime.After(start) {
+			start = t.startTime
 		}
 	}
-	result.took = g.ended.Sub(began)
+	result.elapsed = g.endTime.Sub(start)
 	return result, err
 }
 
@@ -120,7 +120,7 @@ func (g *gang) start(ctx context.Context) error {
 // startTask starts a process, sends it the job's spec and starts reading its reports.
 func (g *gang) startTask(ctx context.Context, role string, index int) error {
 	t := &task{id: fmt.Sprintf("bench/train/1/%s/%d/1", role, index)}
-	t.command = g.weir(ctx, "bench", "task", t.id)
+	t.command = g.command(ctx, "bench", "task", t.id)
 	t.command.Env = agent.ThrottleSysmon(t.command.Environ()) // as in a cluster
 	t.command.Stderr = &t.stderr
 	var err error
@@ -135,7 +135,7 @@ func (g *gang) startTask(ctx context.Context, role string, index int) error {
 		return fmt.Errorf("start task %s: %w", t.id, err)
 	}
 	g.tasks = append(g.tasks, t)
-	g.reading.Go(func() {
+	g.readers.Go(func() {
 		buffered := bufio.NewReader(reports)
 		for {
 			r := report{task: t, TaskReport: new(weirv1.TaskReport)}
@@ -194,21 +194,21 @@ func (g *gang) handleReport(r report) error {
 	outputs := r.GetOutputs().GetOutputs()
 	if address := outputs[outputAddress]; address != "" {
 		r.task.address = address
-		if g.listening++; g.listening == g.servers {
+		if g.numListening++; g.numListening == g.servers {
 			return g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: g.assignment()}})
 		}
 	}
 	if digest := outputs[outputDigest]; digest != "" {
-		g.digest, g.ended = digest, time.Now()
+		g.digest, g.endTime = digest, time.Now()
 		// An error means that a task has already exited.
 		_ = g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}})
 	}
-	if used := outputs[outputUsed]; used != "" {
-		nanoseconds, usedErr := strconv.ParseInt(used, 10, 64)
-		began, beganErr := strconv.ParseInt(outputs[outputBegan], 10, 64)
+	if cpuNanos := outputs[outputCPUTime]; cpuNanos != "" {
+		nanoseconds, cpuErr := strconv.ParseInt(cpuNanos, 10, 64)
+		start, startErr := strconv.ParseInt(outputs[outputStartTime], 10, 64)
 		memory, memoryErr := strconv.ParseInt(outputs[outputMemory], 10, 64)
-		r.task.done, r.task.used, r.task.began, r.task.memory = true, time.Duration(nanoseconds), time.Unix(0, began), memory
-		return errors.Join(usedErr, beganErr, memoryErr)
+		r.task.done, r.task.cpuTime, r.task.startTime, r.task.memory = true, time.Duration(nanoseconds), time.Unix(0, start), memory
+		return errors.Join(cpuErr, startErr, memoryErr)
 	}
 	return nil
 }

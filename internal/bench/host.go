@@ -80,15 +80,15 @@ func fieldOfStatus(process, field string) int64 {
 }
 
 // cpuTimeOf returns the CPU time of another process, or 0 if unavailable.
-func cpuTimeOf(pid int) (used time.Duration) {
+func cpuTimeOf(pid int) (total time.Duration) {
 	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid)) // the pattern is valid
 	for _, task := range tasks {
 		content, _ := os.ReadFile(task) // Linux only
 		first, _, _ := strings.Cut(string(content), " ")
 		nanoseconds, _ := strconv.ParseInt(first, 10, 64) // 0 if unavailable
-		used += time.Duration(nanoseconds)
+		total += time.Duration(nanoseconds)
 	}
-	return used
+	return total
 }
 
 func loadAverage() float64 {

@@ -20,8 +20,8 @@ func Kernel(ctx context.Context, o Options) ([]Row, error) {
 			return nil, err
 		}
 	}
-	for _, f := range vectorBenchmarks() {
-		if err := s.run(ctx, f); err != nil {
+	for _, b := range vectorBenchmarks() {
+		if err := s.run(ctx, b); err != nil {
 			return nil, err
 		}
 	}
@@ -44,14 +44,14 @@ func gemmBenchmark(m, n, k int) benchmark {
 	}
 	// The plain loop has the same rate on a few rows, and would take seconds on a large product.
 	rows := min(m, 16)
-	operations := func(rows int) float64 { return 2 * float64(rows) * float64(n) * float64(k) / 1e9 }
+	gigaflops := func(rows int) float64 { return 2 * float64(rows) * float64(n) * float64(k) / 1e9 }
 	return benchmark{
-		name: fmt.Sprintf("kernel/gemm/%dx%dx%d", m, n, k), unit: "GFLOP/s", clock: "processor", against: "a naive triple loop in Go",
-		value: rate(cpuTime, operations(m), noError(func() {
+		name: fmt.Sprintf("kernel/gemm/%dx%dx%d", m, n, k), unit: "GFLOP/s", clock: "processor", referenceName: "a naive triple loop in Go",
+		value: rate(cpuTime, gigaflops(m), noError(func() {
 			prepare()
 			kernel.Gemm(false, false, m, n, k, a, k, b, n, c, n)
 		})),
-		reference: rate(cpuTime, operations(rows), noError(func() { plainProduct(rows, n, k, a, b, c) })),
+		reference: rate(cpuTime, gigaflops(rows), noError(func() { plainProduct(rows, n, k, a, b, c) })),
 	}
 }
 
@@ -121,7 +121,7 @@ func vectorBenchmarks() []benchmark {
 	benchmarks := make([]benchmark, len(loops))
 	for i, loop := range loops {
 		benchmarks[i] = benchmark{
-			name: "kernel/" + loop.name, unit: "Gvalues/s", clock: "processor", against: "a plain Go loop",
+			name: "kernel/" + loop.name, unit: "Gvalues/s", clock: "processor", referenceName: "a plain Go loop",
 			value:     rate(cpuTime, vectorLength/1e9, noError(loop.fast)),
 			reference: rate(cpuTime, vectorLength/1e9, noError(loop.plain)),
 		}
@@ -131,12 +131,12 @@ func vectorBenchmarks() []benchmark {
 
 func plainAdam(w, m, v, g []float32, lr, epsilon float32) {
 	const beta1, beta2, step = 0.9, 0.999, 1000
-	correct1 := float32(1 / (1 - math.Pow(beta1, step)))
-	correct2 := float32(1 / (1 - math.Pow(beta2, step)))
+	biasCorrection1 := float32(1 / (1 - math.Pow(beta1, step)))
+	biasCorrection2 := float32(1 / (1 - math.Pow(beta2, step)))
 	for i := range w {
 		m[i] = beta1*m[i] + (1-beta1)*g[i]
 		v[i] = beta2*v[i] + (1-beta2)*g[i]*g[i]
-		w[i] -= lr * m[i] * correct1 / (float32(math.Sqrt(float64(v[i]*correct2))) + epsilon)
+		w[i] -= lr * m[i] * biasCorrection1 / (float32(math.Sqrt(float64(v[i]*biasCorrection2))) + epsilon)
 	}
 }
 

@@ -61,21 +61,21 @@ func TestManyRunsDoNotGrowCoordinatorState(t *testing.T) {
 	p.completeRuns(t, 100)
 	memory := coordinatorMemory(t, dev.Process.Pid)
 	p.completeRuns(t, manyRuns)
-	var took []float64
+	var durations []float64
 	for range 9 {
-		began := time.Now()
+		start := time.Now()
 		if found := p.count(t, "metrics.auc > 0.7"); found != manyRuns/10+10 {
 			t.Fatalf("%d runs match the filter, want %d", found, manyRuns/10+10)
 		}
-		took = append(took, milliseconds(time.Since(began)))
+		durations = append(durations, milliseconds(time.Since(start)))
 	}
-	busy := coordinatorMemory(t, dev.Process.Pid)
+	busyMemory := coordinatorMemory(t, dev.Process.Pid)
 	// The Go runtime returns freed memory to the OS only after some minutes.
-	grown := busy
+	finalMemory := busyMemory
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
-	for end := time.Now().Add(5 * time.Minute); grown > memory*5/4 && time.Now().Before(end); <-ticker.C {
-		grown = coordinatorMemory(t, dev.Process.Pid)
+	for end := time.Now().Add(5 * time.Minute); finalMemory > memory*5/4 && time.Now().Before(end); <-ticker.C {
+		finalMemory = coordinatorMemory(t, dev.Process.Pid)
 	}
 	snapshots, err := filepath.Glob(filepath.Join(cluster, "*", "snapshots", "*", "state.bin"))
 	if err != nil || len(snapshots) == 0 {
@@ -88,7 +88,7 @@ func TestManyRunsDoNotGrowCoordinatorState(t *testing.T) {
 		}
 	}
 	t.Logf("a filtered list takes %.0f ms; coordinators %d MiB immediately, %d MiB at rest, %d MiB after 100 runs; their largest snapshot %d kB",
-		median(took), busy>>20, grown>>20, memory>>20, largest>>10)
+		median(durations), busyMemory>>20, finalMemory>>20, memory>>20, largest>>10)
 	if largest > 16<<20 {
 		t.Errorf("snapshot has %d bytes, want at most 16 MiB: it grows with finished runs", largest)
 	}
@@ -97,8 +97,8 @@ func TestManyRunsDoNotGrowCoordinatorState(t *testing.T) {
 // completeRuns submits count runs and waits until all have succeeded.
 func (p *controlPlane) completeRuns(t *testing.T, count int) {
 	t.Helper()
-	before, began := p.count(t, "state = 'succeeded'"), time.Now()
-	narrow := spec(1, forQuick)
+	startCount, start := p.count(t, "state = 'succeeded'"), time.Now()
+	narrow := spec(1, quickNodeResources)
 	wide := strings.Replace(narrow, `"true"`, "wide", 1)
 	next := make(chan string)
 	go func() {
@@ -117,12 +117,12 @@ func (p *controlPlane) completeRuns(t *testing.T, count int) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	for ticker := time.NewTicker(time.Second); p.count(t, "state = 'succeeded'") < before+count; <-ticker.C {
-		if time.Since(began) > time.Hour {
-			t.Fatalf("%d of %d runs have ended within an hour", p.count(t, "state = 'succeeded'")-before, count)
+	for ticker := time.NewTicker(time.Second); p.count(t, "state = 'succeeded'") < startCount+count; <-ticker.C {
+		if time.Since(start) > time.Hour {
+			t.Fatalf("%d of %d runs have ended within an hour", p.count(t, "state = 'succeeded'")-startCount, count)
 		}
 	}
-	t.Logf("%d runs from the first submission to the last end: %.0f s", count, time.Since(began).Seconds())
+	t.Logf("%d runs from the first submission to the last end: %.0f s", count, time.Since(start).Seconds())
 }
 
 // count returns the number of runs that match a filter.

@@ -19,7 +19,7 @@ import (
 // and queue, without Raft or agents. If Options.Seconds is below 2, the cluster is scaled down proportionally.
 func Queue(ctx context.Context, o Options) ([]Row, error) {
 	s, scale := newSuite(o), min(o.Seconds/2, 1)
-	if !slices.ContainsFunc([]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}, s.selected) {
+	if !slices.ContainsFunc([]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}, s.isSelected) {
 		return nil, nil
 	}
 	c := newCrowdedCluster(max(int(10_000*scale), 100))
@@ -27,37 +27,37 @@ func Queue(ctx context.Context, o Options) ([]Row, error) {
 		return nil, err
 	}
 	const events = 300
-	var quick, full, newLeader, reading []float64
+	var quick, full, newLeader, readTimes []float64
 	for i := range events {
 		if err := c.replaceRun(ctx); err != nil {
 			return nil, err
 		}
-		took, err := c.round(schedule.Quick)
-		if quick = append(quick, took); err == nil && i%(events/repeats) == 0 {
-			took, err = c.round(schedule.Full)
-			full = append(full, took)
+		elapsed, err := c.round(schedule.Quick)
+		if quick = append(quick, elapsed); err == nil && i%(events/repeats) == 0 {
+			elapsed, err = c.round(schedule.Full)
+			full = append(full, elapsed)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
 	for range repeats {
-		began := cpuTime()
+		start := cpuTime()
 		c.Waiting(c.now)
 		c.SchedulableNodes()
-		reading = append(reading, 1000*(cpuTime()-began).Seconds())
+		readTimes = append(readTimes, 1000*(cpuTime()-start).Seconds())
 		c.feed, c.queue = new(state.Feed), schedule.New()
-		took, err := c.round(schedule.Full)
+		elapsed, err := c.round(schedule.Full)
 		if err != nil {
 			return nil, err
 		}
-		newLeader = append(newLeader, took)
+		newLeader = append(newLeader, elapsed)
 	}
 	slices.Sort(quick)
-	against := fmt.Sprintf("listing the %d queued gangs and %d nodes once", c.waiting, len(c.nodes))
+	referenceName := fmt.Sprintf("listing the %d queued gangs and %d nodes once", c.numQueued, len(c.nodes))
 	for i, values := range [][]float64{quick, {quick[len(quick)*99/100]}, full, newLeader} {
-		if name := [...]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}[i]; s.selected(name) {
-			s.add(benchmark{name: name, unit: "ms", clock: "processor", against: against}, values, reading)
+		if name := [...]string{"queue/event", "queue/event/p99", "queue/full", "queue/new-leader"}[i]; s.isSelected(name) {
+			s.add(benchmark{name: name, unit: "ms", clock: "processor", referenceName: referenceName}, values, readTimes)
 		}
 	}
 	return s.rows, nil
@@ -66,14 +66,14 @@ func Queue(ctx context.Context, o Options) ([]Row, error) {
 // crowdedCluster is a state machine and the leader's queue for an oversubscribed cluster.
 type crowdedCluster struct {
 	*state.Machine
-	random  *rand.Rand
-	now     time.Time
-	feed    *state.Feed
-	queue   *schedule.Queue
-	nodes   []schedule.Node
-	running []string // run ids
-	waiting int
-	runs    int
+	random    *rand.Rand
+	now       time.Time
+	feed      *state.Feed
+	queue     *schedule.Queue
+	nodes     []schedule.Node
+	running   []string // run ids
+	numQueued int
+	runs      int
 }
 
 const queueTeams, queueUsers = 20, 700
@@ -111,10 +111,10 @@ func (c *crowdedCluster) submit() error {
 	if r.IntN(50) == 0 {
 		gpus, processes = 8, 2<<r.IntN(6)
 	}
-	each := &weirv1.Resources{Gpus: gpus, CpuMillis: gpus * uint32(2+2*r.IntN(6)) * 1000, MemoryBytes: uint64(gpus) * uint64(16+16*r.IntN(5)) << 30}
+	perTask := &weirv1.Resources{Gpus: gpus, CpuMillis: gpus * uint32(2+2*r.IntN(6)) * 1000, MemoryBytes: uint64(gpus) * uint64(16+16*r.IntN(5)) << 30}
 	step := &weirv1.Step{
 		Name: "work", Operator: "command", Config: `{"command": ["true"]}`, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
-		Groups: []*weirv1.TaskGroup{{Role: weirv1.Role_ROLE_COMMAND, Count: processes, Resources: each}}, Preemptible: new(r.IntN(2) == 0),
+		Groups: []*weirv1.TaskGroup{{Role: weirv1.Role_ROLE_COMMAND, Count: processes, Resources: perTask}}, Preemptible: new(r.IntN(2) == 0),
 	}
 	if processes > 1 {
 		step.Gang = new(weirv1.CommandGang)
@@ -135,15 +135,15 @@ func (c *crowdedCluster) submit() error {
 }
 
 // fill submits runs until the nodes are full and the given number of gangs is queued.
-func (c *crowdedCluster) fill(ctx context.Context, waiting int) error {
-	for c.waiting < waiting && ctx.Err() == nil {
-		for range min(waiting-c.waiting+1, 4*len(c.nodes)) {
+func (c *crowdedCluster) fill(ctx context.Context, numQueued int) error {
+	for c.numQueued < numQueued && ctx.Err() == nil {
+		for range min(numQueued-c.numQueued+1, 4*len(c.nodes)) {
 			if err := c.submit(); err != nil {
 				return err
 			}
 		}
-		for before := -1; before != len(c.running); {
-			before = len(c.running)
+		for prevRunning := -1; prevRunning != len(c.running); {
+			prevRunning = len(c.running)
 			if _, err := c.round(schedule.Full); err != nil {
 				return err
 			}
@@ -169,16 +169,16 @@ func (c *crowdedCluster) replaceRun(ctx context.Context) error {
 
 // round runs one scheduling round, as the leader does after a change. It returns the CPU milliseconds spent reading the
 // state and running the pass.
-func (c *crowdedCluster) round(depth schedule.Depth) (took float64, err error) {
-	began := cpuTime()
+func (c *crowdedCluster) round(depth schedule.Depth) (elapsed float64, err error) {
+	start := cpuTime()
 	demand := c.feed.Read(c.Machine, c.now, func(string) bool { return true })
 	if demand.Apply(c.queue); demand.NewNodes {
 		c.queue.SetNodes(demand.Nodes)
 	}
 	plan := c.queue.Pass(c.now, depth)
-	took = 1000 * (cpuTime() - began).Seconds()
+	elapsed = 1000 * (cpuTime() - start).Seconds()
 	if !plan.Partial {
-		c.waiting = len(plan.Waiting)
+		c.numQueued = len(plan.Waiting)
 	}
 	for _, gang := range plan.Started {
 		id, _ := state.ParseTaskID(gang.Tasks[0].TaskID) // generated by the state machine
@@ -187,5 +187,5 @@ func (c *crowdedCluster) round(depth schedule.Depth) (took float64, err error) {
 	if err := c.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}}); err != nil {
 		return 0, err
 	}
-	return took, c.apply(state.Preemptions(plan))
+	return elapsed, c.apply(state.Preemptions(plan))
 }

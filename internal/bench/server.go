@@ -48,7 +48,7 @@ type server struct {
 	model      *model.Model
 	assignment *weirv1.Assignment
 	orders     chan *weirv1.TaskOrder
-	ended      chan error
+	done       chan error
 	parts      chan checkpoint.Part // checkpoint parts; nil if there is no store
 	committed  *weirv1.Checkpoint   // latest checkpoint
 }
@@ -91,7 +91,7 @@ func startServer(ctx context.Context, m medium, c serverConfig) (*server, error)
 	if err != nil {
 		return nil, err
 	}
-	s := &server{medium: m, orders: make(chan *weirv1.TaskOrder, 3), ended: make(chan error, 1)}
+	s := &server{medium: m, orders: make(chan *weirv1.TaskOrder, 3), done: make(chan error, 1)}
 	if c.store != nil {
 		s.parts = make(chan checkpoint.Part, partitions)
 	}
@@ -124,14 +124,14 @@ func startServer(ctx context.Context, m medium, c serverConfig) (*server, error)
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: &weirv1.TaskSpec{Config: string(encoded), Seed: 1}}}
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: s.assignment}}
 	go func() {
-		s.ended <- paramserver.Run(ctx, paramserver.Config{Listener: listener, TaskID: taskID, Store: c.store, Logger: slog.New(slog.DiscardHandler)}, s)
+		s.done <- paramserver.Run(ctx, paramserver.Config{Listener: listener, TaskID: taskID, Store: c.store, Logger: slog.New(slog.DiscardHandler)}, s)
 	}()
 	return s, nil
 }
 
 func (s *server) stop() error {
 	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stop{Stop: &weirv1.StopTask{}}}
-	return <-s.ended
+	return <-s.done
 }
 
 // trainer is a simulated worker that pushes the same gradient in every step.
@@ -197,9 +197,9 @@ func (t *trainer) useRows(lists, rows, dimension int) {
 func (t *trainer) step() error {
 	var next []paramserver.Rows
 	if lists := uint64(len(t.rows)); lists > 0 {
-		now, then := t.version%lists, (t.version+1)%lists
-		t.contributions[0].Tables = t.gradients[now : now+1]
-		next = t.rows[then : then+1]
+		current, following := t.version%lists, (t.version+1)%lists
+		t.contributions[0].Tables = t.gradients[current : current+1]
+		next = t.rows[following : following+1]
 	}
 	_, err := t.client.Step(t.version, t.contributions, t.freeze, t.parameters, next...)
 	if err != nil {

@@ -43,31 +43,31 @@ func Serving(ctx context.Context, o Options) (rows []Row, err error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	s := &serving{dir: dir}
+	s := &servingCluster{dir: dir}
 	defer func() { err = errors.Join(err, s.stop()) }()
 	if err := s.start(ctx, o); err != nil {
 		return nil, err
 	}
 	const hello = "net/http returning a response of the same size"
 	all := newSuite(o)
-	for _, f := range []benchmark{
-		{name: "serving/gateway/no-model", unit: "answers/s", against: hello, value: s.rate(s.gateway, "empty"), reference: s.rate(s.hello, "")},
-		{name: "serving/gateway/fashion", unit: "answers/s", against: hello, value: s.rate(s.gateway, "fashion"), reference: s.rate(s.hello, "")},
-		{name: "serving/process/fashion", unit: "answers/s", against: hello, value: s.rate(s.models, "fashion"), reference: s.rate(s.hello, "")},
-		{name: "serving/gateway/no-model/cost", unit: "µs", clock: "processor", against: hello, value: s.cost(s.gateway, "empty"), reference: s.cost(s.hello, "")},
-		{name: "serving/gateway/fashion/cost", unit: "µs", clock: "processor", against: hello, value: s.cost(s.gateway, "fashion"), reference: s.cost(s.hello, "")},
-		{name: "serving/gateway/p99-at-half-load", unit: "ms", against: hello + ", at the same rate", value: s.tailLatency(s.gateway, "empty"), reference: s.tailLatency(s.hello, "")},
+	for _, b := range []benchmark{
+		{name: "serving/gateway/no-model", unit: "answers/s", referenceName: hello, value: s.rate(s.gateway, "empty"), reference: s.rate(s.hello, "")},
+		{name: "serving/gateway/fashion", unit: "answers/s", referenceName: hello, value: s.rate(s.gateway, "fashion"), reference: s.rate(s.hello, "")},
+		{name: "serving/process/fashion", unit: "answers/s", referenceName: hello, value: s.rate(s.models, "fashion"), reference: s.rate(s.hello, "")},
+		{name: "serving/gateway/no-model/cost", unit: "µs", clock: "processor", referenceName: hello, value: s.cost(s.gateway, "empty"), reference: s.cost(s.hello, "")},
+		{name: "serving/gateway/fashion/cost", unit: "µs", clock: "processor", referenceName: hello, value: s.cost(s.gateway, "fashion"), reference: s.cost(s.hello, "")},
+		{name: "serving/gateway/p99-at-half-load", unit: "ms", referenceName: hello + ", at the same rate", value: s.tailLatency(s.gateway, "empty"), reference: s.tailLatency(s.hello, "")},
 	} {
-		f.clock = cmp.Or(f.clock, "wall")
-		if err := all.run(ctx, f); err != nil {
+		b.clock = cmp.Or(b.clock, "wall")
+		if err := all.run(ctx, b); err != nil {
 			return nil, err
 		}
 	}
 	return all.rows, nil
 }
 
-// serving holds the processes under test.
-type serving struct {
+// servingCluster holds the processes under test.
+type servingCluster struct {
 	dir                           string
 	hello, empty, models, gateway string // addresses
 	stops                         []func() error
@@ -75,7 +75,7 @@ type serving struct {
 	halfRate                      float64 // half of the gateway's measured requests per second
 }
 
-func (s *serving) start(ctx context.Context, o Options) error {
+func (s *servingCluster) start(ctx context.Context, o Options) error {
 	version, err := writeFashion(ctx, filepath.Join(s.dir, "store"))
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (s *serving) start(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	nothing := &weirv1.ServedVersion{Model: "empty", Version: 1, Digest: "0"}
+	emptyVersion := &weirv1.ServedVersion{Model: "empty", Version: 1, Digest: "0"}
 	content, err := proto.Marshal(&weirv1.Routes{
 		Index: 1,
 		Pools: []*weirv1.Pool{
@@ -96,7 +96,7 @@ func (s *serving) start(ctx context.Context, o Options) error {
 			{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "models/1", Address: s.models, Frames: true}}},
 		},
 		Routes: []*weirv1.Route{
-			{Name: "empty", Version: nothing, Pool: route.DedicatedPool("empty"), Replicas: 1}, {Name: "fashion", Version: version, Pool: route.Shared, Replicas: 1},
+			{Name: "empty", Version: emptyVersion, Pool: route.DedicatedPool("empty"), Replicas: 1}, {Name: "fashion", Version: version, Pool: route.Shared, Replicas: 1},
 		},
 	})
 	if err != nil {
@@ -110,7 +110,7 @@ func (s *serving) start(ctx context.Context, o Options) error {
 }
 
 // run starts one of servingProcesses and returns its address.
-func (s *serving) run(ctx context.Context, o Options, kind string) (address string, err error) {
+func (s *servingCluster) run(ctx context.Context, o Options, kind string) (address string, err error) {
 	command := o.Weir(ctx, "bench", "task", kind+"="+s.dir)
 	command.Stderr = os.Stderr
 	end, err := command.StdinPipe()
@@ -133,7 +133,7 @@ func (s *serving) run(ctx context.Context, o Options, kind string) (address stri
 	return strings.TrimSpace(address), nil
 }
 
-func (s *serving) stop() (err error) {
+func (s *servingCluster) stop() (err error) {
 	for _, stop := range slices.Backward(s.stops) {
 		err = errors.Join(err, stop())
 	}
@@ -227,15 +227,15 @@ func (c *loadClient) roundTrip() error {
 
 // generateLoad sends requests to address from all clients for the duration of budget. A positive interval paces the
 // requests of each client. It returns the latency of each request and the total elapsed time.
-func generateLoad(ctx context.Context, address, deployment string, budget, interval time.Duration) (times []time.Duration, took time.Duration, err error) {
+func generateLoad(ctx context.Context, address, deployment string, budget, interval time.Duration) (times []time.Duration, elapsed time.Duration, err error) {
 	request, err := predictRequest(deployment)
 	if err != nil {
 		return nil, 0, err
 	}
 	var mu sync.Mutex // guards times and err
 	var clients sync.WaitGroup
-	began := time.Now()
-	end := began.Add(budget)
+	start := time.Now()
+	end := start.Add(budget)
 	for i := range servingClients {
 		clients.Go(func() {
 			latencies, failure := func() (latencies []time.Duration, err error) {
@@ -245,7 +245,7 @@ func generateLoad(ctx context.Context, address, deployment string, budget, inter
 				}
 				defer conn.Close()
 				c := &loadClient{conn, bufio.NewReader(conn), request}
-				next := began.Add(interval * time.Duration(i) / servingClients)
+				next := start.Add(interval * time.Duration(i) / servingClients)
 				for len(latencies) == 0 || time.Now().Before(end) {
 					if interval > 0 {
 						time.Sleep(time.Until(next))
@@ -265,17 +265,17 @@ func generateLoad(ctx context.Context, address, deployment string, budget, inter
 		})
 	}
 	clients.Wait()
-	return times, time.Since(began), err
+	return times, time.Since(start), err
 }
 
 // rate measures responses per second.
-func (s *serving) rate(address, deployment string) func(context.Context, time.Duration) (float64, error) {
+func (s *servingCluster) rate(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		times, took, err := generateLoad(ctx, address, deployment, budget, 0)
+		times, elapsed, err := generateLoad(ctx, address, deployment, budget, 0)
 		if err != nil {
 			return 0, err
 		}
-		rate := float64(len(times)) / took.Seconds()
+		rate := float64(len(times)) / elapsed.Seconds()
 		if address == s.gateway && deployment == "empty" {
 			s.halfRate = rate / 2
 		}
@@ -285,27 +285,27 @@ func (s *serving) rate(address, deployment string) func(context.Context, time.Du
 
 // cost measures the combined CPU time of clients and servers per request, in microseconds. Other load on the machine
 // does not count.
-func (s *serving) cost(address, deployment string) func(context.Context, time.Duration) (float64, error) {
+func (s *servingCluster) cost(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
-		before := s.used()
+		startCPU := s.cpuTime()
 		times, _, err := generateLoad(ctx, address, deployment, budget, 0)
 		if err != nil {
 			return 0, err
 		}
-		return float64((s.used() - before).Microseconds()) / float64(len(times)), nil
+		return float64((s.cpuTime() - startCPU).Microseconds()) / float64(len(times)), nil
 	}
 }
 
-func (s *serving) used() time.Duration {
-	used := cpuTime()
+func (s *servingCluster) cpuTime() time.Duration {
+	total := cpuTime()
 	for _, pid := range s.pids {
-		used += cpuTimeOf(pid)
+		total += cpuTimeOf(pid)
 	}
-	return used
+	return total
 }
 
 // tailLatency measures the p99 latency in milliseconds at half of the gateway's maximum throughput.
-func (s *serving) tailLatency(address, deployment string) func(context.Context, time.Duration) (float64, error) {
+func (s *servingCluster) tailLatency(address, deployment string) func(context.Context, time.Duration) (float64, error) {
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		if s.halfRate == 0 {
 			if _, err := s.rate(s.gateway, "empty")(ctx, budget); err != nil {

@@ -68,14 +68,14 @@ var servingProcesses = map[string]func(ctx context.Context, listener net.Listene
 // constantHandler returns a fixed response without running a model.
 type constantHandler struct{ response []byte }
 
-func (n constantHandler) Answer(context.Context, *mux.Request) *mux.Answer {
-	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{ContentType: "application/octet-stream", JSONBytes: -1}, Body: n.response}
+func (h constantHandler) Answer(context.Context, *mux.Request) *mux.Answer {
+	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{ContentType: "application/octet-stream", JSONBytes: -1}, Body: h.response}
 }
 
 // staticSession is a task session without a coordinator. It supplies preset orders and discards reports.
 type staticSession struct{ orders chan *weirv1.TaskOrder }
 
-func (a staticSession) Orders() <-chan *weirv1.TaskOrder                { return a.orders }
+func (s staticSession) Orders() <-chan *weirv1.TaskOrder                { return s.orders }
 func (staticSession) Deliver(context.Context, *weirv1.TaskReport) error { return nil }
 
 // runServingProcess runs a child process of the Serving benchmark. It prints its address to out and serves until in is

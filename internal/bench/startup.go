@@ -55,9 +55,9 @@ steps:
 // running this binary and that command directly. Its duration is not bounded by Options.Seconds.
 func Startup(ctx context.Context, o Options) ([]Row, error) {
 	benchmarks := [3]benchmark{
-		{name: "startup/ready", against: "the run time of 'weir version'"},
-		{name: "startup/first-step", against: "the run time of 'weir version'"},
-		{name: "startup/command", against: "the same command without a cluster"},
+		{name: "startup/ready", referenceName: "the run time of 'weir version'"},
+		{name: "startup/first-step", referenceName: "the run time of 'weir version'"},
+		{name: "startup/command", referenceName: "the same command without a cluster"},
 	}
 	var values, references [3][]float64
 	clusters := startRepeats
@@ -65,21 +65,21 @@ func Startup(ctx context.Context, o Options) ([]Row, error) {
 		clusters = 1
 	}
 	for range clusters {
-		began := time.Now()
+		start := time.Now()
 		if err := o.Weir(ctx, "version").Run(); err != nil {
 			return nil, fmt.Errorf("weir version: %w", err)
 		}
-		version := milliseconds(time.Since(began))
+		version := milliseconds(time.Since(start))
 		references[0], references[1] = append(references[0], version), append(references[1], version)
 		if err := measureCluster(ctx, o, &values, &references[2]); err != nil {
 			return nil, err
 		}
 	}
 	s := newSuite(o)
-	for i, f := range benchmarks {
-		f.unit, f.clock = "ms", "wall"
-		if s.selected(f.name) {
-			s.add(f, values[i], references[i])
+	for i, b := range benchmarks {
+		b.unit, b.clock = "ms", "wall"
+		if s.isSelected(b.name) {
+			s.add(b, values[i], references[i])
 		}
 	}
 	return s.rows, nil
@@ -100,35 +100,35 @@ func measureCluster(ctx context.Context, o Options, values *[3][]float64, comman
 	contextPath := filepath.Join(dir, "context.json")
 	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "cluster"))
 	dev.Env = append(os.Environ(), "WEIR_CONTEXT="+contextPath)
-	began := time.Now()
+	start := time.Now()
 	stop, err := startCluster(dev)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	values[0] = append(values[0], milliseconds(time.Since(began)))
+	values[0] = append(values[0], milliseconds(time.Since(start)))
 
 	client, err := connect(contextPath)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	took, err := firstStep(ctx, client.Control(), filepath.Join(dir, "digits", "digits.csv.gz"))
+	elapsed, err := firstStep(ctx, client.Control(), filepath.Join(dir, "digits", "digits.csv.gz"))
 	if err != nil {
 		return err
 	}
-	values[1] = append(values[1], milliseconds(took))
+	values[1] = append(values[1], milliseconds(elapsed))
 	for range commandRepeats {
-		began := time.Now()
+		start := time.Now()
 		if err := exec.CommandContext(ctx, "true").Run(); err != nil {
 			return err
 		}
-		*commands = append(*commands, milliseconds(time.Since(began)))
-		took, err := runCommand(ctx, client.Control())
+		*commands = append(*commands, milliseconds(time.Since(start)))
+		elapsed, err := runCommand(ctx, client.Control())
 		if err != nil {
 			return err
 		}
-		values[2] = append(values[2], milliseconds(took))
+		values[2] = append(values[2], milliseconds(elapsed))
 	}
 	return nil
 }
@@ -168,15 +168,15 @@ type devContext struct {
 	Token     string   `json:"token"`
 }
 
-func readContext(path string) (h devContext, err error) {
+func readContext(path string) (c devContext, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return h, err
+		return c, err
 	}
-	if err := json.Unmarshal(content, &h); err != nil {
-		return h, fmt.Errorf("%s: %w", path, err)
+	if err := json.Unmarshal(content, &c); err != nil {
+		return c, fmt.Errorf("%s: %w", path, err)
 	}
-	return h, nil
+	return c, nil
 }
 
 func connect(contextPath string) (*control.Client, error) {
@@ -198,15 +198,15 @@ func firstStep(ctx context.Context, client weirv1.ControlClient, path string) (t
 	if err != nil {
 		return 0, err
 	}
-	began := time.Now()
+	start := time.Now()
 	_, err = submitAndWatch(ctx, client, &weirv1.SubmitRunRequest{
-		RequestId: fmt.Sprint("first-step-", began.UnixNano()), SpecName: "first-step.yaml", Spec: firstStepSpec,
+		RequestId: fmt.Sprint("first-step-", start.UnixNano()), SpecName: "first-step.yaml", Spec: firstStepSpec,
 		Inputs: map[string]string{"data": string(name)}, Fresh: true,
 		Files: []*weirv1.InputFile{{Path: path, Sha256: hex.EncodeToString(sum[:]), Bytes: uint64(len(content))}},
 	}, func(update *weirv1.WatchRunResponse) bool {
 		return len(update.GetProgress()) > 0 && update.GetProgress()[0].GetVersion() > 0
 	})
-	return time.Since(began), err
+	return time.Since(start), err
 }
 
 // runCommand runs a no-op command and returns the time from when its step was queued until it ended.

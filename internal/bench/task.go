@@ -28,10 +28,10 @@ const outputDigest = "digest"
 
 // Additional outputs that benchmark tasks deliver.
 const (
-	outputAddress = "address" // listening address of a server
-	outputBegan   = "began"   // when data loading finished, in Unix nanoseconds
-	outputUsed    = "used"    // CPU time from then until exit, in nanoseconds
-	outputMemory  = "memory"  // peak memory in bytes; 0 if unavailable
+	outputAddress   = "address" // listening address of a server
+	outputStartTime = "began"   // when data loading finished, in Unix nanoseconds
+	outputCPUTime   = "used"    // CPU time from then until exit, in nanoseconds
+	outputMemory    = "memory"  // peak memory in bytes; 0 if unavailable
 )
 
 // Task runs a child process of a training benchmark. The task id selects the role: a worker or ps of a gang, or
@@ -42,42 +42,42 @@ const (
 //
 // For a child process of Serving, the task id is a kind and a directory: "gateway=/tmp/x".
 func Task(ctx context.Context, taskID, storage string, in io.Reader, out io.Writer) error {
-	if kind, dir, of := strings.Cut(taskID, "="); of {
+	if kind, dir, ok := strings.Cut(taskID, "="); ok {
 		return runServingProcess(ctx, kind, dir, in, out)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := &pipe{out: out, orders: make(chan *weirv1.TaskOrder, 8)}
+	p := &pipeSession{out: out, orders: make(chan *weirv1.TaskOrder, 8)}
 	// The read cannot be interrupted, so this goroutine may live until the process exits, which is soon.
 	go func() { defer cancel(); p.read(ctx, in) }()
 
 	var meter meter
-	err := p.work(ctx, taskID, cmp.Or(storage, "mem://"), &meter)
-	meter.begin() // in case the task failed before training
-	return errors.Join(err, p.deliver(map[string]string{
-		outputBegan:  strconv.FormatInt(meter.began.UnixNano(), 10),
-		outputUsed:   strconv.FormatInt(int64(cpuTime()-meter.before), 10),
-		outputMemory: strconv.FormatInt(peakMemory(), 10),
+	err := p.runTask(ctx, taskID, cmp.Or(storage, "mem://"), &meter)
+	meter.start() // in case the task failed before training
+	return errors.Join(err, p.sendOutputs(map[string]string{
+		outputStartTime: strconv.FormatInt(meter.startTime.UnixNano(), 10),
+		outputCPUTime:   strconv.FormatInt(int64(cpuTime()-meter.startCPU), 10),
+		outputMemory:    strconv.FormatInt(peakMemory(), 10),
 	}))
 }
 
 // meter records when a task has loaded its data and starts training.
 type meter struct {
-	once   sync.Once
-	began  time.Time
-	before time.Duration // CPU time used until then
+	once      sync.Once
+	startTime time.Time
+	startCPU  time.Duration // CPU time used until then
 }
 
-func (m *meter) begin() { m.once.Do(func() { m.began, m.before = time.Now(), cpuTime() }) }
+func (m *meter) start() { m.once.Do(func() { m.startTime, m.startCPU = time.Now(), cpuTime() }) }
 
-// pipe is a task session with the parent process, over stdin and stdout.
-type pipe struct {
+// pipeSession is a task session with the parent process, over stdin and stdout.
+type pipeSession struct {
 	orders chan *weirv1.TaskOrder
 	mu     sync.Mutex // guards out
 	out    io.Writer
 }
 
-func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) error {
+func (p *pipeSession) runTask(ctx context.Context, taskID, storage string, meter *meter) error {
 	store, err := blob.Open(ctx, storage)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) e
 	switch role := roleOf(taskID); role {
 	case "worker":
 		dial := func(ctx context.Context, address string) (net.Conn, error) {
-			meter.begin() // A worker dials the servers after loading its data.
+			meter.start() // A worker dials the servers after loading its data.
 			return transport.Dial(ctx, address)
 		}
 		return worker.Run(ctx, worker.Config{TaskID: taskID, Store: store, Dial: dial, Logger: logger}, p)
@@ -96,8 +96,8 @@ func (p *pipe) work(ctx context.Context, taskID, storage string, meter *meter) e
 		if err != nil {
 			return err
 		}
-		meter.begin()
-		if err := p.deliver(map[string]string{outputAddress: listener.Addr().String()}); err != nil {
+		meter.start()
+		if err := p.sendOutputs(map[string]string{outputAddress: listener.Addr().String()}); err != nil {
 			return err
 		}
 		return paramserver.Run(ctx, paramserver.Config{Listener: listener, Store: store, TaskID: taskID, Logger: logger}, p)
@@ -116,7 +116,7 @@ func roleOf(taskID string) string {
 	return ""
 }
 
-func (p *pipe) trainSingle(ctx context.Context, meter *meter, logger *slog.Logger) error {
+func (p *pipeSession) trainSingle(ctx context.Context, meter *meter, logger *slog.Logger) error {
 	var spec *weirv1.TaskSpec
 	select {
 	case order := <-p.orders:
@@ -128,16 +128,16 @@ func (p *pipe) trainSingle(ctx context.Context, meter *meter, logger *slog.Logge
 	if err != nil {
 		return err
 	}
-	meter.begin()
+	meter.start()
 	digest, err := single.Train(ctx)
 	if err != nil {
 		return err
 	}
-	return p.deliver(map[string]string{outputDigest: strconv.Quote(digest)})
+	return p.sendOutputs(map[string]string{outputDigest: strconv.Quote(digest)})
 }
 
 // read forwards orders from in until it is closed or ctx is canceled.
-func (p *pipe) read(ctx context.Context, in io.Reader) {
+func (p *pipeSession) read(ctx context.Context, in io.Reader) {
 	buffered := bufio.NewReader(in)
 	for {
 		order := new(weirv1.TaskOrder)
@@ -153,19 +153,19 @@ func (p *pipe) read(ctx context.Context, in io.Reader) {
 }
 
 // Orders returns the orders from the parent process.
-func (p *pipe) Orders() <-chan *weirv1.TaskOrder { return p.orders }
+func (p *pipeSession) Orders() <-chan *weirv1.TaskOrder { return p.orders }
 
 // Tell discards progress reports.
-func (p *pipe) Tell(*weirv1.TaskReport) {}
+func (p *pipeSession) Tell(*weirv1.TaskReport) {}
 
 // Deliver writes a report.
-func (p *pipe) Deliver(_ context.Context, report *weirv1.TaskReport) error {
+func (p *pipeSession) Deliver(_ context.Context, report *weirv1.TaskReport) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, err := protodelim.MarshalTo(p.out, report)
 	return err
 }
 
-func (p *pipe) deliver(outputs map[string]string) error {
+func (p *pipeSession) sendOutputs(outputs map[string]string) error {
 	return p.Deliver(context.Background(), &weirv1.TaskReport{Report: &weirv1.TaskReport_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: outputs}}})
 }

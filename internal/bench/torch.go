@@ -40,7 +40,7 @@ func Torch(ctx context.Context, o Options) ([]Row, error) {
 		return nil, err
 	}
 	for _, batch := range []int{128, 32} {
-		if !t.selected(fmt.Sprintf("torch/2x%d", batch)) {
+		if !t.isSelected(fmt.Sprintf("torch/2x%d", batch)) {
 			continue
 		}
 		if err := t.measure(ctx, batch); err != nil {
@@ -53,26 +53,26 @@ func Torch(ctx context.Context, o Options) ([]Row, error) {
 // measure alternates between Weir and both references. It uses few repetitions, because each one has to import PyTorch.
 func (t *torchBench) measure(ctx context.Context, batch int) error {
 	budget := time.Duration(t.options.Seconds * float64(time.Second) / trainRepeats)
-	references := []struct{ kind, words string }{
+	references := []struct{ kind, description string }{
 		{"alone", "two independent PyTorch processes"}, {"ddp", "PyTorch's DistributedDataParallel with gloo, two processes"},
 	}
 	var speeds []float64
-	others := make([][]float64, len(references))
+	referenceSpeeds := make([][]float64, len(references))
 	for range trainRepeats {
-		speed, err := t.weir(ctx, batch, budget)
+		speed, err := t.weirThroughput(ctx, batch, budget)
 		if err != nil {
 			return err
 		}
 		speeds = append(speeds, speed)
 		for i, r := range references {
-			if speed, err = t.torch(ctx, r.kind, batch, budget); err != nil {
+			if speed, err = t.torchThroughput(ctx, r.kind, batch, budget); err != nil {
 				return err
 			}
-			others[i] = append(others[i], speed)
+			referenceSpeeds[i] = append(referenceSpeeds[i], speed)
 		}
 	}
 	for i, r := range references {
-		t.add(benchmark{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", against: r.words, clock: "wall"}, speeds, others[i])
+		t.add(benchmark{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", referenceName: r.description, clock: "wall"}, speeds, referenceSpeeds[i])
 	}
 	return nil
 }
@@ -110,20 +110,20 @@ func (t *torchBench) prepare(ctx context.Context, records int) error {
 	return err
 }
 
-// weir returns a gang's throughput in images per second. Startup and shutdown take as long as thousands of steps, so it
-// subtracts the time of a short job from that of a long one.
-func (t *torchBench) weir(ctx context.Context, batch int, budget time.Duration) (float64, error) {
-	const short, guess = 5, 30_000 // epochs; estimated images per second
+// weirThroughput returns a gang's throughput in images per second. Startup and shutdown take as long as thousands of
+// steps, so it subtracts the time of a short job from that of a long one.
+func (t *torchBench) weirThroughput(ctx context.Context, batch int, budget time.Duration) (float64, error) {
+	const shortEpochs, estimatedRate = 5, 30_000 // epochs; estimated images per second
 	config := t.config
-	config.Batch, config.Epochs = batch, short
-	begins, err := t.train(ctx, config)
+	config.Batch, config.Epochs = batch, shortEpochs
+	shortRun, err := t.train(ctx, config)
 	if err != nil {
 		return 0, err
 	}
-	more := int(guess*budget.Seconds())/config.Data.Records + 1
-	config.Epochs += more
-	took, err := t.train(ctx, config)
-	return float64(config.Data.Records*more) / max(took-begins, time.Microsecond).Seconds(), err
+	extraEpochs := int(estimatedRate*budget.Seconds())/config.Data.Records + 1
+	config.Epochs += extraEpochs
+	elapsed, err := t.train(ctx, config)
+	return float64(config.Data.Records*extraEpochs) / max(elapsed-shortRun, time.Microsecond).Seconds(), err
 }
 
 // train runs a training job on a gang and returns its duration.
@@ -133,7 +133,7 @@ func (t *torchBench) train(ctx context.Context, config workflow.TrainConfig) (ti
 		return 0, err
 	}
 	g := gang{
-		weir: func(ctx context.Context, arguments ...string) *exec.Cmd {
+		command: func(ctx context.Context, arguments ...string) *exec.Cmd {
 			command := t.options.Weir(ctx, arguments...)
 			command.Env = append(os.Environ(), "WEIR_STORAGE="+t.store())
 			return command
@@ -144,17 +144,17 @@ func (t *torchBench) train(ctx context.Context, config workflow.TrainConfig) (ti
 		},
 	}
 	result, err := g.run(ctx)
-	return result.took, err
+	return result.elapsed, err
 }
 
-// torch returns the throughput of plain PyTorch in images per second.
-func (t *torchBench) torch(ctx context.Context, kind string, batch int, budget time.Duration) (float64, error) {
+// torchThroughput returns the throughput of plain PyTorch in images per second.
+func (t *torchBench) torchThroughput(ctx context.Context, kind string, batch int, budget time.Duration) (float64, error) {
 	command := exec.CommandContext(ctx, plugin.Interpreter(),
 		filepath.Join(t.dir, "code", "own.py"), kind, strconv.Itoa(batch), fmt.Sprint(budget.Seconds()))
 	command.Stderr = os.Stderr
-	printed, err := command.Output()
+	output, err := command.Output()
 	if err != nil {
 		return 0, fmt.Errorf("plain PyTorch: %w", err)
 	}
-	return strconv.ParseFloat(strings.TrimSpace(string(printed)), 64)
+	return strconv.ParseFloat(strings.TrimSpace(string(output)), 64)
 }

@@ -65,10 +65,10 @@ func Train(ctx context.Context, o Options, workloads ...Workload) ([]Row, error)
 func (s *suite) train(ctx context.Context, w Workload) error {
 	cost := benchmark{
 		name: "train/" + w.Name + "/price", unit: "µs/record", clock: "processor",
-		against: "one process training the same model in memory (same digest)",
+		referenceName: "one process training the same model in memory (same digest)",
 	}
-	speed := benchmark{name: "train/" + w.Name + "/speed", unit: "krecords/s", clock: "wall", against: cost.against}
-	if w.large || !s.selected(cost.name) && !s.selected(speed.name) {
+	speed := benchmark{name: "train/" + w.Name + "/speed", unit: "krecords/s", clock: "wall", referenceName: cost.referenceName}
+	if w.large || !s.isSelected(cost.name) && !s.isSelected(speed.name) {
 		return nil
 	}
 	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
@@ -85,17 +85,17 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 				return err
 			}
 			digests[i] = result.digest
-			costs[i] = append(costs[i], float64(result.used.Microseconds())/records)
-			speeds[i] = append(speeds[i], records/1e3/result.took.Seconds())
+			costs[i] = append(costs[i], float64(result.cpuTime.Microseconds())/records)
+			speeds[i] = append(speeds[i], records/1e3/result.elapsed.Seconds())
 		}
 		if digests[0] != digests[1] {
 			return fmt.Errorf("determinism violated: the model digest is %s with distributed training, but %s in a single process", digests[0], digests[1])
 		}
 	}
-	if s.selected(cost.name) {
+	if s.isSelected(cost.name) {
 		s.add(cost, costs[0], costs[1])
 	}
-	if s.selected(speed.name) {
+	if s.isSelected(speed.name) {
 		s.add(speed, speeds[0], speeds[1])
 	}
 	return nil
@@ -104,8 +104,8 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 // trainReplicated adds a row for the cost of replication: records per second with two copies of each partition and with
 // one.
 func (s *suite) trainReplicated(ctx context.Context, w Workload) error {
-	f := benchmark{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", against: "the same gang with one copy of each partition instead of two"}
-	if w.large || w.Config.Servers < 2 || !s.selected(f.name) {
+	b := benchmark{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", referenceName: "the same gang with one copy of each partition instead of two"}
+	if w.large || w.Config.Servers < 2 || !s.isSelected(b.name) {
 		return nil
 	}
 	w.Config.Mode, w.Config.CheckpointEvery = workflow.ModeSync, math.MaxInt32
@@ -122,13 +122,13 @@ func (s *suite) trainReplicated(ctx context.Context, w Workload) error {
 				return err
 			}
 			digests[i] = result.digest
-			speeds[i] = append(speeds[i], float64(w.Config.Data.Records*w.Config.Epochs)/1e3/result.took.Seconds())
+			speeds[i] = append(speeds[i], float64(w.Config.Data.Records*w.Config.Epochs)/1e3/result.elapsed.Seconds())
 		}
 		if digests[0] != digests[1] {
 			return fmt.Errorf("determinism violated: the model digest is %s with two copies of each partition, but %s with one copy", digests[0], digests[1])
 		}
 	}
-	s.add(f, speeds[0], speeds[1])
+	s.add(b, speeds[0], speeds[1])
 	return nil
 }
 
@@ -140,7 +140,7 @@ func (s *suite) chooseEpochs(ctx context.Context, w *Workload) error {
 		return err
 	}
 	budget := s.options.Seconds / (2 * trainRepeats)
-	w.Config.Epochs = int(max(1, math.Ceil(budget/max(result.took, time.Microsecond).Seconds())))
+	w.Config.Epochs = int(max(1, math.Ceil(budget/max(result.elapsed, time.Microsecond).Seconds())))
 	return nil
 }
 
@@ -150,7 +150,7 @@ func (s *suite) trainOnce(ctx context.Context, w Workload, servers int) (outcome
 		return outcome{}, err
 	}
 	g := gang{
-		weir: s.options.Weir, workers: w.Config.Workers, servers: servers, replicas: w.Config.Replicas,
+		command: s.options.Weir, workers: w.Config.Workers, servers: servers, replicas: w.Config.Replicas,
 		shards: max(w.Config.ModelParallel.Shards, 1), partitions: w.Config.Partitions, copies: w.copies,
 		spec: &weirv1.TaskSpec{Operator: "train", Config: string(config), Seed: w.Seed, Numerics: kernel.Numerics},
 	}
@@ -175,7 +175,7 @@ func syntheticWorkloads(ctx context.Context, dir string, o Options) ([]Workload,
 	if err != nil {
 		return nil, err
 	}
-	few, err := describeImages(ctx, imagesPath, 0.1) // a large network needs only a few steps
+	smallImageSet, err := describeImages(ctx, imagesPath, 0.1) // a large network needs only a few steps
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +191,7 @@ func syntheticWorkloads(ctx context.Context, dir string, o Options) ([]Workload,
 	wide := network
 	wide.Replicas = 8
 	large := network
-	large.Data = few
+	large.Data = smallImageSet
 	return append([]Workload{
 		{Name: "logistic/2x4096", Config: logistic},
 		{Name: "factors/2x1024", Config: factors},
@@ -200,10 +200,10 @@ func syntheticWorkloads(ctx context.Context, dir string, o Options) ([]Workload,
 	}, modelParallelWorkloads(large)...), nil
 }
 
-// describeImages returns a dataset of the first records of a file; share is the fraction to include.
-func describeImages(ctx context.Context, path string, share float64) (dataloader.Dataset, error) {
+// describeImages returns a dataset of the first records of a file; fraction is the part to include.
+func describeImages(ctx context.Context, path string, fraction float64) (dataloader.Dataset, error) {
 	data, _, err := dataloader.Describe(ctx, worker.OpenFile, dataloader.Description{
-		Files: []dataloader.File{{Path: path}}, Label: "label", Holdout: 1 - share, HoldOut: "last",
+		Files: []dataloader.File{{Path: path}}, Label: "label", Holdout: 1 - fraction, HoldOut: "last",
 	})
 	return data, err
 }
@@ -240,37 +240,37 @@ func writeImages(path string, records int) (err error) {
 func (s *suite) trainModelParallel(ctx context.Context, w Workload) error {
 	memory := benchmark{
 		name: "train/" + w.Name + "/memory", unit: "MiB", clock: "wall",
-		against: "the largest worker of the same job without model parallelism (same digest)",
+		referenceName: "the largest worker of the same job without model parallelism (same digest)",
 	}
 	cost := benchmark{
 		name: "train/" + w.Name + "/division", unit: "µs/record", clock: "processor",
-		against: "all processes of the same job without model parallelism (same digest)",
+		referenceName: "all processes of the same job without model parallelism (same digest)",
 	}
-	if !w.Config.ModelParallel.Active() || !s.selected(memory.name) && !s.selected(cost.name) {
+	if !w.Config.ModelParallel.Active() || !s.isSelected(memory.name) && !s.isSelected(cost.name) {
 		return nil
 	}
 	w.Config.Epochs, w.Config.CheckpointEvery = 1, math.MaxInt32
-	whole := w
-	whole.Config.ModelParallel = model.Parallel{}
-	whole.Config.Workers = min(w.Config.Workers, w.Config.Replicas)
+	unsharded := w
+	unsharded.Config.ModelParallel = model.Parallel{}
+	unsharded.Config.Workers = min(w.Config.Workers, w.Config.Replicas)
 	var sizes, costs [2][]float64
 	var digests [2]string
-	for i, w := range []Workload{w, whole} {
+	for i, w := range []Workload{w, unsharded} {
 		result, err := s.trainOnce(ctx, w, w.Config.Servers)
 		if err != nil {
 			return err
 		}
 		digests[i] = result.digest
 		sizes[i] = append(sizes[i], float64(result.memory)/(1<<20))
-		costs[i] = append(costs[i], float64(result.used.Microseconds())/float64(w.Config.Data.Records))
+		costs[i] = append(costs[i], float64(result.cpuTime.Microseconds())/float64(w.Config.Data.Records))
 	}
 	if digests[0] != digests[1] {
 		return fmt.Errorf("determinism violated: the model digest is %s with model parallelism, but %s without it", digests[0], digests[1])
 	}
-	if s.selected(memory.name) && sizes[0][0] > 0 { // Not every OS reports it.
+	if s.isSelected(memory.name) && sizes[0][0] > 0 { // Not every OS reports it.
 		s.add(memory, sizes[0], sizes[1])
 	}
-	if s.selected(cost.name) {
+	if s.isSelected(cost.name) {
 		s.add(cost, costs[0], costs[1])
 	}
 	return nil

@@ -20,7 +20,7 @@ func FromWorkflow(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 	var workloads []Workload
 	for {
 		workflow.Proceed(run, time.Now())
-		step := queued(run)
+		step := queuedStep(run)
 		if step == nil {
 			break
 		}
@@ -46,7 +46,7 @@ func FromWorkflow(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 	return workloads, nil
 }
 
-func queued(run *weirv1.Run) *weirv1.Step {
+func queuedStep(run *weirv1.Run) *weirv1.Step {
 	for _, step := range run.GetSteps() {
 		if step.GetState() == weirv1.StepState_STEP_STATE_QUEUED {
 			return step

@@ -146,9 +146,9 @@ func Check(ctx context.Context, store Store) error {
 // DirectoryURL returns the URL of the store in a directory, given as an absolute path. A path that needs no escaping
 // keeps its spelling, spaces included, because agents derive the name of their serving directory from the URL.
 func DirectoryURL(path string) string {
-	plain := "file://" + path
-	if parsed, ok := DirectoryOf(plain); ok && parsed == path {
-		return plain
+	unescaped := "file://" + path
+	if parsed, ok := DirectoryOf(unescaped); ok && parsed == path {
+		return unescaped
 	}
 	return (&url.URL{Scheme: "file", Path: path}).String()
 }

@@ -148,12 +148,12 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		return nil, err
 	}
 	// All matches are below the last complete directory of the prefix.
-	top := "."
+	root := "."
 	if end := strings.LastIndexByte(prefix, '/'); end > 0 {
-		top = prefix[:end]
+		root = prefix[:end]
 	}
 	var objects []Object
-	err := fs.WalkDir(d.root.FS(), top, func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(d.root.FS(), root, func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil // missing, or deleted during the walk
@@ -162,7 +162,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case entry.IsDir():
-			if name == tempDir || name != top && !strings.HasPrefix(name+"/", prefix) {
+			if name == tempDir || name != root && !strings.HasPrefix(name+"/", prefix) {
 				return fs.SkipDir
 			}
 			return nil

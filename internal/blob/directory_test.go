@@ -37,8 +37,8 @@ func TestDeleteRemovesEmptyDirectories(t *testing.T) {
 		})
 	}
 	writers.Wait()
-	if left, err := filepath.Glob(filepath.Join(dir, "[a-z]*")); err != nil || len(left) > 0 {
-		t.Errorf("leftover directories: %v, %v", left, err)
+	if remaining, err := filepath.Glob(filepath.Join(dir, "[a-z]*")); err != nil || len(remaining) > 0 {
+		t.Errorf("leftover directories: %v, %v", remaining, err)
 	}
 	if _, err := os.Stat(dir); err != nil {
 		t.Errorf("stat the root directory: %v", err)

@@ -6,12 +6,12 @@ import "context"
 type CPULimiter chan struct{}
 
 // Acquire waits for a free slot and returns the function that releases it. A nil CPULimiter imposes no limit.
-func (t CPULimiter) Acquire() (release func()) {
-	if t == nil {
+func (l CPULimiter) Acquire() (release func()) {
+	if l == nil {
 		return func() {}
 	}
-	t <- struct{}{}
-	return func() { <-t }
+	l <- struct{}{}
+	return func() { <-l }
 }
 
 type limiterKey struct{}

@@ -14,37 +14,37 @@ type prefixStore struct {
 	prefix string
 }
 
-func (b prefixStore) Put(ctx context.Context, key string, content []byte) error {
-	return b.store.Put(ctx, b.prefix+key, content)
+func (s prefixStore) Put(ctx context.Context, key string, content []byte) error {
+	return s.store.Put(ctx, s.prefix+key, content)
 }
 
-func (b prefixStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
-	return b.store.PutUnsynced(ctx, b.prefix+key, content)
+func (s prefixStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	return s.store.PutUnsynced(ctx, s.prefix+key, content)
 }
 
-func (b prefixStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
-	return b.store.Create(ctx, b.prefix+key, content)
+func (s prefixStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	return s.store.Create(ctx, s.prefix+key, content)
 }
 
-func (b prefixStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	return b.store.Get(ctx, b.prefix+key, limit)
+func (s prefixStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	return s.store.Get(ctx, s.prefix+key, limit)
 }
 
-func (b prefixStore) List(ctx context.Context, prefix string) ([]Object, error) {
-	objects, err := b.store.List(ctx, b.prefix+prefix)
+func (s prefixStore) List(ctx context.Context, prefix string) ([]Object, error) {
+	objects, err := s.store.List(ctx, s.prefix+prefix)
 	for i := range objects {
-		objects[i].Key = strings.TrimPrefix(objects[i].Key, b.prefix)
+		objects[i].Key = strings.TrimPrefix(objects[i].Key, s.prefix)
 	}
 	return objects, err
 }
 
-func (b prefixStore) Touch(ctx context.Context, key string) (bool, error) {
-	return b.store.Touch(ctx, b.prefix+key)
+func (s prefixStore) Touch(ctx context.Context, key string) (bool, error) {
+	return s.store.Touch(ctx, s.prefix+key)
 }
 
-func (b prefixStore) Delete(ctx context.Context, key string) error {
-	return b.store.Delete(ctx, b.prefix+key)
+func (s prefixStore) Delete(ctx context.Context, key string) error {
+	return s.store.Delete(ctx, s.prefix+key)
 }
 
 // Close does nothing, because the view does not own the underlying store.
-func (b prefixStore) Close() error { return nil }
+func (s prefixStore) Close() error { return nil }

@@ -52,9 +52,9 @@ func (w *Watched) Walk(ctx context.Context, prefix string, visit func(Object) er
 	return Walk(ctx, w.Store, prefix, visit)
 }
 
-func (b prefixStore) Walk(ctx context.Context, prefix string, visit func(Object) error) error {
-	return Walk(ctx, b.store, b.prefix+prefix, func(o Object) error {
-		o.Key = strings.TrimPrefix(o.Key, b.prefix)
+func (s prefixStore) Walk(ctx context.Context, prefix string, visit func(Object) error) error {
+	return Walk(ctx, s.store, s.prefix+prefix, func(o Object) error {
+		o.Key = strings.TrimPrefix(o.Key, s.prefix)
 		return visit(o)
 	})
 }
@@ -69,11 +69,11 @@ func (d *directory) Walk(ctx context.Context, prefix string, visit func(Object) 
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	top := "."
+	root := "."
 	if end := strings.LastIndexByte(prefix, '/'); end > 0 {
-		top = prefix[:end]
+		root = prefix[:end]
 	}
-	return d.walk(ctx, top, prefix, visit)
+	return d.walk(ctx, root, prefix, visit)
 }
 
 // walk visits a directory in file system order, because sorting would need all of its entries in memory.

@@ -95,12 +95,12 @@ func HostToward(coordinators []string) (string, error) {
 // renews it after pki.RenewAfter.
 func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func() *tls.Certificate {
 	var mu sync.Mutex // guards issued and cert
-	var issued time.Time
+	var issuedAt time.Time
 	var cert *tls.Certificate
 	return func() *tls.Certificate {
 		mu.Lock()
 		defer mu.Unlock()
-		if now := time.Now(); cert == nil || now.Sub(issued) > pki.RenewAfter {
+		if now := time.Now(); cert == nil || now.Sub(issuedAt) > pki.RenewAfter {
 			authority, err := pki.NewAuthority(secret)
 			if err == nil {
 				cert, err = authority.IssueWithKey(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
@@ -108,7 +108,7 @@ func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func(
 			if err != nil {
 				logger.Error("cannot issue the node's certificate", "error", err)
 			}
-			issued = now
+			issuedAt = now
 		}
 		return cert
 	}

@@ -281,8 +281,8 @@ func HasRaftLog(dir string) bool { return FileExists(filepath.Join(dir, "log.db"
 // CheckStorageURL rejects a storage URL with '#', which cuts off the rest of the path. Existing clusters have their data
 // at the shortened path, so they only log the error.
 func CheckStorageURL(url string) error {
-	if kept, _, cut := strings.Cut(url, "#"); cut {
-		return exitcode.Usagef("--storage %s: '#' starts a URL fragment, so the URL would be truncated to %s; escape '#' as %%23", url, kept)
+	if base, _, hasFragment := strings.Cut(url, "#"); hasFragment {
+		return exitcode.Usagef("--storage %s: '#' starts a URL fragment, so the URL would be truncated to %s; escape '#' as %%23", url, base)
 	}
 	return nil
 }

@@ -26,13 +26,13 @@ func TestInstructionsAreWrittenOnce(t *testing.T) {
 	if !needsInstructions || secret == "" {
 		t.Fatalf("got secret %q, needsInstructions %v; want a secret and true", secret, needsInstructions)
 	}
-	if again, same := configure(); !again || same != secret {
+	if needsInstructions, token := configure(); !needsInstructions || token != secret {
 		t.Error("a restart before the instructions were written lost them or changed the secret")
 	}
 	if err := markInstructionsWritten(filepath.Join(dir, "log")); err != nil {
 		t.Fatal(err)
 	}
-	if again, same := configure(); again || same != secret {
+	if needsInstructions, token := configure(); needsInstructions || token != secret {
 		t.Error("a restart after the instructions were written repeats them or changed the secret")
 	}
 }
@@ -40,6 +40,7 @@ func TestInstructionsAreWrittenOnce(t *testing.T) {
 func TestProfileOfACoordinatorCanChange(t *testing.T) {
 	t.Setenv("WEIR_TOKEN", "")
 	dir := t.TempDir()
+	// "lam" is a mistyped profile, which the next start corrects.
 	for _, c := range []struct{ flag, want string }{{"", "local"}, {"lam", "lam"}, {"lan", "lan"}, {"", "lan"}} {
 		cfg := coordinator.Config{Directory: dir, Storage: "file://" + dir, Profile: c.flag}
 		if _, err := (Coordinator{Host: "127.0.0.1", Port: 7070}).Configure(t.Context(), &cfg); err != nil || cfg.Profile != c.want {
@@ -58,16 +59,17 @@ func TestDefaultStorageIsInTheClusterDirectory(t *testing.T) {
 	}
 }
 
+// A store is misplaced if it was created through a URL in which the directory's special characters were not escaped.
 func TestMisplacedStoreStaysInUse(t *testing.T) {
 	for name, misplaced := range map[string]string{"job#1/dev": "job", "a%20b": "a b/storage"} {
 		root := t.TempDir()
 		directory, misplaced := filepath.Join(root, name), filepath.Join(root, misplaced)
 		intended := filepath.Join(directory, "storage")
-		expect := func(when, want string) {
+		expect := func(stage, want string) {
 			t.Helper()
 			url, warning := DefaultStorage(directory, directory)
 			if got, _ := blob.DirectoryOf(url); got != want || strings.Contains(warning, misplaced) != (want == misplaced) {
-				t.Errorf("%s, %s: got %s with warning %q, want %s", name, when, got, warning, want)
+				t.Errorf("%s, %s: got %s with warning %q, want %s", name, stage, got, warning, want)
 			}
 		}
 		if err := CheckStorage(t.Context(), "file://"+intended); err != nil { // as earlier releases did

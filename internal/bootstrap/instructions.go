@@ -68,9 +68,9 @@ func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg c
 	}
 	text := "The cluster was restored. Users and nodes keep their access.\n"
 	if !record.Restored || record.NewSecret {
-		opening, note := "A new cluster has been created.\n", "created with the cluster"
+		intro, note := "A new cluster has been created.\n", "created with the cluster"
 		if record.Restored {
-			opening = "The cluster was restored without its secret, so a new secret was generated. Users need new tokens, and nodes must join again.\n"
+			intro = "The cluster was restored without its secret, so a new secret was generated. Users need new tokens, and nodes must join again.\n"
 			note = "created after a restore without the cluster secret"
 		}
 		admin, err := client.CreateToken(ctx, &weirv1.CreateTokenRequest{
@@ -90,7 +90,7 @@ Log in from any machine:
 
 Add nodes by running this on each machine (valid for one day):
   %s
-`, opening, secret, admin.GetToken(), cfg.Peers[0].Address, JoinCommand(state.RoleNode, nodes))
+`, intro, secret, admin.GetToken(), cfg.Peers[0].Address, JoinCommand(state.RoleNode, nodes))
 	}
 	var coordinators []string
 	for range 2 {

@@ -107,15 +107,15 @@ type Config struct {
 type Client struct {
 	cfg Config
 
-	mu          sync.Mutex                  // guards the fields below
-	conns       map[string]*grpc.ClientConn // by address; opened lazily
-	leader      string                      // the address to try first
-	foundLeader bool                        // whether a leader has ever responded
-	known       []string                    // all coordinator addresses, advertised ones first
-	advertised  []string                    // the addresses that the leader advertised
-	suspects    map[string]time.Duration    // by address; see suspectTimeout
-	storeMark   string                      // the last value of StoreMarkKey
-	search      search
+	mu           sync.Mutex                  // guards the fields below
+	conns        map[string]*grpc.ClientConn // by address; opened lazily
+	leader       string                      // the address to try first
+	foundLeader  bool                        // whether a leader has ever responded
+	known        []string                    // all coordinator addresses, advertised ones first
+	advertised   []string                    // the addresses that the leader advertised
+	suspects     map[string]time.Duration    // by address; see suspectTimeout
+	storeMark    string                      // the last value of StoreMarkKey
+	leaderSearch leaderSearch
 	// untrusted holds the addresses whose server is not a coordinator of this cluster.
 	untrusted map[string]bool
 	closed    bool
@@ -292,7 +292,7 @@ func (c callCredentials) GetRequestMetadata(ctx context.Context, _ ...string) (m
 	if c.user != "" {
 		header[UserKey] = c.user
 	}
-	if team, named := ctx.Value(teamKey{}).(string); named {
+	if team, ok := ctx.Value(teamKey{}).(string); ok {
 		header[TeamKey] = team
 	}
 	if ctx.Value(fullValuesKey{}) == nil {

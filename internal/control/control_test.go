@@ -42,7 +42,7 @@ type cluster struct {
 	pings    uint64 // number of sequential pings that the leader sends to each task
 }
 
-func (c *cluster) lead(address string, silent bool) {
+func (c *cluster) setLeader(address string, silent bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leader, c.dropAcks = address, silent
@@ -108,8 +108,8 @@ func (p *peer) Join(stream weirv1.TaskService_JoinServer) error {
 		if report.GetNumber() == 0 || silent {
 			continue
 		}
-		receipt := &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Received{Received: report.GetNumber()}}
-		if err := stream.Send(receipt); err != nil {
+		ack := &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Received{Received: report.GetNumber()}}
+		if err := stream.Send(ack); err != nil {
 			return err
 		}
 	}
@@ -120,7 +120,7 @@ func start(t *testing.T) (c *cluster, peers map[string]*peer, stop func(address 
 	c = &cluster{network: memnet.New()}
 	peers = make(map[string]*peer)
 	servers := make(map[string]*grpc.Server)
-	var serving sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, address := range []string{"a:1", "b:1"} {
 		l, err := c.network.Listen(address)
 		if err != nil {
@@ -135,19 +135,19 @@ func start(t *testing.T) (c *cluster, peers map[string]*peer, stop func(address 
 		if err != nil {
 			t.Fatal(err)
 		}
-		secured := pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, []string{"h2"})
-		server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.Creds(credentials.NewTLS(secured)))
+		tlsConfig := pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, []string{"h2"})
+		server := grpc.NewServer(grpc.WaitForHandlers(true), grpc.Creds(credentials.NewTLS(tlsConfig)))
 		weirv1.RegisterControlServer(server, p)
 		weirv1.RegisterTaskServiceServer(server, p)
 		healthv1.RegisterHealthServer(server, p)
-		serving.Go(func() { server.Serve(l) })
+		wg.Go(func() { server.Serve(l) })
 		peers[address], servers[address] = p, server
 	}
 	t.Cleanup(func() {
 		for _, server := range servers {
 			server.Stop()
 		}
-		serving.Wait()
+		wg.Wait()
 	})
 	return c, peers, func(address string) { servers[address].Stop() }
 }
@@ -177,13 +177,13 @@ func TestCallsFollowTheLeader(t *testing.T) {
 				t.Fatalf("got %q, %v; want a response from %s", response.GetVersion(), err, want)
 			}
 		}
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		expectLeader("b:1")
-		c.lead("", false)
-		time.AfterFunc(3*time.Second, func() { c.lead("a:1", false) })
+		c.setLeader("", false)
+		time.AfterFunc(3*time.Second, func() { c.setLeader("a:1", false) })
 		expectLeader("a:1") // waits out the election
 		stop("a:1")
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		expectLeader("b:1")
 	})
 }
@@ -192,7 +192,7 @@ func TestCallsFollowTheLeader(t *testing.T) {
 func TestFirstCallSkipsHungCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := start(t)
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		c.network.Stall("a")
 		start := time.Now()
 		response, err := connect(t, c).Control().GetCluster(t.Context(), &weirv1.GetClusterRequest{})
@@ -233,15 +233,15 @@ func TestBusyLeaderErrorIsReturned(t *testing.T) {
 func TestStreamFollowsAHintWithoutAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { session.Run(ctx) })
-		tried := time.Now()
+		start := time.Now()
 		<-peers["b:1"].joined
-		if waited := time.Since(tried); waited != 0 {
-			t.Errorf("joined after %v", waited)
+		if elapsed := time.Since(start); elapsed != 0 {
+			t.Errorf("joined after %v", elapsed)
 		}
 		cancel()
 		running.Wait()
@@ -252,7 +252,7 @@ func TestStreamFollowsAHintWithoutAPause(t *testing.T) {
 func TestOldLeaderReceivesOnlySupportedReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
-		c.lead("a:1", false)
+		c.setLeader("a:1", false)
 		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -273,7 +273,7 @@ func TestOldLeaderReceivesOnlySupportedReports(t *testing.T) {
 func TestUnacknowledgedReportIsResentToNextLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, stop := start(t)
-		c.lead("a:1", true)
+		c.setLeader("a:1", true)
 		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -299,7 +299,7 @@ func TestUnacknowledgedReportIsResentToNextLeader(t *testing.T) {
 			}
 		}
 		expect("a:1")
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		stop("a:1")
 		expect("b:1")
 		running.Wait()
@@ -310,7 +310,7 @@ func TestUnacknowledgedReportIsResentToNextLeader(t *testing.T) {
 func TestSessionRespondsToPings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
-		c.lead("a:1", false)
+		c.setLeader("a:1", false)
 		c.pings = 3
 		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -333,7 +333,7 @@ func TestSessionRespondsToPings(t *testing.T) {
 func TestStreamFailsOverFromHungLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, _ := start(t)
-		c.lead("a:1", false)
+		c.setLeader("a:1", false)
 		client := connect(t, c)
 		session := client.Join(&weirv1.TaskHello{TaskId: "t"})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -350,7 +350,7 @@ func TestStreamFailsOverFromHungLeader(t *testing.T) {
 		c.network.Resume("a")
 		<-time.After(time.Minute)
 		c.network.Stall("a")
-		c.lead("b:1", false)
+		c.setLeader("b:1", false)
 		start := time.Now()
 		<-peers["b:1"].joined
 		if elapsed := time.Since(start); elapsed > time.Second {
@@ -362,7 +362,7 @@ func TestStreamFailsOverFromHungLeader(t *testing.T) {
 		// A suspected coordinator is found again when it regains leadership.
 		c.network.Resume("a")
 		c.network.Stall("b")
-		c.lead("a:1", false)
+		c.setLeader("a:1", false)
 		response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 		if err != nil || response.GetVersion() != "a:1" {
 			t.Errorf("got %q, %v; want a response from a:1", response.GetVersion(), err)

@@ -94,7 +94,7 @@ func (c *Client) isResponsive(ctx context.Context, conn *grpc.ClientConn, addres
 // awaitLeader polls a coordinator until it reports that it is the leader, or until ctx is done.
 func (c *Client) awaitLeader(ctx context.Context, address string, found chan<- string) {
 	for ctx.Err() == nil {
-		if leads, err := c.Serves(ctx, address, LeaderService); leads && err == nil {
+		if isLeader, err := c.Serves(ctx, address, LeaderService); isLeader && err == nil {
 			select {
 			case found <- address:
 			default: // Another coordinator has already claimed leadership.
@@ -130,7 +130,7 @@ func (c *Client) recordProbe(address string, response bool) {
 	}
 	c.suspects[address] = min(max(initialSuspectTimeout, 2*c.suspects[address]), probeTimeout)
 	if c.leader == address {
-		c.leader = c.after(address)
+		c.leader = c.nextAddress(address)
 	}
 }
 

@@ -194,7 +194,7 @@ func (c *Client) finalError(ctx context.Context, address string, last error) err
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return status.Error(codes.Unavailable, fmt.Sprintf("%s; last response, from %s: %s",
-		c.search.describe(c.members()), address, status.Convert(last).Message()))
+		c.leaderSearch.describe(c.members()), address, status.Convert(last).Message()))
 }
 
 // hintOf returns the leader's address from an error's details, or "" if it is unknown. responded is false if the error
@@ -213,9 +213,9 @@ func hintOf(err error) (address string, responded bool) {
 // in this state, so one dead machine must not delay it.
 func (c *Client) firstAddress(ctx context.Context) string {
 	c.mu.Lock()
-	preferred, known, met := c.leader, c.known, c.foundLeader
+	preferred, known, foundLeader := c.leader, c.known, c.foundLeader
 	c.mu.Unlock()
-	if met || len(known) < 2 {
+	if foundLeader || len(known) < 2 {
 		return preferred
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -257,16 +257,17 @@ func (c *Client) Leader() string {
 func (c *Client) setLeader(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leader, c.foundLeader, c.search = address, true, search{}
+	c.leader, c.foundLeader, c.leaderSearch = address, true, leaderSearch{}
 }
 
 func (c *Client) next(address string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.after(address)
+	return c.nextAddress(address)
 }
 
-// after returns the known address that follows address, or the first one if address is unknown. The caller holds mu.
-func (c *Client) after(address string) string {
+// nextAddress returns the known address that follows address, or the first one if address is unknown. The caller holds
+// mu.
+func (c *Client) nextAddress(address string) string {
 	return c.known[(slices.Index(c.known, address)+1)%len(c.known)]
 }

@@ -10,8 +10,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// search records the responses of coordinators since the leader was lost. It is the zero value while a leader is known.
-type search struct {
+// leaderSearch records the responses of coordinators since the leader was lost. It is the zero value while a leader is
+// known.
+type leaderSearch struct {
 	since    time.Time
 	outcomes map[string]outcome // by address
 }
@@ -41,27 +42,27 @@ func (s searchingClient) Leaderless() string {
 	c := s.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.search.outcomes == nil {
+	if c.leaderSearch.outcomes == nil {
 		return ""
 	}
 	timeout := electionReportDelay
-	if _, unreachable, quorum := c.search.count(c.members()); len(c.members())-len(unreachable) < quorum {
+	if _, unreachable, quorum := c.leaderSearch.count(c.members()); len(c.members())-len(unreachable) < quorum {
 		timeout = noQuorumReportDelay
 	}
-	if time.Since(c.search.since) < timeout {
+	if time.Since(c.leaderSearch.since) < timeout {
 		return ""
 	}
-	return c.search.describe(c.members())
+	return c.leaderSearch.describe(c.members())
 }
 
 // recordFailure records a failed call to a coordinator that was unreachable or not the leader.
 func (c *Client) recordFailure(address string, err error, responded bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.search.outcomes == nil {
-		c.search = search{time.Now(), make(map[string]outcome)}
+	if c.leaderSearch.outcomes == nil {
+		c.leaderSearch = leaderSearch{time.Now(), make(map[string]outcome)}
 	}
-	c.search.outcomes[address] = outcome{responded, status.Convert(err).Message()}
+	c.leaderSearch.outcomes[address] = outcome{responded, status.Convert(err).Message()}
 }
 
 // members returns one address per coordinator: those that the leader advertised, or else those in Config. The caller
@@ -74,7 +75,7 @@ func (c *Client) members() []string {
 }
 
 // count splits the coordinators tried so far into reachable and unreachable ones, and returns the quorum size.
-func (s search) count(known []string) (reachable, unreachable []string, quorum int) {
+func (s leaderSearch) count(known []string) (reachable, unreachable []string, quorum int) {
 	for _, address := range known {
 		switch o, tried := s.outcomes[address]; {
 		case o.responded:
@@ -87,7 +88,7 @@ func (s search) count(known []string) (reachable, unreachable []string, quorum i
 }
 
 // describe explains how many coordinators are reachable and why there is no leader.
-func (s search) describe(known []string) string {
+func (s leaderSearch) describe(known []string) string {
 	reachable, unreachable, quorum := s.count(known)
 	if len(known)-len(unreachable) < quorum {
 		return fmt.Sprintf("%d of %d coordinators are reachable, but a quorum needs %d; start the coordinator at %s",
@@ -99,8 +100,8 @@ func (s search) describe(known []string) string {
 	text := fmt.Sprintf("%d of %d coordinators are reachable, but none is the leader", len(reachable), len(known))
 	var causes []string // additional causes that coordinators reported
 	for _, address := range reachable {
-		if _, more, ok := strings.Cut(s.outcomes[address].message, ": "); ok && !slices.Contains(causes, more) {
-			causes = append(causes, more)
+		if _, cause, ok := strings.Cut(s.outcomes[address].message, ": "); ok && !slices.Contains(causes, cause) {
+			causes = append(causes, cause)
 		}
 	}
 	if len(causes) > 0 {

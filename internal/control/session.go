@@ -33,10 +33,10 @@ type Session struct {
 	orders chan *weirv1.TaskOrder
 	wake   chan struct{} // signaled when there is something to send
 
-	mu         sync.Mutex                          // guards the fields below
-	lastNumber uint64                              // sequence number of the last report passed to Deliver
-	pending    []*delivery                         // unacknowledged, in sequence order
-	newest     map[reflect.Type]*weirv1.TaskReport // unsent reports from Tell, by type
+	mu           sync.Mutex                          // guards the fields below
+	lastNumber   uint64                              // sequence number of the last report passed to Deliver
+	pending      []*delivery                         // unacknowledged, in sequence order
+	latestUnsent map[reflect.Type]*weirv1.TaskReport // unsent reports from Tell, by type
 }
 
 // delivery is a report that awaits acknowledgment.
@@ -49,11 +49,11 @@ type delivery struct {
 // Join returns a session for the task named in hello. Nothing is sent before Run.
 func (c *Client) Join(hello *weirv1.TaskHello) *Session {
 	return &Session{
-		client: c,
-		hello:  withPingSupport(hello),
-		orders: make(chan *weirv1.TaskOrder, maxQueuedOrders),
-		wake:   make(chan struct{}, 1),
-		newest: make(map[reflect.Type]*weirv1.TaskReport),
+		client:       c,
+		hello:        withPingSupport(hello),
+		orders:       make(chan *weirv1.TaskOrder, maxQueuedOrders),
+		wake:         make(chan struct{}, 1),
+		latestUnsent: make(map[reflect.Type]*weirv1.TaskReport),
 	}
 }
 
@@ -94,7 +94,7 @@ func (s *Session) Orders() <-chan *weirv1.TaskOrder { return s.orders }
 func (s *Session) Tell(report *weirv1.TaskReport) {
 	report.Number = 0
 	s.mu.Lock()
-	s.newest[reflect.TypeOf(report.GetReport())] = report
+	s.latestUnsent[reflect.TypeOf(report.GetReport())] = report
 	s.mu.Unlock()
 	wait.Notify(s.wake)
 }
@@ -204,8 +204,8 @@ func (s *Session) takeUnsent() []*weirv1.TaskReport {
 			reports = append(reports, d.report)
 		}
 	}
-	reports = slices.AppendSeq(reports, maps.Values(s.newest))
-	clear(s.newest)
+	reports = slices.AppendSeq(reports, maps.Values(s.latestUnsent))
+	clear(s.latestUnsent)
 	return reports
 }
 
@@ -216,13 +216,13 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 			return err
 		}
 		s.waitNetwork()
-		if receipt, ok := order.GetOrder().(*weirv1.TaskOrder_Received); ok {
-			s.acknowledge(receipt.Received)
+		if ack, ok := order.GetOrder().(*weirv1.TaskOrder_Received); ok {
+			s.acknowledge(ack.Received)
 			continue
 		}
-		if planned, ok := order.GetOrder().(*weirv1.TaskOrder_Fault); ok {
+		if faultOrder, ok := order.GetOrder().(*weirv1.TaskOrder_Fault); ok {
 			if s.OnFault != nil {
-				s.OnFault(planned.Fault)
+				s.OnFault(faultOrder.Fault)
 			}
 			continue
 		}

@@ -101,8 +101,8 @@ func Parse(text string, order Order) (Time, error) {
 // parseISO is the fast path for "2006-01-02 15:04" and "2006-01-02T15:04:05", with an optional offset. It is many times
 // faster than time.Parse.
 func parseISO(text string) (p parts, ok bool) {
-	const form = "0000-00-00 00:00:00"
-	n := len(form)
+	const layout = "0000-00-00 00:00:00"
+	n := len(layout)
 	if len(text) < n || text[n-3] != ':' {
 		n -= 3
 	}
@@ -110,20 +110,20 @@ func parseISO(text string) (p parts, ok bool) {
 		return parts{}, false
 	}
 	for i := range n {
-		if digit := text[i] >= '0' && text[i] <= '9'; digit != (form[i] == '0') || !digit && text[i] != form[i] && (i != 10 || text[i] != 'T') {
+		if isDigit := text[i] >= '0' && text[i] <= '9'; isDigit != (layout[i] == '0') || !isDigit && text[i] != layout[i] && (i != 10 || text[i] != 'T') {
 			return parts{}, false
 		}
 	}
-	two := func(i int) int { return int(text[i]-'0')*10 + int(text[i+1]-'0') }
-	p = parts{year: two(0)*100 + two(2), month: two(5), day: two(8), hour: two(11), minute: two(14)}
-	if n == len(form) {
-		p.second = two(17)
+	twoDigits := func(i int) int { return int(text[i]-'0')*10 + int(text[i+1]-'0') }
+	p = parts{year: twoDigits(0)*100 + twoDigits(2), month: twoDigits(5), day: twoDigits(8), hour: twoDigits(11), minute: twoDigits(14)}
+	if n == len(layout) {
+		p.second = twoDigits(17)
 	}
 	if len(text) == n {
 		return p, true
 	}
 	s := scanner{rest: text[n:], parts: p, hasMonthName: true, hasClock: true, numFields: 3}
-	ok = (n < len(form) || s.fraction()) && s.scan()
+	ok = (n < len(layout) || s.skipFraction()) && s.scan()
 	return s.parts, ok
 }
 

@@ -135,8 +135,8 @@ func FuzzParse(f *testing.F) {
 		if got.isInstant {
 			iso += "Z"
 		}
-		if again, err := Parse(iso, Plain); err != nil || !again.at.Equal(got.at.Truncate(time.Second)) || again.isInstant != got.isInstant {
-			t.Errorf("Parse(%q) = %s, which parses as %v, %v", text, iso, again, err)
+		if reparsed, err := Parse(iso, Plain); err != nil || !reparsed.at.Equal(got.at.Truncate(time.Second)) || reparsed.isInstant != got.isInstant {
+			t.Errorf("Parse(%q) = %s, which parses as %v, %v", text, iso, reparsed, err)
 		}
 	})
 }

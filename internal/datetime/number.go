@@ -10,13 +10,13 @@ import (
 // isNumber reports whether text is a plain decimal number.
 func isNumber(text string) bool {
 	text = strings.TrimPrefix(text, "-")
-	digits, points := 0, 0
+	digits, dots := 0, 0
 	for i := range len(text) {
 		switch c := text[i]; {
 		case c >= '0' && c <= '9':
 			digits++
-		case c == '.' && points == 0 && digits > 0:
-			points++
+		case c == '.' && dots == 0 && digits > 0:
+			dots++
 		default:
 			return false
 		}
@@ -33,24 +33,24 @@ const (
 
 // parseNumber parses a time that has no separators.
 func parseNumber(text string, order Order) (Time, error) {
-	whole, fraction, _ := strings.Cut(text, ".")
+	intPart, fraction, _ := strings.Cut(text, ".")
 	if order == Unix {
 		return sinceEpoch(text)
 	}
-	isWhole := strings.Trim(fraction, "0") == "" && whole[0] != '-'
+	isWhole := strings.Trim(fraction, "0") == "" && intPart[0] != '-'
 	if isWhole {
-		if t, ok := parseDigits(whole, order); ok {
+		if t, ok := parseDigits(intPart, order); ok {
 			return t, nil
 		}
 	}
 	if order != Plain {
 		return Time{}, errNotTime(text)
 	}
-	switch n := len(whole); {
-	case n == 8 && isWhole && hasModernYear(whole): // an invalid YYYYMMDD date, or YYMMDDhh in 2019 or 2020
+	switch n := len(intPart); {
+	case n == 8 && isWhole && hasModernYear(intPart): // an invalid YYYYMMDD date, or YYMMDDhh in 2019 or 2020
 		return Time{}, errNotTime(text)
-	case n == 10 && whole >= ambiguousSeconds:
-		if _, ok := parseDigits(whole, YMDH); ok {
+	case n == 10 && intPart >= ambiguousSeconds:
+		if _, ok := parseDigits(intPart, YMDH); ok {
 			return Time{}, &OrderError{text, []Order{YMDH, Unix}}
 		}
 		return Time{}, errNotTime(text)
@@ -69,31 +69,31 @@ func hasModernYear(digits string) bool {
 
 // parseDigits parses a date and an optional time of day without separators.
 func parseDigits(digits string, order Order) (Time, bool) {
-	form := ""
+	layout := ""
 	switch n := len(digits); order {
 	case Plain:
 		switch {
 		case hasModernYear(digits) && (n == 8 || n == 12 || n == 14):
-			form = "YYYYMMDDhhmmss"[:n]
+			layout = "YYYYMMDDhhmmss"[:n]
 		case n == 8:
-			form = "YYMMDDhh"
+			layout = "YYMMDDhh"
 		}
 	case YMDH:
-		form = map[int]string{7: "YMMDDhh", 8: "YYMMDDhh", 10: "YYYYMMDDhh"}[n]
+		layout = map[int]string{7: "YMMDDhh", 8: "YYMMDDhh", 10: "YYYYMMDDhh"}[n]
 	case YMD:
-		form = map[int]string{5: "YMMDD", 6: "YYMMDD", 8: "YYYYMMDD", 12: "YYYYMMDDhhmm", 14: "YYYYMMDDhhmmss"}[n]
+		layout = map[int]string{5: "YMMDD", 6: "YYMMDD", 8: "YYYYMMDD", 12: "YYYYMMDDhhmm", 14: "YYYYMMDDhhmmss"}[n]
 	case DMY: // Numeric columns drop the leading zero.
-		form = map[int]string{5: "DMMYY", 6: "DDMMYY", 7: "DMMYYYY", 8: "DDMMYYYY"}[n]
+		layout = map[int]string{5: "DMMYY", 6: "DDMMYY", 7: "DMMYYYY", 8: "DDMMYYYY"}[n]
 	case MDY:
-		form = map[int]string{5: "MDDYY", 6: "MMDDYY", 7: "MDDYYYY", 8: "MMDDYYYY"}[n]
+		layout = map[int]string{5: "MDDYY", 6: "MMDDYY", 7: "MDDYYYY", 8: "MMDDYYYY"}[n]
 	}
-	if form == "" {
+	if layout == "" {
 		return Time{}, false
 	}
 	var p parts
-	for i := range len(form) {
+	for i := range len(layout) {
 		part := &p.year
-		switch form[i] {
+		switch layout[i] {
 		case 'M':
 			part = &p.month
 		case 'D':
@@ -107,7 +107,7 @@ func parseDigits(digits string, order Order) (Time, bool) {
 		}
 		*part = 10**part + int(digits[i]-'0')
 	}
-	if !strings.Contains(form, "YYYY") {
+	if !strings.Contains(layout, "YYYY") {
 		p.year = fullYear(p.year)
 	}
 	return p.time()
@@ -129,16 +129,16 @@ func sinceEpoch(text string) (Time, error) {
 		return Time{}, errNotTime(text)
 	}
 	unit := time.Second
-	for _, smaller := range []time.Duration{time.Millisecond, time.Microsecond, time.Nanosecond} {
-		const beyond = 100_000_000_000 // seconds: the year 5138
-		if limit := beyond * float64(time.Second/unit); math.Abs(float64(n)) >= limit {
-			unit = smaller
+	for _, finerUnit := range []time.Duration{time.Millisecond, time.Microsecond, time.Nanosecond} {
+		const maxSeconds = 100_000_000_000 // seconds: the year 5138
+		if limit := maxSeconds * float64(time.Second/unit); math.Abs(float64(n)) >= limit {
+			unit = finerUnit
 		}
 	}
 	perSecond := int64(time.Second / unit)
-	at := time.Unix(n/perSecond, n%perSecond*int64(unit)).UTC()
+	t := time.Unix(n/perSecond, n%perSecond*int64(unit)).UTC()
 	if whole[0] == '-' && strings.Trim(fraction, "0") != "" {
-		at = at.Add(-1) // A negative fraction belongs to the previous second.
+		t = t.Add(-1) // A negative fraction belongs to the previous second.
 	}
-	return Time{at, true}, nil
+	return Time{t, true}, nil
 }

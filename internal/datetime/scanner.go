@@ -10,14 +10,14 @@ import (
 type scanner struct {
 	rest         string
 	parts        parts
-	fields       [3]number // numeric date fields in input order
-	numFields    int       // number of fields read
-	hasMonthName bool      // the month is given by name
+	fields       [3]dateField // numeric date fields in input order
+	numFields    int          // number of fields read
+	hasMonthName bool         // the month is given by name
 	hasClock     bool
 }
 
-// number is a numeric date field: its value, its digit count and the preceding separator.
-type number struct {
+// dateField is a numeric date field: its value, its digit count and the preceding separator.
+type dateField struct {
 	value, digits int
 	separator     byte
 }
@@ -60,23 +60,23 @@ func (s *scanner) next() bool {
 	c := s.rest[0]
 	switch {
 	case c >= '0' && c <= '9':
-		return s.clock() || s.number(0)
+		return s.scanClock() || s.scanNumber(0)
 	case (c == '-' || c == '/' || c == '.') && s.numFields > 0 && !s.hasClock:
 		s.rest = s.rest[1:]
-		return s.number(c) || s.word(c)
+		return s.scanNumber(c) || s.scanWord(c)
 	case (c == '+' || c == '-') && s.hasClock:
-		return s.offset()
+		return s.scanOffset()
 	case c == ' ' || c == ',':
 		s.rest = s.rest[1:]
 		return true
 	case c == ':' && s.hasMonthName && !s.hasClock: // as in 02/Jan/2006:15:04:05
 		s.rest = s.rest[1:]
-		return s.clock()
+		return s.scanClock()
 	case c == 'T' && s.numFields == 3 && !s.hasClock:
 		s.rest = s.rest[1:]
-		return s.clock()
+		return s.scanClock()
 	}
-	return s.word(0)
+	return s.scanWord(0)
 }
 
 // digits consumes a run of at most limit digits. It returns a count of 0 if there are none or too many.
@@ -92,27 +92,27 @@ func (s *scanner) digits(limit int) (value, digits int) {
 	return value, digits
 }
 
-// number consumes a numeric date field.
-func (s *scanner) number(separator byte) bool {
+// scanNumber consumes a numeric date field.
+func (s *scanner) scanNumber(separator byte) bool {
 	value, digits := s.digits(4)
 	if digits == 0 || digits == 3 || s.numFields == 3 {
 		return false
 	}
-	s.fields[s.numFields] = number{value, digits, separator}
+	s.fields[s.numFields] = dateField{value, digits, separator}
 	s.numFields++
 	return true
 }
 
-// clock consumes a time of day: 15:04, 15:04:05 or 15:04:05.678.
-func (s *scanner) clock() bool {
+// scanClock consumes a time of day: 15:04, 15:04:05 or 15:04:05.678.
+func (s *scanner) scanClock() bool {
 	colon := strings.IndexByte(s.rest, ':')
 	if s.hasClock || colon < 1 || colon > 2 {
 		return false
 	}
-	before := s.rest
+	saved := s.rest
 	var digits int
 	if s.parts.hour, digits = s.digits(2); digits != colon {
-		s.rest = before
+		s.rest = saved
 		return false
 	}
 	s.rest = s.rest[1:]
@@ -127,11 +127,11 @@ func (s *scanner) clock() bool {
 	if s.parts.second, digits = s.digits(2); digits != 2 {
 		return false
 	}
-	return s.fraction()
+	return s.skipFraction()
 }
 
-// fraction skips fractional seconds, if any.
-func (s *scanner) fraction() bool {
+// skipFraction skips fractional seconds, if any.
+func (s *scanner) skipFraction() bool {
 	if s.rest == "" || s.rest[0] != '.' && s.rest[0] != ',' {
 		return true
 	}
@@ -140,8 +140,8 @@ func (s *scanner) fraction() bool {
 	return digits > 0
 }
 
-// offset consumes +09:00, +0900 or +09.
-func (s *scanner) offset() bool {
+// scanOffset consumes +09:00, +0900 or +09.
+func (s *scanner) scanOffset() bool {
 	sign := 1
 	if s.rest[0] == '-' {
 		sign = -1
@@ -166,13 +166,13 @@ func (s *scanner) offset() bool {
 
 // markOffset records that the offset is known, and returns false if it was already set.
 func (s *scanner) markOffset() bool {
-	first := !s.parts.hasOffset
+	isFirst := !s.parts.hasOffset
 	s.parts.hasOffset = true
-	return first
+	return isFirst
 }
 
-// word consumes a month name, a weekday name (which is ignored), a zone name, AM or PM.
-func (s *scanner) word(separator byte) bool {
+// scanWord consumes a month name, a weekday name (which is ignored), a zone name, AM or PM.
+func (s *scanner) scanWord(separator byte) bool {
 	end := 0
 	for end < len(s.rest) && (s.rest[end]|0x20 >= 'a' && s.rest[end]|0x20 <= 'z') {
 		end++

@@ -26,14 +26,14 @@ func Zone(name string) (*time.Location, error) {
 	if err != nil {
 		return nil, fmt.Errorf("datetime: embedded time zone data: %w", err)
 	}
-	similar := "Europe/Berlin"
+	suggestion := "Europe/Berlin"
 	for _, file := range files.File {
 		if strings.HasSuffix(file.Name, "/") {
 			continue // a directory
 		}
 		if file.Name != name {
 			if strings.EqualFold(file.Name, name) || strings.EqualFold(path.Base(file.Name), strings.ReplaceAll(name, " ", "_")) {
-				similar = file.Name
+				suggestion = file.Name
 			}
 			continue
 		}
@@ -47,5 +47,5 @@ func Zone(name string) (*time.Location, error) {
 		}
 		return time.LoadLocationFromTZData(name, data)
 	}
-	return nil, fmt.Errorf("unknown time zone %.40q; use an IANA name such as %s, or UTC", name, similar)
+	return nil, fmt.Errorf("unknown time zone %.40q; use an IANA name such as %s, or UTC", name, suggestion)
 }

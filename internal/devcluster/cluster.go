@@ -122,7 +122,7 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 			return fmt.Errorf("cannot use the blob store %s: %w", cluster.Storage, err)
 		}
 	}
-	local := cluster.login()
+	local := cluster.loginContext()
 	if options.ContextPath != "" {
 		if err := local.Save(options.ContextPath); err != nil {
 			return fmt.Errorf("write the context file: %w", err)
@@ -135,12 +135,12 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 		logger.Warn(warning)
 	}
 	children := cluster.children()
-	group, running := errgroup.WithContext(ctx)
+	group, runCtx := errgroup.WithContext(ctx)
 	for _, c := range children {
-		group.Go(func() error { return c.run(running, logger) })
+		group.Go(func() error { return c.run(runCtx, logger) })
 	}
 	group.Go(func() error {
-		console, err := cluster.awaitReady(running)
+		console, err := cluster.awaitReady(runCtx)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 		}
 		return nil
 	})
-	stopKiller := killOnSecondSignal(running, children, out)
+	stopKiller := killOnSecondSignal(runCtx, children, out)
 	err = group.Wait()
 	stopKiller()
 	agent.KillAbandoned() // Clean up the tasks of an agent that had to be killed.
@@ -355,7 +355,7 @@ func (c *cluster) peers() string {
 	return strings.Join(peers, ",")
 }
 
-func (c *cluster) login() login.Cluster {
+func (c *cluster) loginContext() login.Cluster {
 	local := login.Cluster{Token: c.Token, Directory: c.directory}
 	for _, port := range c.Ports[:NumCoordinators] {
 		local.Addresses = append(local.Addresses, fmt.Sprintf("127.0.0.1:%d", port))
@@ -389,13 +389,13 @@ func (c *cluster) children() []*child {
 			"coordinator", "--id", name, "--peers", c.peers(), "--dir", filepath.Join(c.directory, name), "--storage", c.storage(), "--metrics-listen", metrics[i]))
 	}
 	children = append(children, c.child(AgentName(0),
-		"agent", "--coordinators", strings.Join(c.login().Addresses, ","), "--storage", c.storage(),
+		"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
 		"--serve-port", strconv.Itoa(c.servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory, "agent"), "--serving", filepath.Join(c.directory, "serving"),
 		"--cache", filepath.Join(c.directory, "tables"), "--metrics-listen", metrics[NumCoordinators]))
 	for i := 1; i < c.options.Nodes; i++ {
 		name := AgentName(i)
 		children = append(children, c.child(name,
-			"agent", "--coordinators", strings.Join(c.login().Addresses, ","), "--storage", c.storage(), "--serve-port", "0", "--task-ports", "0",
+			"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(), "--serve-port", "0", "--task-ports", "0",
 			"--dir", filepath.Join(c.directory, name), "--serving", filepath.Join(c.directory, name+"-serving"), "--cache", filepath.Join(c.directory, name+"-tables"), "--metrics-listen", ""))
 	}
 	if c.options.Nodes > 0 {
@@ -428,7 +428,7 @@ func (c *cluster) child(name string, args ...string) *child {
 // awaitReady blocks until a leader is elected and an agent has connected. It returns a login URL for the console.
 func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 	const timeout = time.Minute
-	local := c.login()
+	local := c.loginContext()
 	client, err := control.New(control.Config{Addresses: local.Addresses, Token: local.Token, User: login.User()})
 	if err != nil {
 		return "", err
@@ -453,10 +453,10 @@ func (c *cluster) awaitReady(ctx context.Context) (console string, err error) {
 }
 
 func (c *cluster) printReady(out io.Writer, console string) {
-	local := c.login()
-	predictions := "see 'weir deployment ls'"
+	local := c.loginContext()
+	predictionHint := "see 'weir deployment ls'"
 	if c.gateway != "" { // The gateway has started.
-		predictions = "http://" + c.gateway
+		predictionHint = "http://" + c.gateway
 	}
 	fmt.Fprintf(out, `cluster ready
   console       %s  (single-use link; 'weir console' prints a new one)
@@ -467,5 +467,5 @@ func (c *cluster) printReady(out io.Writer, console string) {
   logs          %s
 Press Ctrl-C to stop the cluster. To run a workflow, use another terminal:
   weir submit FILE --watch
-`, console, strings.Join(local.Addresses, "  "), predictions, strings.Join(c.metricsAddresses(), "  "), c.directory, filepath.Join(c.directory, "logs"))
+`, console, strings.Join(local.Addresses, "  "), predictionHint, strings.Join(c.metricsAddresses(), "  "), c.directory, filepath.Join(c.directory, "logs"))
 }

@@ -113,19 +113,19 @@ func (c *Column) Compare(counts []uint64) Result {
 		}
 	}
 	var r Result
-	var g, largest float64
+	var g, maxContribution float64
 	for i := range counts {
-		served, trained := float64(counts[i]), float64(c.Counts[i])
-		if served+trained == 0 {
+		servedCount, trainingCount := float64(counts[i]), float64(c.Counts[i])
+		if servedCount+trainingCount == 0 {
 			continue
 		}
-		p, q := (served+smoothing)/(n+smoothing*float64(bins)), (trained+smoothing)/(m+smoothing*float64(bins))
+		p, q := (servedCount+smoothing)/(n+smoothing*float64(bins)), (trainingCount+smoothing)/(m+smoothing*float64(bins))
 		term := (p - q) * math.Log(p/q)
-		if r.PSI += term; p > q && term > largest {
-			largest, r.Bin, r.Share, r.TrainingShare = term, i, served/n, trained/m
+		if r.PSI += term; p > q && term > maxContribution {
+			maxContribution, r.Bin, r.Share, r.TrainingShare = term, i, servedCount/n, trainingCount/m
 		}
-		pooled := (served + trained) / (n + m)
-		g += deviance(served, n*pooled) + deviance(trained, m*pooled)
+		pooled := (servedCount + trainingCount) / (n + m)
+		g += deviance(servedCount, n*pooled) + deviance(trainingCount, m*pooled)
 	}
 	r.P = chiSquareTail(g, bins-1)
 	return r

@@ -15,9 +15,9 @@ import (
 
 // distribution draws values of one input. shift is 0 for the training distribution.
 type distribution struct {
-	name     string
-	category bool
-	draw     func(r *rand.Rand, shift float64) float64
+	name          string
+	isCategorical bool
+	draw          func(r *rand.Rand, shift float64) float64
 }
 
 var distributions = []distribution{
@@ -73,7 +73,7 @@ func (d distribution) baseline(training []float32) drift.Column {
 			numbers[0], keys[0] = x, keyOf(x)
 		}
 	}
-	if d.category {
+	if d.isCategorical {
 		return s.Category("x", "x", 0, []uint64{missingKey}, true)
 	}
 	return s.Number("x", 0)
@@ -107,7 +107,7 @@ func TestPythonDriftMatchesNumPyAndSciPy(t *testing.T) {
 	for i := range 30 * len(distributions) {
 		d := distributions[i%len(distributions)]
 		training, served := d.sample(r, 50+r.IntN(2000), 0), d.sample(r, drift.MinRecords+r.IntN(1000), float64(r.IntN(4))/4)
-		cases = append(cases, map[string]any{"Category": d.category, "Training": nullable(training), "Served": nullable(served)})
+		cases = append(cases, map[string]any{"Category": d.isCategorical, "Training": nullable(training), "Served": nullable(served)})
 		got = append(got, compare(d.baseline(training), served))
 	}
 	input, err := json.Marshal(cases)

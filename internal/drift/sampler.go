@@ -14,8 +14,8 @@ const (
 	// MaxNumbers and MaxCategories bound the columns of a baseline, which is part of every copy of the model's schema.
 	MaxNumbers    = 256
 	MaxCategories = 64
-	// quantiles is the number of equally populated bins for the values that have no bin of their own.
-	quantiles = 10
+	// maxQuantileBins is the number of equally populated bins for the values that have no bin of their own.
+	maxQuantileBins = 10
 	// minBinCount is the smallest average count of those bins if few such values remain. The G-test is unreliable for
 	// nearly empty bins.
 	minBinCount = 10
@@ -48,8 +48,8 @@ func (s *Sampler) Next(numNumbers, numKeys int) (numbers []float32, keys []uint6
 	return s.numbers[slot], s.keys[slot], true
 }
 
-// present returns the non-missing values of numeric column i in ascending order.
-func (s *Sampler) present(i int) []float32 {
+// nonMissing returns the non-missing values of numeric column i in ascending order.
+func (s *Sampler) nonMissing(i int) []float32 {
 	values := make([]float32, 0, len(s.numbers))
 	for _, record := range s.numbers {
 		if x := record[i]; x == x {
@@ -63,8 +63,8 @@ func (s *Sampler) present(i int) []float32 {
 // Number returns the distribution of numeric column i.
 func (s *Sampler) Number(name string, i int) Column {
 	c := Column{Name: name}
-	if values := s.present(i); len(values) > 0 {
-		c.Edges = edges(values)
+	if values := s.nonMissing(i); len(values) > 0 {
+		c.Edges = binEdges(values)
 	}
 	c.Counts = make([]uint64, len(c.Edges)+2)
 	for _, record := range s.numbers {
@@ -73,22 +73,23 @@ func (s *Sampler) Number(name string, i int) Column {
 	return c
 }
 
-// edges divides ascending values into bins. A point mass, which is a value that would fill more than one quantile, gets
-// its own bin. The quantiles are those of the remaining values, so a mostly zero column has bins for its nonzero values.
-func edges(values []float32) []float32 {
+// binEdges divides ascending values into bins. A point mass, which is a value that would fill more than one quantile,
+// gets its own bin. The quantiles are those of the remaining values, so a mostly zero column has bins for its nonzero
+// values.
+func binEdges(values []float32) []float32 {
 	edges := []float32{math.Nextafter32(values[0], -math.MaxFloat32)}
 	var rest []float32
 	for start, end := 0, 0; start < len(values); start = end {
 		for end < len(values) && values[end] == values[start] {
 			end++
 		}
-		if (end-start)*quantiles > len(values) {
+		if (end-start)*maxQuantileBins > len(values) {
 			edges = append(edges, values[max(start-1, 0)], values[start])
 		} else {
 			rest = append(rest, values[start:end]...)
 		}
 	}
-	bins := quantiles
+	bins := maxQuantileBins
 	if len(rest) < len(values) {
 		bins = binsFor(len(rest))
 	}
@@ -100,28 +101,28 @@ func edges(values []float32) []float32 {
 }
 
 // binsFor returns the number of bins for n records whose values have no bin of their own.
-func binsFor(n int) int { return max(1, min(n/minBinCount, quantiles)) }
+func binsFor(n int) int { return max(1, min(n/minBinCount, maxQuantileBins)) }
 
-// Category returns the distribution of categorical column i. missing lists the keys of missing values. If shares is
+// Category returns the distribution of categorical column i. missing lists the keys of missing values. If countKeys is
 // false, only the missing rate is recorded.
-func (s *Sampler) Category(name, category string, i int, missing []uint64, shares bool) Column {
+func (s *Sampler) Category(name, category string, i int, missing []uint64, countKeys bool) Column {
 	c := Column{Name: name, Category: category}
-	counts, others := make(map[uint32]int), 0
+	counts, otherCount := make(map[uint32]int), 0
 	for _, record := range s.keys {
-		if shares && !slices.Contains(missing, record[i]) {
+		if countKeys && !slices.Contains(missing, record[i]) {
 			counts[uint32(record[i])]++
-			others++
+			otherCount++
 		}
 	}
-	least := max(minKeyCount, int(minKeyShare*float64(len(s.keys))))
-	maps.DeleteFunc(counts, func(_ uint32, n int) bool { return n < least })
+	minCount := max(minKeyCount, int(minKeyShare*float64(len(s.keys))))
+	maps.DeleteFunc(counts, func(_ uint32, n int) bool { return n < minCount })
 	c.Keys = slices.SortedFunc(maps.Keys(counts), func(a, b uint32) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
 	c.Keys = c.Keys[:min(len(c.Keys), maxKeys)]
 	slices.Sort(c.Keys)
 	for _, key := range c.Keys {
-		others -= counts[key]
+		otherCount -= counts[key]
 	}
-	c.Counts = make([]uint64, len(c.Keys)+binsFor(others)+1)
+	c.Counts = make([]uint64, len(c.Keys)+binsFor(otherCount)+1)
 	for _, record := range s.keys {
 		if slices.Contains(missing, record[i]) {
 			c.Counts[c.MissingBin()]++
@@ -134,18 +135,18 @@ func (s *Sampler) Category(name, category string, i int, missing []uint64, share
 
 // Moments returns the mean and standard deviation of numeric column i, or nil if it is constant.
 func (s *Sampler) Moments(i int) *Moments {
-	values := s.present(i)
-	var sum, squares float64
+	values := s.nonMissing(i)
+	var sum, sumSquares float64
 	for _, x := range values {
 		sum += float64(x)
 	}
 	mean := sum / float64(len(values))
 	for _, x := range values {
 		d := float64(x) - mean
-		squares += float64(d * d) // The conversion prevents a fused multiply-add, so all machines store the same bits.
+		sumSquares += float64(d * d) // The conversion prevents a fused multiply-add, so all machines store the same bits.
 	}
-	if !(squares > 0) {
+	if !(sumSquares > 0) {
 		return nil
 	}
-	return &Moments{Mean: mean, Deviation: math.Sqrt(squares / float64(len(values)))}
+	return &Moments{Mean: mean, Deviation: math.Sqrt(sumSquares / float64(len(values)))}
 }

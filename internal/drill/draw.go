@@ -29,18 +29,18 @@ type Injection struct {
 }
 
 // Version returns the earliest training step at which the injection fires.
-func (b Injection) Version() uint64 { return b.Faults[0].Version }
+func (in Injection) Version() uint64 { return in.Faults[0].Version }
 
 // OnTasks reports whether the injection targets only the job's own processes. These track the version themselves,
 // whereas agents and coordinators must be sent a fault when it is due.
-func (b Injection) OnTasks() bool {
-	return !slices.ContainsFunc(b.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
+func (in Injection) OnTasks() bool {
+	return !slices.ContainsFunc(in.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
 }
 
 // MinDuration returns the minimum duration of the injection, including a margin for a late process to rejoin.
-func (b Injection) MinDuration() (longest time.Duration) {
+func (in Injection) MinDuration() (longest time.Duration) {
 	const margin = 300 * time.Millisecond
-	for _, f := range b.Faults {
+	for _, f := range in.Faults {
 		if f.For > 0 || f.Role == fault.Agent || f.Role == fault.Coordinator {
 			longest = max(longest, f.For+margin)
 		}
@@ -97,24 +97,24 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	if p.Each != "" {
-		var left []string
+		var reasons []string
 		for _, info := range fault.AllPoints() {
 			for _, role := range info.Roles {
 				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: info.Point, For: p.drawDuration(p.Each, random)}}
 				if reason := shape.skipReason(f); reason != "" {
-					left = append(left, string(role)+"@"+string(info.Point)+": "+reason)
+					reasons = append(reasons, string(role)+"@"+string(info.Point)+": "+reason)
 					continue
 				}
 				injections = append(injections, shape.injectionFor(f, random))
 			}
 		}
-		skipped = append(skipped, left...)
+		skipped = append(skipped, reasons...)
 	}
 	if p.Random.Faults == 0 {
 		return injections, skipped
 	}
-	targets, left := p.targets(shape)
-	if skipped = append(skipped, left...); len(targets) == 0 {
+	targets, reasons := p.targets(shape)
+	if skipped = append(skipped, reasons...); len(targets) == 0 {
 		return injections, skipped
 	}
 	var drawn []Injection
@@ -142,18 +142,18 @@ func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
 		var byKind [][]Fault
 		reason := "the role reaches none of the fault points"
 		for _, kind := range p.Random.Kinds {
-			var possible []Fault
+			var candidates []Fault
 			for _, info := range fault.AllPoints() {
 				if !info.HasRole(role) || len(p.Random.Points) > 0 && !slices.Contains(p.Random.Points, info.Point) {
 					continue
 				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: kind, Point: info.Point}}
 				if reason = shape.skipReason(f); reason == "" {
-					possible = append(possible, f)
+					candidates = append(candidates, f)
 				}
 			}
-			if len(possible) > 0 {
-				byKind = append(byKind, possible)
+			if len(candidates) > 0 {
+				byKind = append(byKind, candidates)
 			}
 		}
 		if len(byKind) > 0 {

@@ -49,12 +49,12 @@ func (f Fault) String() string {
 
 // ParseLocation parses a location such as "ps/0@held:40". "ps/0@40" means the point at which version 40 is published.
 func ParseLocation(text string) (f Fault, err error) {
-	target, at, ok := strings.Cut(text, "@")
-	role, index, indexed := strings.Cut(target, "/")
-	if !ok || !indexed {
+	target, location, ok := strings.Cut(text, "@")
+	role, index, hasIndex := strings.Cut(target, "/")
+	if !ok || !hasIndex {
 		return f, errors.New("must have the form ROLE/INDEX@POINT:STEP, such as ps/0@held:40")
 	}
-	if role, _, named := strings.Cut(index, "/"); named {
+	if role, _, found := strings.Cut(index, "/"); found {
 		return f, fmt.Errorf("a plan covers one training job, so omit the step name; write %s%s", role, text[strings.LastIndex(target, "/"):])
 	}
 	roles := []string{string(fault.Server), string(fault.Worker), string(fault.Agent), string(fault.Coordinator)}
@@ -67,11 +67,11 @@ func ParseLocation(text string) (f Fault, err error) {
 			return f, fmt.Errorf("invalid process index %q; the first process is %s/0", index, role)
 		}
 	}
-	point, version, named := strings.Cut(at, ":")
-	if !named {
-		point, version = string(fault.Published), at
-		if _, err := strconv.ParseUint(at, 10, 64); err != nil {
-			point, version = at, "0"
+	point, version, found := strings.Cut(location, ":")
+	if !found {
+		point, version = string(fault.Published), location
+		if _, err := strconv.ParseUint(location, 10, 64); err != nil {
+			point, version = location, "0"
 		}
 	}
 	if f.Version, err = strconv.ParseUint(version, 10, 64); err != nil {

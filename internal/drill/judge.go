@@ -51,8 +51,8 @@ func (o *Observation) Duplicated() uint64 {
 }
 
 // Missed returns the faults of an injection that did not fire.
-func (o *Observation) Missed(b Injection) []Fault {
-	return slices.DeleteFunc(slices.Clone(b.Faults), func(f Fault) bool {
+func (o *Observation) Missed(in Injection) []Fault {
+	return slices.DeleteFunc(slices.Clone(in.Faults), func(f Fault) bool {
 		return slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind })
 	})
 }
@@ -65,8 +65,8 @@ type Hit struct {
 	Task, Node string
 }
 
-// until returns when the fault ended.
-func (h Hit) until() time.Time { return h.At.Add(h.Fault.For) }
+// endTime returns when the fault ended.
+func (h Hit) endTime() time.Time { return h.At.Add(h.Fault.For) }
 
 // TaskLoss is the loss of a process, as reported by the coordinators.
 type TaskLoss struct {
@@ -103,11 +103,12 @@ type Verdict struct {
 	Notes []string
 }
 
-// Judge checks an observation against the fault tolerance guarantees. clean is the digest of the fault-free job.
-func Judge(o Observation, clean string, expect Expect) Verdict {
+// Judge checks an observation against the fault tolerance guarantees. baselineDigest is the digest of the fault-free
+// job.
+func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 	var v Verdict
-	violate := func(format string, args ...any) { v.Violations = append(v.Violations, fmt.Sprintf(format, args...)) }
-	poisoned := slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Kind == fault.FlipBit || h.Fault.Kind == fault.NaN })
+	addViolation := func(format string, args ...any) { v.Violations = append(v.Violations, fmt.Sprintf(format, args...)) }
+	corrupted := slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Kind == fault.FlipBit || h.Fault.Kind == fault.NaN })
 	v.Recoveries = o.recoveries()
 	for _, r := range v.Recoveries {
 		if o.Failure == "" {
@@ -115,24 +116,24 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 			if role := r.Hit.Fault.Role; o.CustomLoop && (role == fault.Worker || role == fault.Agent) {
 				limits.NextStepMS = 0
 			}
-			v.Violations = append(v.Violations, r.judge(limits, o.StepTime)...)
+			v.Violations = append(v.Violations, r.violations(limits, o.StepTime)...)
 		}
 	}
-	var before time.Time
+	var prevRollback time.Time
 	for i := 1; i < len(o.Gangs); i++ {
 		now := o.Gangs[i]
 		if now.Lineage <= o.Gangs[i-1].Lineage {
 			continue
 		}
 		v.Rollbacks++
-		excused := false
+		justified := false
 		for j, hit := range o.Hits {
-			excused = excused || v.Recoveries[j].LastCopy && hit.until().After(before) && hit.At.Before(now.At)
+			justified = justified || v.Recoveries[j].LastCopy && hit.endTime().After(prevRollback) && hit.At.Before(now.At)
 		}
-		if !excused {
-			violate("training rolled back to step %d although a copy of every partition survived", now.Restored)
+		if !justified {
+			addViolation("training rolled back to step %d although a copy of every partition survived", now.Restored)
 		}
-		before = now.At
+		prevRollback = now.At
 	}
 	for _, end := range o.LostTasks {
 		if o.Failure == "" && !o.wasKilled(end) {
@@ -140,23 +141,23 @@ func Judge(o Observation, clean string, expect Expect) Verdict {
 		}
 	}
 	switch {
-	case o.Failure != "" && poisoned:
+	case o.Failure != "" && corrupted:
 		v.Notes = append(v.Notes, "corrupted values stopped the training job: "+o.Failure)
 	case o.Failure != "":
-		violate("the training job failed: %s", o.Failure)
-	case o.Deterministic && o.Digest != clean && poisoned:
+		addViolation("the training job failed: %s", o.Failure)
+	case o.Deterministic && o.Digest != baselineDigest && corrupted:
 		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; set 'speculate_after' so that other workers can cross-check results")
-	case o.Deterministic && o.Digest != clean:
-		violate("the model's digest is %s, but %s without faults", o.Digest, clean)
+	case o.Deterministic && o.Digest != baselineDigest:
+		addViolation("the model's digest is %s, but %s without faults", o.Digest, baselineDigest)
 	}
 	if o.Lost() > 0 && !slices.ContainsFunc(v.Recoveries, func(r Recovery) bool { return r.LastCopy }) {
-		violate("%d acknowledged updates were lost", o.Lost())
+		addViolation("%d acknowledged updates were lost", o.Lost())
 	}
 	if o.Duplicated() > 0 {
-		violate("%d updates were applied twice", o.Duplicated())
+		addViolation("%d updates were applied twice", o.Duplicated())
 	}
-	for _, left := range o.Leftovers {
-		violate("not cleaned up: %s", left)
+	for _, leftover := range o.Leftovers {
+		addViolation("not cleaned up: %s", leftover)
 	}
 	return v
 }
@@ -169,11 +170,11 @@ func (o *Observation) wasKilled(end TaskLoss) bool {
 	})
 }
 
-// quantile returns the nearest-rank quantile of times; share is in [0, 1].
-func quantile(times []time.Duration, share float64) time.Duration {
+// quantile returns the nearest-rank quantile of times; q is in [0, 1].
+func quantile(times []time.Duration, q float64) time.Duration {
 	if len(times) == 0 {
 		return 0
 	}
 	sorted := slices.SortedFunc(slices.Values(times), cmp.Compare[time.Duration])
-	return sorted[min(int(share*float64(len(sorted))), len(sorted)-1)]
+	return sorted[min(int(q*float64(len(sorted))), len(sorted)-1)]
 }

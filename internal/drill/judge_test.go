@@ -15,12 +15,12 @@ import (
 func at(ms int) time.Time { return time.Unix(1000, 0).Add(time.Duration(ms) * time.Millisecond) }
 
 // trace returns a worker's trace of the gap between two versions.
-func trace(task string, before uint64, since int, version uint64, ms int) Trace {
-	h := fault.Event{At: at(ms), Version: version, Before: before}
+func trace(task string, prevVersion uint64, since int, version uint64, ms int) Trace {
+	event := fault.Event{At: at(ms), Version: version, Before: prevVersion}
 	if since >= 0 {
-		h.Since = at(since)
+		event.Since = at(since)
 	}
-	return Trace{task, h}
+	return Trace{task, event}
 }
 
 func kill(task string, role fault.Role, ms int) Hit {
@@ -42,7 +42,7 @@ func baseScenario() Observation {
 	}
 }
 
-var expect = Expect{NextStepMS: 300, Repeated: 1, GoBackMS: 500}
+var defaultExpect = Expect{NextStepMS: 300, Repeated: 1, GoBackMS: 500}
 
 // rollback also kills the second server. The workers read the checkpoint of version 40 at time ms.
 func rollback(ms int) func(*Observation) {
@@ -55,10 +55,10 @@ func rollback(ms int) func(*Observation) {
 
 func TestJudge(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Observation)
-		want   string // substring of the violations; empty for none
-		took   time.Duration
-		again  int
+		mutate       func(*Observation)
+		want         string // substring of the violations; empty for none
+		wantDuration time.Duration
+		wantRepeated int
 	}{
 		"a copy takes over": {func(*Observation) {}, "", 200 * time.Millisecond, 0},
 		"the step in flight is repeated": {func(o *Observation) {
@@ -136,14 +136,14 @@ func TestJudge(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := baseScenario()
-			c.change(&o)
-			v := Judge(o, "d", expect)
+			c.mutate(&o)
+			v := Judge(o, "d", defaultExpect)
 			got := strings.Join(v.Violations, "\n")
 			if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 				t.Errorf("violations are %q, want %q", got, c.want)
 			}
-			if r := v.Recoveries[0]; r.Took != c.took || r.Repeated != c.again || !r.Known {
-				t.Errorf("recovery took %v with %d steps repeated, want %v and %d", r.Took, r.Repeated, c.took, c.again)
+			if r := v.Recoveries[0]; r.Took != c.wantDuration || r.Repeated != c.wantRepeated || !r.Known {
+				t.Errorf("recovery took %v with %d steps repeated, want %v and %d", r.Took, r.Repeated, c.wantDuration, c.wantRepeated)
 			}
 		})
 	}
@@ -151,7 +151,7 @@ func TestJudge(t *testing.T) {
 
 func TestReportFormat(t *testing.T) {
 	result := Result{Clean: "d"}
-	result.Add(baseScenario(), expect)
+	result.Add(baseScenario(), defaultExpect)
 	content, err := json.Marshal(result.Report())
 	if err != nil {
 		t.Fatal(err)
@@ -173,25 +173,25 @@ func TestShrink(t *testing.T) {
 		for i := range 10 {
 			injections = append(injections, Injection{Faults: []Fault{{Index: i}}})
 		}
-		tried := 0
-		fewest, err := Shrink(injections, 100, func(some []Injection) (bool, error) {
-			tried++
+		attempts := 0
+		minimal, err := Shrink(injections, 100, func(subset []Injection) (bool, error) {
+			attempts++
 			for _, i := range culprits {
-				if !slices.ContainsFunc(some, func(b Injection) bool { return b.Faults[0].Index == i }) {
+				if !slices.ContainsFunc(subset, func(injection Injection) bool { return injection.Faults[0].Index == i }) {
 					return false, nil
 				}
 			}
 			return true, nil
 		})
-		var left []int
-		for _, b := range fewest {
-			left = append(left, b.Faults[0].Index)
+		var remaining []int
+		for _, injection := range minimal {
+			remaining = append(remaining, injection.Faults[0].Index)
 		}
-		if err != nil || fmt.Sprint(left) != fmt.Sprint(culprits) {
-			t.Errorf("culprits %v: found %v in %d attempts, %v", culprits, left, tried, err)
+		if err != nil || fmt.Sprint(remaining) != fmt.Sprint(culprits) {
+			t.Errorf("culprits %v: found %v in %d attempts, %v", culprits, remaining, attempts, err)
 		}
 	}
-	if fewest, _ := Shrink(make([]Injection, 8), 3, func([]Injection) (bool, error) { return false, nil }); len(fewest) != 8 {
-		t.Errorf("%d of 8 injections remain, want all when no subset fails", len(fewest))
+	if minimal, _ := Shrink(make([]Injection, 8), 3, func([]Injection) (bool, error) { return false, nil }); len(minimal) != 8 {
+		t.Errorf("%d of 8 injections remain, want all when no subset fails", len(minimal))
 	}
 }

@@ -20,12 +20,12 @@ func TestOneWayPlans(t *testing.T) {
 		"{at: ps/0@4, kind: one-way, from: agent/0, for: 8s}":      "not a server or a worker",
 		"{at: ps/0@4, from: ps/1}":                                 "is valid only for faults of kind one-way",
 	} {
-		_, err := Read("plan.yaml", head+"faults: ["+text+"]\n")
+		_, err := Read("plan.yaml", planHeader+"faults: ["+text+"]\n")
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
-	plan, err := Read("plan.yaml", head+"faults: [{at: ps/0@4, kind: one-way, from: ps/7, for: 8s}]\nrandom: {faults: 100, kinds: [one-way]}\n")
+	plan, err := Read("plan.yaml", planHeader+"faults: [{at: ps/0@4, kind: one-way, from: ps/7, for: 8s}]\nrandom: {faults: 100, kinds: [one-way]}\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,9 +33,9 @@ func TestOneWayPlans(t *testing.T) {
 	if want := "one-way 8s ps/0@published:4 from ps/7: the training job has no ps/7"; len(injections) != 100 || !slices.Equal(skipped, []string{want}) {
 		t.Errorf("%d faults are drawn, and these are skipped: %q", len(injections), skipped)
 	}
-	for _, b := range injections {
-		if err := b.Faults[0].checkPeer(); err != nil {
-			t.Errorf("%v: %v", b.Faults[0], err)
+	for _, injection := range injections {
+		if err := injection.Faults[0].checkPeer(); err != nil {
+			t.Errorf("%v: %v", injection.Faults[0], err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestJudgeOneWayFailures(t *testing.T) {
 		if test.rollback {
 			o.Gangs = append(o.Gangs, Gang{At: at(6000), Lineage: 2, Restored: 40})
 		}
-		got := strings.Join(Judge(o, "d", expect).Violations, "\n")
+		got := strings.Join(Judge(o, "d", defaultExpect).Violations, "\n")
 		if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}

@@ -1,6 +1,6 @@
-// Package drill plans fault injection for a training job and checks that the fault tolerance guarantees held. It is
-// pure: package runner starts the processes, sends them their faults (see package fault) and records observations. This
-// package chooses the faults, determines which guarantees apply, and checks them.
+// Package drill plans fault injection for a training job and checks that the fault tolerance guarantees held. It does
+// no I/O: package runner starts the processes, sends them their faults (see package fault) and records observations.
+// This package chooses the faults, determines which guarantees apply, and checks them.
 //
 // Start with Read, Plan.Draw and Judge.
 package drill
@@ -46,7 +46,7 @@ type Random struct {
 	EveryMS int64 `json:"every"`
 }
 
-// Every returns the minimum interval between two injections.
+// Interval returns the minimum interval between two injections.
 func (p *Plan) Every() time.Duration { return time.Duration(p.Random.EveryMS) * time.Millisecond }
 
 // Expect holds the limits beyond which a drill fails.
@@ -86,10 +86,10 @@ func object(settings ...workflow.Setting) workflow.Type {
 func atLeast(low float64) workflow.Range { return workflow.Range{Low: low, HasLow: true} }
 
 var (
-	anyValue  = workflow.Type{Kind: workflow.Map, Items: &workflow.Type{Kind: workflow.JSON}}
-	kindType  = workflow.Type{Kind: workflow.Text, Choices: toStrings(fault.Kinds())}
-	roleType  = workflow.Type{Kind: workflow.Text, Choices: toStrings([]fault.Role{fault.Server, fault.Worker, fault.Agent, fault.Coordinator})}
-	faultType = object(
+	anyMapType = workflow.Type{Kind: workflow.Map, Items: &workflow.Type{Kind: workflow.JSON}}
+	kindType   = workflow.Type{Kind: workflow.Text, Choices: toStrings(fault.Kinds())}
+	roleType   = workflow.Type{Kind: workflow.Text, Choices: toStrings([]fault.Role{fault.Server, fault.Worker, fault.Agent, fault.Coordinator})}
+	faultType  = object(
 		workflow.Setting{Name: "at", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Where to inject the fault: ROLE/INDEX@POINT:STEP, such as ps/0@held:40."},
 		workflow.Setting{Name: "kind", Default: string(fault.Kill), Type: kindType, Doc: "Kind of fault."},
 		workflow.Setting{Name: "for", Type: workflow.Type{Kind: workflow.Duration}, Doc: "Duration of the fault, such as 5s."},
@@ -100,8 +100,8 @@ var (
 		workflow.Setting{Name: "apiVersion", Required: true, Type: workflow.Type{Kind: workflow.Text, Choices: []string{workflow.APIVersion}}, Doc: "Version of this format."},
 		workflow.Setting{Name: "kind", Required: true, Type: workflow.Type{Kind: workflow.Text, Choices: []string{"Drill"}}, Doc: "Kind of object."},
 		workflow.Setting{Name: "workflow", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Workflow file that contains the training job, relative to this file."},
-		workflow.Setting{Name: "with", Type: anyValue, Doc: "Values of the workflow's inputs."},
-		workflow.Setting{Name: "set", Type: anyValue, Doc: "Overrides for step settings, such as {train.copies: 2}."},
+		workflow.Setting{Name: "with", Type: anyMapType, Doc: "Values of the workflow's inputs."},
+		workflow.Setting{Name: "set", Type: anyMapType, Doc: "Overrides for step settings, such as {train.copies: 2}."},
 		workflow.Setting{Name: "step", Type: workflow.Type{Kind: workflow.Text}, Doc: "Name of the step that trains; required if the workflow has several."},
 		workflow.Setting{Name: "nodes", Default: 1, Type: workflow.Type{Kind: workflow.Integer, Range: workflow.Range{Low: 1, High: 16, HasLow: true, HasHigh: true}}, Doc: "Number of nodes, if the drill starts its own cluster."},
 		workflow.Setting{Name: "faults", Type: workflow.Type{Kind: workflow.List, Items: &faultType, AtMost: maxFaults}, Doc: "Faults to inject, once each."},
@@ -124,16 +124,16 @@ var (
 
 // Read parses a plan file. Errors include their position in the file.
 func Read(file, source string) (*Plan, error) {
-	var written struct {
+	var raw struct {
 		Plan
 		Faults []plannedFault `json:"faults"`
 	}
-	document, err := workflow.ReadOther(file, source, planType, &written)
+	document, err := workflow.ReadOther(file, source, planType, &raw)
 	if err != nil {
 		return nil, err
 	}
-	plan := written.Plan
-	for i, planned := range written.Faults {
+	plan := raw.Plan
+	for i, planned := range raw.Faults {
 		f, err := ParseLocation(planned.At)
 		if err != nil {
 			document.Refuse(fmt.Sprintf("faults[%d].at: %v", i, err), "faults", i, "at")
@@ -161,7 +161,7 @@ func Read(file, source string) (*Plan, error) {
 			document.Refuse(fmt.Sprintf("random.points[%d]: unknown fault point %q%s", i, point, workflow.Suggest(string(point), names)), "random", "points", i)
 		}
 	}
-	if len(written.Faults) == 0 && plan.Random.Faults == 0 && plan.Each == "" {
+	if len(raw.Faults) == 0 && plan.Random.Faults == 0 && plan.Each == "" {
 		document.Refuse("the plan has no faults; list them under 'faults', or add 'random: {faults: 10}'")
 	}
 	slices.SortStableFunc(plan.Faults, func(a, b Fault) int { return int(min(a.Version, 1<<40)) - int(min(b.Version, 1<<40)) })

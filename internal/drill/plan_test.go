@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 )
 
-const head = "apiVersion: weir/v1\nkind: Drill\nworkflow: train.yaml\n"
+const planHeader = "apiVersion: weir/v1\nkind: Drill\nworkflow: train.yaml\n"
 
 func TestEveryExampleIsValid(t *testing.T) {
 	examples, err := filepath.Glob("../../examples/drills/*.yaml")
@@ -34,7 +34,7 @@ func TestEveryExampleIsValid(t *testing.T) {
 }
 
 func TestReadPlan(t *testing.T) {
-	plan, err := Read("plan.yaml", head+`with: {epochs: 3, data: a.csv}
+	plan, err := Read("plan.yaml", planHeader+`with: {epochs: 3, data: a.csv}
 set: {train.copies: 2}
 faults:
   - {at: ps/1@held:40}
@@ -74,7 +74,7 @@ func TestPlanErrors(t *testing.T) {
 		"faults: [{at: worker/0@computed:many}]":         "invalid training step",
 		"nodes: 0\nfaults: [{at: worker/0@computed:10}]": "nodes must be",
 	} {
-		_, err := Read("plan.yaml", head+text+"\n")
+		_, err := Read("plan.yaml", planHeader+text+"\n")
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", text, err, want)
 		}
@@ -95,15 +95,15 @@ func shape() Shape {
 
 func TestDrawIsDeterministic(t *testing.T) {
 	plan := Plan{Random: Random{Faults: 50, Kinds: []fault.Kind{fault.Kill, fault.Stop}, Roles: []fault.Role{fault.Server, fault.Worker, fault.Agent}, ForMS: 100}}
-	flat := func(seed uint64) (faults []Fault) {
+	drawFaults := func(seed uint64) (faults []Fault) {
 		injections, _ := plan.Draw(seed, shape())
-		for _, b := range injections {
-			faults = append(faults, b.Faults...)
+		for _, injection := range injections {
+			faults = append(faults, injection.Faults...)
 		}
 		return faults
 	}
-	first := flat(7)
-	if !slices.Equal(first, flat(7)) || slices.Equal(first, flat(8)) {
+	first := drawFaults(7)
+	if !slices.Equal(first, drawFaults(7)) || slices.Equal(first, drawFaults(8)) {
 		t.Error("the faults are not determined by the seed alone")
 	}
 	last := uint64(0)
@@ -118,19 +118,19 @@ func TestDrawIsDeterministic(t *testing.T) {
 func TestEachPointIsHitOnce(t *testing.T) {
 	plan := Plan{Each: fault.Kill}
 	injections, skipped := plan.Draw(1, shape())
-	hit := map[fault.Point]int{}
+	hits := map[fault.Point]int{}
 	for _, b := range injections {
-		hit[b.Faults[0].Point]++
+		hits[b.Faults[0].Point]++
 	}
 	for _, info := range fault.AllPoints() {
-		wanted := 0
+		want := 0
 		for _, role := range info.Roles {
 			if (role == fault.Server || role == fault.Worker) && (info.Only == "" || info.Only == fault.WithCopies && slices.Contains(append(joinPoints, resyncPoints...), info.Point)) {
-				wanted++
+				want++
 			}
 		}
-		if hit[info.Point] != wanted {
-			t.Errorf("%s is hit %d times, want %d", info.Point, hit[info.Point], wanted)
+		if hits[info.Point] != want {
+			t.Errorf("%s is hit %d times, want %d", info.Point, hits[info.Point], want)
 		}
 	}
 	if !slices.ContainsFunc(skipped, func(s string) bool { return s == "agent@task-started: agent and coordinator faults need --local" }) {
@@ -139,7 +139,7 @@ func TestEachPointIsHitOnce(t *testing.T) {
 }
 
 func TestFaultsOfOneVersionAreInjectedTogether(t *testing.T) {
-	plan, err := Read("plan.yaml", head+"faults: [{at: ps/0@9}, {at: ps/1@9}, {at: ps/7@20}, {at: ps/0@30}]\n")
+	plan, err := Read("plan.yaml", planHeader+"faults: [{at: ps/0@9}, {at: ps/1@9}, {at: ps/7@20}, {at: ps/0@30}]\n")
 	if err != nil {
 		t.Fatal(err)
 	}

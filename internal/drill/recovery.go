@@ -31,21 +31,21 @@ type Recovery struct {
 	Known bool
 }
 
-// judge returns the guarantees that the recovery violated. stepTime is the normal duration of a training step.
-func (r Recovery) judge(expect Expect, stepTime time.Duration) (broken []string) {
+// violations returns the guarantees that the recovery violated. stepTime is the normal duration of a training step.
+func (r Recovery) violations(expect Expect, stepTime time.Duration) (found []string) {
 	if !r.Known || r.Overlapped {
 		return nil
 	}
 	if r.LastCopy {
 		// The job waits for a frozen server that holds the only copy, because that is cheaper than a rollback.
 		limit := time.Duration(expect.GoBackMS)*time.Millisecond + r.Hit.Fault.For
-		if took := r.Net - r.Replay; expect.GoBackMS > 0 && took > limit+stepTime {
-			return []string{fmt.Sprintf("%v: resuming from a checkpoint took %s; the limit is %v", r.Hit.Fault, round(took), limit)}
+		if elapsed := r.Net - r.Replay; expect.GoBackMS > 0 && elapsed > limit+stepTime {
+			return []string{fmt.Sprintf("%v: resuming from a checkpoint took %s; the limit is %v", r.Hit.Fault, formatRounded(elapsed), limit)}
 		}
 		return nil
 	}
 	if r.Repeated > expect.Repeated {
-		broken = append(broken, fmt.Sprintf("%v: %d training steps were repeated; the limit is %d", r.Hit.Fault, r.Repeated, expect.Repeated))
+		found = append(found, fmt.Sprintf("%v: %d training steps were repeated; the limit is %d", r.Hit.Fault, r.Repeated, expect.Repeated))
 	}
 	limit := time.Duration(expect.NextStepMS) * time.Millisecond
 	switch f := r.Hit.Fault; {
@@ -55,9 +55,9 @@ func (r Recovery) judge(expect Expect, stepTime time.Duration) (broken []string)
 		limit += f.For
 	}
 	if expect.NextStepMS > 0 && r.Net > limit+time.Duration(1+r.Repeated)*stepTime {
-		broken = append(broken, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, round(r.Net), limit))
+		found = append(found, fmt.Sprintf("%v: recovery took %s; the limit is %v", r.Hit.Fault, formatRounded(r.Net), limit))
 	}
-	return broken
+	return found
 }
 
 // recoveries returns the recovery from each hit.
@@ -69,7 +69,7 @@ func (o *Observation) recoveries() []Recovery {
 	all := make([]Recovery, len(o.Hits))
 	for i := range slices.Backward(o.Hits) {
 		r := o.recovery(o.Hits[i], byTask)
-		r.LastCopy = o.lastCopy(i)
+		r.LastCopy = o.lostLastCopy(i)
 		if gang := o.gangAt(r.Hit.At); gang != nil {
 			r.Redundant = !slices.ContainsFunc(gang.Copies, func(tasks []string) bool { return len(tasks) < 2 })
 		}
@@ -106,77 +106,77 @@ func (o *Observation) gangAt(at time.Time) *Gang {
 	return found
 }
 
-// lastCopy reports whether some partition had no responsive copy after hit i.
-func (o *Observation) lastCopy(i int) bool {
+// lostLastCopy reports whether some partition had no responsive copy after hit i.
+func (o *Observation) lostLastCopy(i int) bool {
 	hit := o.Hits[i]
 	gang := o.gangAt(hit.At)
 	if gang == nil {
 		return false
 	}
-	gone := map[string]bool{}
+	down := map[string]bool{}
 	for _, h := range o.Hits[:i+1] {
 		kind := h.Fault.Kind
-		if kind.IsFatal() || (kind == fault.Stop || kind == fault.Partition) && h.until().After(hit.At) {
-			gone[h.Task] = true
+		if kind.IsFatal() || (kind == fault.Stop || kind == fault.Partition) && h.endTime().After(hit.At) {
+			down[h.Task] = true
 		}
 		for task, node := range gang.Nodes {
 			if kind.IsFatal() && h.Fault.Role == fault.Agent && node == h.Node && !h.At.Before(gang.At) {
-				gone[task] = true // Tasks die with their agent.
+				down[task] = true // Tasks die with their agent.
 			}
 		}
 	}
 	return slices.ContainsFunc(gang.Copies, func(tasks []string) bool {
-		return !slices.ContainsFunc(tasks, func(task string) bool { return !gone[task] })
+		return !slices.ContainsFunc(tasks, func(task string) bool { return !down[task] })
 	})
 }
 
 // onsetDelay returns how long after a fault a worker may still receive an in-flight version. A Stop takes longer,
 // because a helper process has to start and send the signal.
 func onsetDelay(f Fault) time.Duration {
-	const usual, starting = 50 * time.Millisecond, 250 * time.Millisecond
+	const defaultDelay, startupDelay = 50 * time.Millisecond, 250 * time.Millisecond
 	if f.Kind == fault.Stop {
-		return max(usual, min(f.For, starting))
+		return max(defaultDelay, min(f.For, startupDelay))
 	}
-	return usual
+	return defaultDelay
 }
 
-// wait is the delay that a fault caused for one worker.
-type wait struct {
-	resumed, next time.Time // when it read any version again, and when it first read a new one
-	had           uint64
-	repeated      int
+// workerStall is the delay that a fault caused for one worker.
+type workerStall struct {
+	resumedAt, nextVersionAt time.Time // when it read any version again, and when it first read a new one
+	prevVersion              uint64
+	repeated                 int
 }
 
-// waitAfter derives a worker's wait from its traces. ok is false if the worker started after the hit, or exited before
-// a new version.
-func waitAfter(hit Hit, traces []Trace) (w wait, ok bool) {
+// stallAfter derives a worker's stall from its traces. ok is false if the worker started after the hit, or exited
+// before a new version.
+func stallAfter(hit Hit, traces []Trace) (w workerStall, ok bool) {
 	at := hit.At
 	first := slices.IndexFunc(traces, func(t Trace) bool { return t.At.After(at) })
 	if first <= 0 {
 		return w, false
 	}
 	longest := -1
-	pause := func(i int) time.Duration { return traces[i].At.Sub(traces[i].Since) }
+	gap := func(i int) time.Duration { return traces[i].At.Sub(traces[i].Since) }
 	for i := first; i < len(traces) && !traces[i].Since.After(at.Add(onsetDelay(hit.Fault))); i++ {
 		if traces[i].Version <= traces[i].Before {
 			longest = i
 			break
 		}
-		if longest < 0 || pause(i) > pause(longest) {
+		if longest < 0 || gap(i) > gap(longest) {
 			longest = i
 		}
 	}
 	if longest < 0 {
-		return wait{resumed: at, next: at}, true
+		return workerStall{resumedAt: at, nextVersionAt: at}, true
 	}
 	t := traces[longest]
-	w = wait{resumed: t.At, had: t.Before}
+	w = workerStall{resumedAt: t.At, prevVersion: t.Before}
 	for _, later := range traces[longest:] {
-		if later.Version > w.had {
-			w.next = later.At
+		if later.Version > w.prevVersion {
+			w.nextVersionAt = later.At
 			return w, true
 		}
-		w.repeated = max(w.repeated, int(w.had-later.Version)+1)
+		w.repeated = max(w.repeated, int(w.prevVersion-later.Version)+1)
 	}
 	return w, false
 }
@@ -186,7 +186,7 @@ func waitAfter(hit Hit, traces []Trace) (w wait, ok bool) {
 // replacement worker.
 func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 	r := Recovery{Hit: hit}
-	var soonest wait
+	var earliest workerStall
 	var successor *Trace
 	for task, traces := range byTask {
 		if first := &traces[0]; first.At.After(hit.At) && (successor == nil || first.At.Before(successor.At)) {
@@ -195,20 +195,20 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 		if task == hit.Task && hit.Fault.Kind.IsFatal() {
 			continue
 		}
-		w, ok := waitAfter(hit, traces)
-		if !o.Deterministic && !w.resumed.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
-			w, ok = wait{resumed: w.resumed, next: w.resumed}, true
+		w, ok := stallAfter(hit, traces)
+		if !o.Deterministic && !w.resumedAt.IsZero() { // A worker that takes over lagging replicas continues from their steps, which is not a repetition.
+			w, ok = workerStall{resumedAt: w.resumedAt, nextVersionAt: w.resumedAt}, true
 		}
 		if !ok {
 			continue
 		}
-		if !r.Known || w.next.Before(soonest.next) {
-			soonest = w
+		if !r.Known || w.nextVersionAt.Before(earliest.nextVersionAt) {
+			earliest = w
 		}
 		r.Known, r.Repeated = true, max(r.Repeated, w.repeated)
 	}
 	if successor != nil && !r.Known {
-		r.Known, soonest = true, wait{resumed: successor.At, next: successor.At}
+		r.Known, earliest = true, workerStall{resumedAt: successor.At, nextVersionAt: successor.At}
 		if known := o.VersionAt(hit.At); o.Deterministic {
 			r.Repeated = int(known + 1 - min(successor.Version, known+1))
 		}
@@ -216,8 +216,8 @@ func (o *Observation) recovery(hit Hit, byTask map[string][]Trace) Recovery {
 	if !r.Known {
 		return r
 	}
-	r.Took, r.Replay = soonest.next.Sub(hit.At), soonest.next.Sub(soonest.resumed)
-	r.Net = max(r.Took-overlap(o.Stalls, Interval{hit.At, soonest.next}), 0)
+	r.Took, r.Replay = earliest.nextVersionAt.Sub(hit.At), earliest.nextVersionAt.Sub(earliest.resumedAt)
+	r.Net = max(r.Took-overlap(o.Stalls, Interval{hit.At, earliest.nextVersionAt}), 0)
 	return r
 }
 

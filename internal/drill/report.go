@@ -50,15 +50,15 @@ func (r *Result) Violations() (all []string) {
 	return all
 }
 
-func (r *Result) recoveries() (took, net []time.Duration) {
+func (r *Result) recoveries() (durations, netDurations []time.Duration) {
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
 			if recovery.Known && !recovery.LastCopy && !recovery.Overlapped {
-				took, net = append(took, recovery.Took), append(net, recovery.Net)
+				durations, netDurations = append(durations, recovery.Took), append(netDurations, recovery.Net)
 			}
 		}
 	}
-	return took, net
+	return durations, netDurations
 }
 
 // Report returns the summary of the drill.
@@ -96,36 +96,36 @@ func (r *Result) Write(out io.Writer) error {
 	fmt.Fprintln(table, "FAULT\tRECOVERY TIME\tEXCLUDING HOST STALLS\tREPEATED\t")
 	for _, v := range r.Verdicts {
 		for _, recovery := range v.Recoveries {
-			note, took, net, repeated := "", "-", "-", "-"
+			note, duration, net, repeated := "", "-", "-", "-"
 			if recovery.Known {
-				took, net, repeated = round(recovery.Took), round(recovery.Net), humanize.Amount(recovery.Repeated, "step")
+				duration, net, repeated = formatRounded(recovery.Took), formatRounded(recovery.Net), humanize.Amount(recovery.Repeated, "step")
 			}
 			if recovery.LastCopy {
 				note = "the last copy of a partition was lost"
 				if recovery.Replay > 0 {
-					note += "; " + round(recovery.Replay) + " to repeat steps"
+					note += "; " + formatRounded(recovery.Replay) + " to repeat steps"
 				}
 			} else if recovery.Overlapped {
 				note = "overlaps the next fault"
 			}
-			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, took, net, repeated, note)
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", recovery.Hit.Fault, duration, net, repeated, note)
 		}
 	}
 	if err := table.Flush(); err != nil {
 		return err
 	}
-	took, net := r.recoveries()
+	duration, net := r.recoveries()
 	fmt.Fprintf(out, "\n%s in %s\n", humanize.Amount(report.Faults, "fault"), humanize.Amount(len(r.Observed), "training job"))
-	if len(took) > 0 {
+	if len(duration) > 0 {
 		fmt.Fprintf(out, "recovery time  p50 %s, p99 %s; excluding host stalls, p50 %s, p99 %s\n",
-			round(quantile(took, 0.5)), round(quantile(took, 0.99)), round(quantile(net, 0.5)), round(quantile(net, 0.99)))
+			formatRounded(quantile(duration, 0.5)), formatRounded(quantile(duration, 0.99)), formatRounded(quantile(net, 0.5)), formatRounded(quantile(net, 0.99)))
 	}
 	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", humanize.Amount(report.MaxStepsRepeated, "step"), humanize.Amount(report.Rollbacks, "rollback"))
-	counted := uint64(0)
+	applied := uint64(0)
 	for _, o := range r.Observed {
-		counted += o.Count.Counted
+		applied += o.Count.Counted
 	}
-	fmt.Fprintf(out, "updates        %d applied, %d lost, %d applied twice\n", counted, report.Lost, report.Duplicated)
+	fmt.Fprintf(out, "updates        %d applied, %d lost, %d applied twice\n", applied, report.Lost, report.Duplicated)
 	if report.ETTR > 0 {
 		fmt.Fprintf(out, "goodput        %.1f %%\n", 100*report.ETTR)
 	}
@@ -149,7 +149,7 @@ func (r *Result) Write(out io.Writer) error {
 	return nil
 }
 
-func round(d time.Duration) string {
+func formatRounded(d time.Duration) string {
 	if d < time.Second {
 		return d.Round(time.Millisecond).String()
 	}

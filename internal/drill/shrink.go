@@ -9,17 +9,17 @@ func Shrink(injections []Injection, maxAttempts int, fails func([]Injection) (bo
 		size := (len(injections) + parts - 1) / parts
 		reduced := false
 		for from := 0; from < len(injections) && maxAttempts > 0; from += size {
-			without := append(append([]Injection{}, injections[:from]...), injections[min(from+size, len(injections)):]...)
-			if len(without) == 0 {
+			candidate := append(append([]Injection{}, injections[:from]...), injections[min(from+size, len(injections)):]...)
+			if len(candidate) == 0 {
 				continue
 			}
 			maxAttempts--
-			failed, err := fails(without)
+			failed, err := fails(candidate)
 			if err != nil {
 				return injections, err
 			}
 			if failed {
-				injections, reduced = without, true
+				injections, reduced = candidate, true
 				break
 			}
 		}

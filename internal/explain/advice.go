@@ -35,12 +35,12 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			list = append(list, f.retryWith(c, "resources.memory", Size(size), "Retry with "+formatSize(size)))
 		}
 	case kindTimeout:
-		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		list = append(list, f.retryWith(c, "timeout", longer.String(), "Retry with a timeout of "+humanize.Duration(longer)))
+		newTimeout := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
+		list = append(list, f.retryWith(c, "timeout", newTimeout.String(), "Retry with a timeout of "+humanize.Duration(newTimeout)))
 	case kindNonFinite:
 		if rate, ok := rateOf(step); ok {
-			slower := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
-			list = append(list, f.retryWith(c, "optimizer.learning_rate", slower, "Retry with a learning rate of "+slower.String()))
+			lowerRate := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
+			list = append(list, f.retryWith(c, "optimizer.learning_rate", lowerRate, "Retry with a learning rate of "+lowerRate.String()))
 		}
 	case kindSignal, kindNode:
 		list = append(list, retry)
@@ -50,15 +50,15 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		}
 	}
 	if f.Run.GetParent() == "" {
-		what := "the workflow"
+		subject := "the workflow"
 		if file, _, ok := strings.Cut(c.Place, ":"); ok && isUserFile(file) {
-			what = file
+			subject = file
 			if c.Kind == kindData { // The error may just as well be in a setting or a formula.
-				what += " or the workflow,"
+				subject += " or the workflow,"
 			}
 		}
 		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
-			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + what + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
+			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + subject + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
 		}
 	}
 	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {
@@ -96,8 +96,8 @@ func (f Facts) adviseJob(c *weirv1.Cause, step *weirv1.Step, retry *weirv1.Advic
 	case c.Kind == kindMemory && size > 0:
 		resubmit("Resubmit with "+formatSize(size), "--mem="+slurm.FormatSize(size))
 	case c.Kind == kindTimeout:
-		longer := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
-		resubmit("Resubmit with a time limit of "+humanize.Duration(longer), "--time="+slurm.FormatDuration(longer))
+		newTimeout := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
+		resubmit("Resubmit with a time limit of "+humanize.Duration(newTimeout), "--time="+slurm.FormatDuration(newTimeout))
 	case spec.Kind == weirv1.JobKind_JOB_KIND_BATCH && (spec.Requeue == nil || *spec.Requeue):
 		list = append(list, retry)
 	}
@@ -170,11 +170,11 @@ var blockingRun = regexp.MustCompile(`\brun (\d+)\b`)
 
 func (f Facts) adviseActive(waits []*weirv1.Wait) []*weirv1.Advice {
 	var list []*weirv1.Advice
-	named := map[uint64]bool{f.Run.GetNumber(): true}
+	mentioned := map[uint64]bool{f.Run.GetNumber(): true}
 	for _, wait := range waits {
 		for _, found := range blockingRun.FindAllStringSubmatch(wait.Reason, -1) {
-			if number, err := strconv.ParseUint(found[1], 10, 64); err == nil && !named[number] {
-				named[number] = true
+			if number, err := strconv.ParseUint(found[1], 10, 64); err == nil && !mentioned[number] {
+				mentioned[number] = true
 				list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d, which blocks this run", number), Command: fmt.Sprintf("weir run show %d", number), Run: number})
 			}
 		}

@@ -16,17 +16,17 @@ func Degraded(step *weirv1.Step) string {
 	if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
 		return ""
 	}
-	lacking, joining, fewest := 0, 0, int(a.GetCopiesWanted())
+	underReplicated, joining, minCopies := 0, 0, int(a.GetCopiesWanted())
 	for _, copies := range a.GetCopies() {
 		if n := len(copies.GetListed()); n < int(a.CopiesWanted) {
-			lacking++
-			fewest = min(fewest, n)
+			underReplicated++
+			minCopies = min(minCopies, n)
 		}
 		if copies.Joining != nil {
 			joining++
 		}
 	}
-	if lacking == 0 {
+	if underReplicated == 0 {
 		return replicationRisk(step)
 	}
 	var reasons []string
@@ -46,7 +46,7 @@ func Degraded(step *weirv1.Step) string {
 	if len(reasons) == 0 && joining > 0 {
 		reasons = append(reasons, fmt.Sprintf("%d are being copied", joining))
 	}
-	text := fmt.Sprintf("degraded: %d of %d partitions have %d instead of %d copies", lacking, len(a.Copies), fewest, a.CopiesWanted)
+	text := fmt.Sprintf("degraded: %d of %d partitions have %d instead of %d copies", underReplicated, len(a.Copies), minCopies, a.CopiesWanted)
 	if len(reasons) > 0 {
 		text += ", because " + strings.Join(reasons, " and ")
 	}

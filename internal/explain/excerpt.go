@@ -37,8 +37,8 @@ func IsErrorLine(line string) bool {
 	return slices.ContainsFunc(errorHints, func(hint []byte) bool { return strings.Contains(line, string(hint)) }) && errorPattern.MatchString(strings.TrimRight(line, " \t\r"))
 }
 
-// traceback is the first line of a Python traceback.
-const traceback = "Traceback (most recent call last):"
+// tracebackHeader is the first line of a Python traceback.
+const tracebackHeader = "Traceback (most recent call last):"
 
 // Line is one line of a process's output.
 type Line struct {
@@ -129,25 +129,25 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 	if last < 0 {
 		return Excerpt{}, false
 	}
-	for begin := last; begin >= 0; begin-- {
-		at := strings.Index(streamLines[begin], traceback)
-		if at < 0 {
+	for start := last; start >= 0; start-- {
+		column := strings.Index(streamLines[start], tracebackHeader)
+		if column < 0 {
 			continue
 		}
-		errorLine, location := parseTraceback(streamLines, begin, streamLines[begin][:at])
+		errorLine, location := parseTraceback(streamLines, start, streamLines[start][:column])
 		if errorLine < last { // This traceback belongs to an earlier error.
 			break
 		}
-		if errorLine-begin >= limit {
+		if errorLine-start >= limit {
 			e := Excerpt{Location: location}
-			for _, i := range abridge(streamLines[:errorLine+1], begin, limit) {
+			for _, i := range abridgeTraceback(streamLines[:errorLine+1], start, limit) {
 				e.Lines = append(e.Lines, stream[i])
 			}
 			return e, true
 		}
 		// Omit interleaved lines of the other stream.
-		e := upTo(lines, stream[begin], limit)
-		e.Lines = append(e.Lines, stream[begin+1:errorLine+1]...)
+		e := upTo(lines, stream[start], limit)
+		e.Lines = append(e.Lines, stream[start+1:errorLine+1]...)
 		return Excerpt{Lines: e.Lines[max(len(e.Lines)-limit, 0):], Location: location}, true
 	}
 	e = upTo(lines, stream[last], limit)
@@ -161,28 +161,28 @@ var pythonFrame = regexp.MustCompile(`File "([^"]+)", line (\d+)`)
 // parseTraceback parses the traceback that starts at lines[begin]. Frames are indented, and the exception that follows
 // them is not. It returns the exception's index, or -1, and the innermost frame, preferring the user's code.
 func parseTraceback(lines []string, begin int, prefix string) (errorLine int, location string) {
-	library := ""
+	libraryLocation := ""
 	for i := begin + 1; i < len(lines); i++ {
 		line := strings.TrimPrefix(lines[i], prefix)
 		if found := pythonFrame.FindStringSubmatch(line); found != nil && strings.HasPrefix(line, " ") {
-			if at := trimWorkDir(found[1]) + ":" + found[2]; isUserFile(found[1]) {
-				location = at
+			if frameLocation := trimWorkDir(found[1]) + ":" + found[2]; isUserFile(found[1]) {
+				location = frameLocation
 			} else {
-				library = at
+				libraryLocation = frameLocation
 			}
 			continue
 		}
 		if line != "" && !strings.HasPrefix(line, " ") {
-			location = cmp.Or(location, library)
+			location = cmp.Or(location, libraryLocation)
 			return i, location
 		}
 	}
 	return -1, ""
 }
 
-// abridge selects at most limit lines of a traceback that spans lines[begin:]. It prefers the user's frames to those of
-// libraries, and inner frames to outer ones.
-func abridge(lines []string, begin, limit int) []int {
+// abridgeTraceback selects at most limit lines of a traceback that spans lines[begin:]. It prefers the user's frames to
+// those of libraries, and inner frames to outer ones.
+func abridgeTraceback(lines []string, begin, limit int) []int {
 	type frame struct {
 		first, end int
 		isUser     bool
@@ -206,20 +206,20 @@ func abridge(lines []string, begin, limit int) []int {
 		}
 		return 1
 	})
-	chosen := []int{last}
+	selected := []int{last}
 	if limit > 1 {
-		chosen = append(chosen, begin)
+		selected = append(selected, begin)
 	}
 	for _, f := range frames {
-		if len(chosen)+f.end-f.first > limit {
+		if len(selected)+f.end-f.first > limit {
 			break
 		}
 		for i := f.first; i < f.end; i++ {
-			chosen = append(chosen, i)
+			selected = append(selected, i)
 		}
 	}
-	slices.Sort(chosen)
-	return chosen
+	slices.Sort(selected)
+	return selected
 }
 
 // weirPackage matches the path from which programs import Weir's Python package on a node.
@@ -252,8 +252,8 @@ var locationPatterns = []*regexp.Regexp{
 
 // locationIn returns the location in the user's program that a line mentions, or "".
 func locationIn(line string) string {
-	for _, form := range locationPatterns {
-		if found := form.FindStringSubmatch(line); found != nil && isUserFile(found[1]) {
+	for _, pattern := range locationPatterns {
+		if found := pattern.FindStringSubmatch(line); found != nil && isUserFile(found[1]) {
 			return trimWorkDir(found[1]) + ":" + found[2]
 		}
 	}

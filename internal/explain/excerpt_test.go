@@ -7,7 +7,7 @@ import (
 )
 
 func TestFindErrorRecognizesCommonFormats(t *testing.T) {
-	for _, c := range []struct{ name, log, line, place string }{
+	for _, c := range []struct{ name, log, line, location string }{
 		{"an exception within a package", `epoch 3
 Traceback (most recent call last):
   File "/srv/weir/agent/command-3811/work/src/train.py", line 12, in <module>
@@ -56,8 +56,8 @@ SyntaxError: '(' was never closed`, "SyntaxError: '(' was never closed", "/tmp/x
 			if e.ErrorLine >= 0 {
 				line = lines[e.Lines[e.ErrorLine]].Text
 			}
-			if line != c.line || e.Location != c.place {
-				t.Errorf("got %q at %q, want %q at %q", line, e.Location, c.line, c.place)
+			if line != c.line || e.Location != c.location {
+				t.Errorf("got %q at %q, want %q at %q", line, e.Location, c.line, c.location)
 			}
 		})
 	}
@@ -66,7 +66,7 @@ SyntaxError: '(' was never closed`, "SyntaxError: '(' was never closed", "/tmp/x
 // Stdout and stderr reach the log separately, so output from before an exception can appear inside or after its
 // traceback.
 func TestTracebackOmitsInterleavedStdout(t *testing.T) {
-	lines := []Line{{"epoch 1", false}, {traceback, true}, {`  File "a.py", line 3, in <module>`, true}, {"epoch 2", false}, {"KeyError: 'age'", true}, {"epoch 3", false}}
+	lines := []Line{{"epoch 1", false}, {tracebackHeader, true}, {`  File "a.py", line 3, in <module>`, true}, {"epoch 2", false}, {"KeyError: 'age'", true}, {"epoch 3", false}}
 	if e := FindError(lines, "", 12); !slices.Equal(e.Lines, []int{0, 1, 2, 4, 5}) || e.ErrorLine != 3 || e.Location != "a.py:3" {
 		t.Errorf("got %v at %s", e.Lines, e.Location)
 	}
@@ -85,7 +85,7 @@ func TestLongTracebackKeepsUserFrames(t *testing.T) {
 	const outer, inner = `  File "/venv/lib/python3.11/site-packages/torch/a.py", line 7, in load`, `  File "/venv/lib/python3.11/site-packages/torch/b.py", line 9, in open`
 	var lines []Line
 	for _, text := range []string{
-		traceback, `  File "main.py", line 2, in <module>`, "    main()", `  File "net.py", line 5, in __init__`, `    torch.load("a.pt")`, "    ^^^^^",
+		tracebackHeader, `  File "main.py", line 2, in <module>`, "    main()", `  File "net.py", line 5, in __init__`, `    torch.load("a.pt")`, "    ^^^^^",
 		outer, "    return open(file)", inner, "    super().__init__(file)", "FileNotFoundError: a.pt",
 	} {
 		lines = append(lines, Line{Text: text, Stderr: true})
@@ -120,7 +120,7 @@ func FuzzAlarms(f *testing.F) {
 		if IsErrorLine(line) && !MayContainError([]byte(line)) {
 			t.Errorf("%q is an error line but contains no hint", line)
 		}
-		lines := []Line{{line, true}, {traceback, true}, {line, false}, {line, true}}
+		lines := []Line{{line, true}, {tracebackHeader, true}, {line, false}, {line, true}}
 		if e := FindError(lines, line, 3); len(e.Lines) > 3 || !slices.IsSorted(e.Lines) {
 			t.Errorf("%v", e.Lines)
 		}

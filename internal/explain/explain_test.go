@@ -51,11 +51,11 @@ func TestFailureReportsRootCause(t *testing.T) {
 		{RunId: "A", Number: 5, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Each: `{"rate":0.1}`}, {RunId: "S", Number: 8, State: weirv1.RunState_RUN_STATE_FAILED, Each: `{"rate":0.2}`},
 	}}}
 	for _, c := range []struct {
-		name     string
-		facts    Facts
-		kind     string
-		sentence string
-		first    string // command of the first advice
+		name        string
+		facts       Facts
+		kind        string
+		summary     string
+		firstAdvice string // command of the first advice
 	}{
 		{
 			"an out-of-memory worker takes down a server",
@@ -107,11 +107,11 @@ func TestFailureReportsRootCause(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := Explain(c.facts)
-			if r.Sentence != c.sentence || r.Cause.Kind != c.kind {
-				t.Errorf("got %q (%s), want %q (%s)", r.Sentence, r.Cause.Kind, c.sentence, c.kind)
+			if r.Sentence != c.summary || r.Cause.Kind != c.kind {
+				t.Errorf("got %q (%s), want %q (%s)", r.Sentence, r.Cause.Kind, c.summary, c.kind)
 			}
-			if r.Advice[0].Command != c.first {
-				t.Errorf("the first advice is %q, want %q", r.Advice[0].Command, c.first)
+			if r.Advice[0].Command != c.firstAdvice {
+				t.Errorf("the first advice is %q, want %q", r.Advice[0].Command, c.firstAdvice)
 			}
 			if isLog := func(a *weirv1.Advice) bool { return a.Kind == "log" && a.Line == 41 }; len(c.facts.Lines) > 0 && !slices.ContainsFunc(r.Advice, isLog) {
 				t.Errorf("no advice links to line 41: %v", r.Advice)

@@ -200,24 +200,24 @@ func attemptSuffix(attempt uint32) string {
 }
 
 // describeFailure returns the step that failed and a sentence that explains why.
-func (f Facts) describeFailure(c *weirv1.Cause) (step, sentence string) {
+func (f Facts) describeFailure(c *weirv1.Cause) (step, summary string) {
 	step = f.Run.GetFailure().GetStep()
-	how := f.describeCause(c)
+	cause := f.describeCause(c)
 	switch {
 	case step == "" && f.Run.GetStartError() != "":
 		return "", "The run could not start: " + f.Run.GetStartError()
 	case step == "":
-		return "", capitalize(how) + attemptSuffix(c.Attempt)
+		return "", capitalize(cause) + attemptSuffix(c.Attempt)
 	case f.Failed == f.Run:
-		return step, step + how + attemptSuffix(c.Attempt)
+		return step, step + cause + attemptSuffix(c.Attempt)
 	case c.AllRuns > 1:
-		where := fmt.Sprintf("run %d", c.Run)
+		location := fmt.Sprintf("run %d", c.Run)
 		if child := FailedChild(f.Run); child.GetEach() != "" {
-			where += " with " + describeEach(child)
+			location += " with " + describeEach(child)
 		}
-		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, where, strings.TrimPrefix(c.Step+how, step+" failed: "), attemptSuffix(c.Attempt))
+		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, location, strings.TrimPrefix(c.Step+cause, step+" failed: "), attemptSuffix(c.Attempt))
 	}
-	return step, fmt.Sprintf("%s failed in child run %d: %s%s%s", step, c.Run, c.Step, how, attemptSuffix(c.Attempt))
+	return step, fmt.Sprintf("%s failed in child run %d: %s%s%s", step, c.Run, c.Step, cause, attemptSuffix(c.Attempt))
 }
 
 // crashSignals are the signals that indicate a bug in the program that receives them.
@@ -228,29 +228,29 @@ func (f Facts) describeCause(c *weirv1.Cause) string {
 	if c.Task == nil {
 		return " failed: " + c.Message
 	}
-	who := "the command"
+	subject := "the command"
 	if c.Task.GetRole() != weirv1.Role_ROLE_COMMAND {
-		who = c.Process
+		subject = c.Process
 	}
 	if c.Task.GetNode() != "" {
-		who += " on " + c.Task.GetNode()
+		subject += " on " + c.Task.GetNode()
 	}
 	switch c.Kind {
 	case kindMemory:
 		if c.UsedBytes*10 >= c.LimitBytes*9 && c.LimitBytes > 0 {
-			return fmt.Sprintf(" failed: %s ran out of memory (%s)", who, formatUsage(c.UsedBytes, c.LimitBytes))
+			return fmt.Sprintf(" failed: %s ran out of memory (%s)", subject, formatUsage(c.UsedBytes, c.LimitBytes))
 		}
-		return fmt.Sprintf(" failed: %s exceeded its memory limit of %s", who, formatSize(c.LimitBytes))
+		return fmt.Sprintf(" failed: %s exceeded its memory limit of %s", subject, formatSize(c.LimitBytes))
 	case kindSignal:
 		if slices.Contains(crashSignals, c.Task.GetExit().GetSignal()) {
-			return fmt.Sprintf(" failed: %s crashed with %s", who, c.Task.GetExit().GetSignal())
+			return fmt.Sprintf(" failed: %s crashed with %s", subject, c.Task.GetExit().GetSignal())
 		}
-		return fmt.Sprintf(" failed: %s was killed by %s, which Weir did not send", who, c.Task.GetExit().GetSignal())
+		return fmt.Sprintf(" failed: %s was killed by %s, which Weir did not send", subject, c.Task.GetExit().GetSignal())
 	case kindNode:
-		return fmt.Sprintf(" failed: %s %s", who, c.Message)
+		return fmt.Sprintf(" failed: %s %s", subject, c.Message)
 	}
 	if c.Message == "" {
-		return fmt.Sprintf(" failed: %s exited with code %d and no error message", f.command(c, who), c.Task.GetExit().GetCode())
+		return fmt.Sprintf(" failed: %s exited with code %d and no error message", f.command(c, subject), c.Task.GetExit().GetCode())
 	}
 	if c.Place != "" && !strings.Contains(c.Message, c.Place) {
 		return fmt.Sprintf(" failed: %s (%s)", c.Message, c.Place)

@@ -60,8 +60,8 @@ func (f Facts) progress() []*weirv1.Headway {
 				}
 			}
 		}
-		if worked := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
-			h.SecondsLeft = worked.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
+		if elapsed := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
+			h.SecondsLeft = elapsed.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
 		}
 		list = append(list, h)
 	}
@@ -69,37 +69,37 @@ func (f Facts) progress() []*weirv1.Headway {
 }
 
 // describeActive returns a sentence about a run's progress or the reason for which it waits, and the step concerned.
-func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) (step, sentence string) {
+func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) (step, summary string) {
 	switch {
 	case len(progress) > 0:
 		h := progress[0]
-		for _, more := range progress[1:] {
+		for _, other := range progress[1:] {
 			if h.Total == 0 { // Prefer a step that reports its progress.
-				h = more
+				h = other
 			}
 		}
-		sentence = h.Step + " is running"
+		summary = h.Step + " is running"
 		if started := stepNamed(f.Run, h.Step).GetStartedAt(); started != nil {
-			sentence += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
+			summary += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
 		}
 		switch h.Unit {
 		case "runs":
-			sentence = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
+			summary = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
 		case "training steps":
-			sentence = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
+			summary = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
 		}
 		if h.SecondsLeft > 0 {
-			sentence += fmt.Sprintf(", about %s left", humanize.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
+			summary += fmt.Sprintf(", about %s left", humanize.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
 		}
 		for _, wait := range waits {
 			if wait.Step == h.Step {
-				sentence += "; waiting: " + wait.Reason
+				summary += "; waiting: " + wait.Reason
 			}
 		}
 		if degraded := Degraded(stepNamed(f.Run, h.Step)); degraded != "" {
-			sentence += "; " + degraded
+			summary += "; " + degraded
 		}
-		return h.Step, sentence
+		return h.Step, summary
 	case len(waits) > 0:
 		return waits[0].Step, fmt.Sprintf("%s is waiting: %s", waits[0].Step, waits[0].Reason)
 	}
@@ -108,12 +108,12 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 
 // outcome returns a run's main metric and models, and compares the metric with the earlier run's.
 func (f Facts) outcome() *weirv1.Outcome {
-	own := summary.Of(f.Run)
-	o := &weirv1.Outcome{Metric: own.GetMainMetric(), Models: f.Models}
-	o.Value, o.HigherIsBetter = own.GetMetrics()[o.Metric], summary.DirectionOf(f.Run, o.Metric) == summary.Highest
-	earlier, has := f.Earlier.GetMetrics()[o.Metric]
-	change := o.Value - earlier
-	if has && f.Comparable && o.Metric != "" && !own.GetMainMetricDirectionUnknown() && !math.IsNaN(change) && !math.IsInf(change, 0) {
+	current := summary.Of(f.Run)
+	o := &weirv1.Outcome{Metric: current.GetMainMetric(), Models: f.Models}
+	o.Value, o.HigherIsBetter = current.GetMetrics()[o.Metric], summary.DirectionOf(f.Run, o.Metric) == summary.Highest
+	earlier, ok := f.Earlier.GetMetrics()[o.Metric]
+	delta := o.Value - earlier
+	if ok && f.Comparable && o.Metric != "" && !current.GetMainMetricDirectionUnknown() && !math.IsNaN(delta) && !math.IsInf(delta, 0) {
 		o.EarlierRun, o.EarlierValue = f.Earlier.GetNumber(), earlier
 	}
 	return o
@@ -125,12 +125,12 @@ func (f Facts) describeOutcome(o *weirv1.Outcome) string {
 	if o.Metric != "" {
 		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
 		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.FormatMetric(o.Value))
-		better := (o.Value > o.EarlierValue) == o.HigherIsBetter
+		improved := (o.Value > o.EarlierValue) == o.HigherIsBetter
 		switch {
 		case o.EarlierRun == 0:
 		case o.Value == o.EarlierValue:
 			sentence += fmt.Sprintf(", the same as run %d", o.EarlierRun)
-		case better:
+		case improved:
 			sentence += fmt.Sprintf(", better than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))
 		default:
 			sentence += fmt.Sprintf(", worse than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))

@@ -22,34 +22,34 @@ type Event struct {
 // logPrefix starts the log line of an Event or a Count.
 const logPrefix = "planned fault "
 
-func (h Event) String() string {
-	text := fmt.Sprintf("%s%s at version %d, %s", logPrefix, h.Fault, h.Version, h.At.UTC().Format(time.RFC3339Nano))
-	if !h.Since.IsZero() {
-		text += fmt.Sprintf(", after version %d, %s", h.Before, h.Since.UTC().Format(time.RFC3339Nano))
+func (e Event) String() string {
+	text := fmt.Sprintf("%s%s at version %d, %s", logPrefix, e.Fault, e.Version, e.At.UTC().Format(time.RFC3339Nano))
+	if !e.Since.IsZero() {
+		text += fmt.Sprintf(", after version %d, %s", e.Before, e.Since.UTC().Format(time.RFC3339Nano))
 	}
 	return text
 }
 
 // ParseEvent extracts the output of Event.String from a log line.
-func ParseEvent(line string) (h Event, ok bool) {
+func ParseEvent(line string) (e Event, ok bool) {
 	_, text, ok := strings.Cut(line, logPrefix)
 	if !ok {
-		return h, false
+		return e, false
 	}
-	planned, rest, ok := strings.Cut(strings.TrimSpace(text), " at version ")
+	spec, rest, ok := strings.Cut(strings.TrimSpace(text), " at version ")
 	if !ok {
-		return h, false
+		return e, false
 	}
 	var err error
-	if h.Fault, err = parse(planned); err != nil {
-		return h, false
+	if e.Fault, err = parse(spec); err != nil {
+		return e, false
 	}
-	now, before, again := strings.Cut(rest, ", after version ")
-	h.Version, h.At, ok = versionAt(now)
-	if again && ok {
-		h.Before, h.Since, ok = versionAt(before)
+	current, previous, hasPrevious := strings.Cut(rest, ", after version ")
+	e.Version, e.At, ok = versionAt(current)
+	if hasPrevious && ok {
+		e.Before, e.Since, ok = versionAt(previous)
 	}
-	return h, ok
+	return e, ok
 }
 
 func versionAt(text string) (version uint64, at time.Time, ok bool) {
@@ -72,10 +72,10 @@ func (c Count) String() string { return fmt.Sprintf(countFormat, c.Counted, c.Ma
 
 // ParseCount extracts the output of Count.String from a log line.
 func ParseCount(line string) (c Count, ok bool) {
-	at := strings.Index(line, logPrefix)
-	if at < 0 {
+	start := strings.Index(line, logPrefix)
+	if start < 0 {
 		return c, false
 	}
-	_, err := fmt.Sscanf(line[at:], countFormat, &c.Counted, &c.Made)
+	_, err := fmt.Sscanf(line[start:], countFormat, &c.Counted, &c.Made)
 	return c, err == nil
 }

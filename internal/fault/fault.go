@@ -124,8 +124,8 @@ func Parse(text string) ([]Fault, error) {
 		return nil, nil
 	}
 	var faults []Fault
-	for one := range strings.SplitSeq(text, ",") {
-		f, err := parse(one)
+	for spec := range strings.SplitSeq(text, ",") {
+		f, err := parse(spec)
 		if err != nil {
 			return nil, err
 		}
@@ -140,13 +140,13 @@ func parse(text string) (Fault, error) {
 		text = "kill@published:" + version
 	}
 	kind, rest, ok := strings.Cut(text, "@")
-	point, number, numbered := strings.Cut(rest, ":")
+	point, number, hasVersion := strings.Cut(rest, ":")
 	version, err := strconv.ParseUint(number, 10, 64)
-	if !ok || !numbered || err != nil {
+	if !ok || !hasVersion || err != nil {
 		return Fault{}, errSyntax
 	}
 	f := Fault{Point: Point(point), Version: version}
-	kind, duration, given := strings.Cut(kind, "=")
+	kind, duration, hasDuration := strings.Cut(kind, "=")
 	kind, peer, _ := strings.Cut(kind, "(")
 	f.Kind, f.Peer = Kind(kind), strings.TrimSuffix(peer, ")")
 	if _, _, err := ParsePeer(f.Peer); f.Kind == OneWay && err != nil {
@@ -154,7 +154,7 @@ func parse(text string) (Fault, error) {
 	} else if f.Kind != OneWay && peer != "" {
 		return Fault{}, errSyntax
 	}
-	if given {
+	if hasDuration {
 		if f.For, err = time.ParseDuration(duration); err != nil || f.For <= 0 {
 			return Fault{}, errSyntax
 		}

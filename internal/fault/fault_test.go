@@ -37,12 +37,12 @@ func TestFaultAndEventRoundTrip(t *testing.T) {
 		if got, err := parse(f.String()); err != nil || got != f {
 			t.Errorf("%v parsed as %v, %v", f, got, err)
 		}
-		h := Event{At: time.Unix(1766608000, 123456789).UTC(), Fault: f, Version: 9}
+		e := Event{At: time.Unix(1766608000, 123456789).UTC(), Fault: f, Version: 9}
 		if f.Kind == Trace {
-			h.Before, h.Since = 8, time.Unix(1766607999, 5).UTC()
+			e.Before, e.Since = 8, time.Unix(1766607999, 5).UTC()
 		}
-		if got, ok := ParseEvent("12:00:01 train/ps/0  " + h.String() + "\n"); !ok || got != h {
-			t.Errorf("%v parsed as %v", h, got)
+		if got, ok := ParseEvent("12:00:01 train/ps/0  " + e.String() + "\n"); !ok || got != e {
+			t.Errorf("%v parsed as %v", e, got)
 		}
 	}
 	if got := (Fault{Kill, Published, 72, 0, ""}).String(); got != "version=72" {
@@ -61,19 +61,19 @@ type fakeEnv struct {
 	lines    []string
 }
 
-func (w *fakeEnv) Now() time.Time        { return w.now }
-func (w *fakeEnv) Sleep(d time.Duration) { w.slept += d; w.now = w.now.Add(d) }
-func (w *fakeEnv) Inject(f Fault)        { w.injected = append(w.injected, f) }
-func (w *fakeEnv) Write(line string)     { w.lines = append(w.lines, line) }
+func (env *fakeEnv) Now() time.Time        { return env.now }
+func (env *fakeEnv) Sleep(d time.Duration) { env.slept += d; env.now = env.now.Add(d) }
+func (env *fakeEnv) Inject(f Fault)        { env.injected = append(env.injected, f) }
+func (env *fakeEnv) Write(line string)     { env.lines = append(env.lines, line) }
 
 func newTestPlan(t *testing.T, text string) (*fakeEnv, *Plan) {
 	t.Helper()
-	w := &fakeEnv{now: time.Unix(100, 0)}
-	p := New(w)
+	env := &fakeEnv{now: time.Unix(100, 0)}
+	p := New(env)
 	if err := p.Add(text); err != nil {
 		t.Fatal(err)
 	}
-	return w, p
+	return env, p
 }
 
 func TestEmptyPlanInjectsNothing(t *testing.T) {
@@ -88,9 +88,9 @@ func TestEmptyPlanInjectsNothing(t *testing.T) {
 }
 
 func TestFaultsFireOnceAndNotEarly(t *testing.T) {
-	w, p := newTestPlan(t, "kill@held:3,nan@pushing:5,flip-bit@pushing:7,refuse@chunk-written:2,lose@chunk-written:4,delay=1s@pushed:3")
+	env, p := newTestPlan(t, "kill@held:3,nan@pushing:5,flip-bit@pushing:7,refuse@chunk-written:2,lose@chunk-written:4,delay=1s@pushed:3")
 	values := []float32{1, 2, 3}
-	if p.At(Held, 2); p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(w.injected) > 0 {
+	if p.At(Held, 2); p.Spoil(Pushing, 4, values) || p.Spoil(Held, 9, values) || len(env.injected) > 0 {
 		t.Error("a fault fired too early or at the wrong point")
 	}
 	if !p.Spoil(Pushing, 6, values) || !math.IsNaN(float64(values[1])) || p.Spoil(Pushing, 6, values) {
@@ -110,49 +110,49 @@ func TestFaultsFireOnceAndNotEarly(t *testing.T) {
 		p.At(Pushed, 3)
 		p.At(Held, 4)
 	}
-	if w.slept != time.Second || len(w.injected) != 1 || len(w.lines) != 6 {
-		t.Errorf("slept %v, injected %v, logged:\n%s", w.slept, w.injected, strings.Join(w.lines, "\n"))
+	if env.slept != time.Second || len(env.injected) != 1 || len(env.lines) != 6 {
+		t.Errorf("slept %v, injected %v, logged:\n%s", env.slept, env.injected, strings.Join(env.lines, "\n"))
 	}
 }
 
 func TestLatestVersionResolvesToLastPublished(t *testing.T) {
-	w, p := newTestPlan(t, "kill@promoted:5")
+	env, p := newTestPlan(t, "kill@promoted:5")
 	for version := uint64(3); version < 7; version++ {
 		p.At(Published, version)
-		if p.At(Promoted, LatestVersion); len(w.injected) > 0 != (version >= 5) {
-			t.Errorf("at version %d: %v", version, w.injected)
+		if p.At(Promoted, LatestVersion); len(env.injected) > 0 != (version >= 5) {
+			t.Errorf("at version %d: %v", version, env.injected)
 		}
 	}
 }
 
 func TestNetworkFaultsExpire(t *testing.T) {
-	w, p := newTestPlan(t, "partition=3s@held:1,slow=1s@held:2,loss=10s@held:3")
+	env, p := newTestPlan(t, "partition=3s@held:1,slow=1s@held:2,loss=10s@held:3")
 	p.Pass()
 	p.At(Held, 1)
-	if p.Pass(); w.slept != 3*time.Second {
-		t.Errorf("message delayed by %v, want 3s", w.slept)
+	if p.Pass(); env.slept != 3*time.Second {
+		t.Errorf("message delayed by %v, want 3s", env.slept)
 	}
-	if p.Pass(); w.slept != 3*time.Second {
+	if p.Pass(); env.slept != 3*time.Second {
 		t.Error("the partition did not heal")
 	}
 	p.At(Held, 2)
-	for w.slept = 0; w.slept < time.Second; p.Pass() {
+	for env.slept = 0; env.slept < time.Second; p.Pass() {
 	}
-	if p.Pass(); w.slept != time.Second {
-		t.Errorf("messages delayed by %v, want 1s", w.slept)
+	if p.Pass(); env.slept != time.Second {
+		t.Errorf("messages delayed by %v, want 1s", env.slept)
 	}
 	p.At(Held, 3)
-	w.slept = 0
-	for range 3 * lossOneOf {
+	env.slept = 0
+	for range 3 * lossInterval {
 		p.Pass()
 	}
-	if w.slept != 3*retransmission {
-		t.Errorf("packet loss added %v, want three retransmissions", w.slept)
+	if env.slept != 3*retransmissionDelay {
+		t.Errorf("packet loss added %v, want three retransmissions", env.slept)
 	}
 }
 
 func TestTraceLogsPausesAndRepeats(t *testing.T) {
-	w, p := newTestPlan(t, "tell=20ms@published:0")
+	env, p := newTestPlan(t, "tell=20ms@published:0")
 	for _, step := range []struct {
 		version uint64
 		after   time.Duration
@@ -169,23 +169,23 @@ func TestTraceLogsPausesAndRepeats(t *testing.T) {
 		{10, time.Millisecond, 5},
 		{11, time.Millisecond, 5},
 	} {
-		w.now = w.now.Add(step.after)
-		if p.At(Published, step.version); len(w.lines) != step.lines {
-			t.Errorf("version %d after %v: %d lines, want %d:\n%s", step.version, step.after, len(w.lines), step.lines, strings.Join(w.lines, "\n"))
+		env.now = env.now.Add(step.after)
+		if p.At(Published, step.version); len(env.lines) != step.lines {
+			t.Errorf("version %d after %v: %d lines, want %d:\n%s", step.version, step.after, len(env.lines), step.lines, strings.Join(env.lines, "\n"))
 		}
 	}
 }
 
 func TestTraceAdaptsToSlowSteps(t *testing.T) {
-	w, p := newTestPlan(t, "tell=5ms@published:0")
+	env, p := newTestPlan(t, "tell=5ms@published:0")
 	for version := range uint64(1000) {
-		w.now = w.now.Add(time.Second)
+		env.now = env.now.Add(time.Second)
 		p.At(Published, version)
 	}
-	logged := len(w.lines)
+	logged := len(env.lines)
 	p.Conclude()
-	if last, _ := ParseEvent(w.lines[len(w.lines)-1]); logged > 100 || len(w.lines) != logged+1 || last.Version != 999 {
-		t.Errorf("%d lines, then %d, the last one of version %d", logged, len(w.lines), last.Version)
+	if last, _ := ParseEvent(env.lines[len(env.lines)-1]); logged > 100 || len(env.lines) != logged+1 || last.Version != 999 {
+		t.Errorf("%d lines, then %d, the last one of version %d", logged, len(env.lines), last.Version)
 	}
 }
 
@@ -197,14 +197,14 @@ func TestCountRoundTrip(t *testing.T) {
 }
 
 func TestTraceWithoutDurationLogsOnce(t *testing.T) {
-	w, p := newTestPlan(t, "tell@held:0,tell@published:0")
+	env, p := newTestPlan(t, "tell@held:0,tell@published:0")
 	for version := range uint64(3) {
-		w.now = w.now.Add(time.Hour)
+		env.now = env.now.Add(time.Hour)
 		p.At(Held, version)
 		p.At(Published, version)
 	}
-	if len(w.lines) != 2 {
-		t.Errorf("%d lines:\n%s", len(w.lines), strings.Join(w.lines, "\n"))
+	if len(env.lines) != 2 {
+		t.Errorf("%d lines:\n%s", len(env.lines), strings.Join(env.lines, "\n"))
 	}
 }
 

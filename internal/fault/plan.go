@@ -24,18 +24,18 @@ type Env interface {
 
 // Plan holds the faults to inject into one process. A nil Plan injects nothing. It is safe for concurrent use.
 type Plan struct {
-	env    Env
-	active atomic.Bool   // whether any fault was ever added
-	cut    atomic.Bool   // whether network is in effect
-	oneWay atomic.Bool   // whether dropped has ever had an entry
-	newest atomic.Uint64 // latest version published by this process
+	env             Env
+	active          atomic.Bool   // whether any fault was ever added
+	hasNetworkFault atomic.Bool   // whether network is in effect
+	oneWay          atomic.Bool   // whether dropped has ever had an entry
+	latestVersion   atomic.Uint64 // latest version published by this process
 
-	mu      sync.Mutex // guards the fields below
-	faults  []Fault
-	tracer  tracer // state of the continuously traced point
-	refused map[Point]time.Time
-	network networkFault
-	dropped map[string]time.Time // by peer: when its messages are no longer blocked
+	mu           sync.Mutex // guards the fields below
+	faults       []Fault
+	tracer       tracer // state of the continuously traced point
+	refusedUntil map[Point]time.Time
+	network      networkFault
+	droppedUntil map[string]time.Time // by peer: when its messages are no longer blocked
 }
 
 // networkFault is an active Partition, Slow or Loss fault.
@@ -47,7 +47,7 @@ type networkFault struct {
 
 // New returns an empty plan.
 func New(env Env) *Plan {
-	return &Plan{env: env, refused: make(map[Point]time.Time), dropped: make(map[string]time.Time)}
+	return &Plan{env: env, refusedUntil: make(map[Point]time.Time), droppedUntil: make(map[string]time.Time)}
 }
 
 // Add adds faults in the format that Parse accepts.
@@ -84,7 +84,7 @@ func (p *Plan) At(point Point, version uint64) {
 		return
 	}
 	if point == Published {
-		p.newest.Store(version)
+		p.latestVersion.Store(version)
 	}
 	if !p.active.Load() {
 		return
@@ -99,10 +99,10 @@ func (p *Plan) At(point Point, version uint64) {
 		p.mu.Lock()
 		p.network = networkFault{kind: f.Kind, until: p.env.Now().Add(f.For)}
 		p.mu.Unlock()
-		p.cut.Store(true)
+		p.hasNetworkFault.Store(true)
 	case f.Kind == OneWay:
 		p.mu.Lock()
-		p.dropped[f.Peer] = p.env.Now().Add(f.For)
+		p.droppedUntil[f.Peer] = p.env.Now().Add(f.For)
 		p.mu.Unlock()
 		p.oneWay.Store(true)
 	default:
@@ -112,38 +112,38 @@ func (p *Plan) At(point Point, version uint64) {
 
 const (
 	slowLatency = 50 * time.Millisecond
-	// Under Loss, one in lossOneOf messages is delayed by retransmission, TCP's minimum retransmission timeout.
-	lossOneOf      = 20
-	retransmission = 200 * time.Millisecond
+	// Under Loss, one in lossInterval messages is delayed by retransmissionDelay, TCP's minimum retransmission timeout.
+	lossInterval        = 20
+	retransmissionDelay = 200 * time.Millisecond
 )
 
 // Cut reports whether a network fault is currently delaying messages.
-func (p *Plan) Cut() bool { return p != nil && p.cut.Load() }
+func (p *Plan) Cut() bool { return p != nil && p.hasNetworkFault.Load() }
 
 // Pass is called for every message to or from another process of the gang. It blocks for as long as a network fault
 // delays the message.
 func (p *Plan) Pass() {
-	if p == nil || !p.cut.Load() {
+	if p == nil || !p.hasNetworkFault.Load() {
 		return
 	}
 	p.mu.Lock()
-	left := p.network.until.Sub(p.env.Now())
-	var pause time.Duration
+	remaining := p.network.until.Sub(p.env.Now())
+	var delay time.Duration
 	switch {
-	case left <= 0:
-		p.cut.Store(false)
+	case remaining <= 0:
+		p.hasNetworkFault.Store(false)
 	case p.network.kind == Partition:
-		pause = left
+		delay = remaining
 	case p.network.kind == Slow:
-		pause = slowLatency
+		delay = slowLatency
 	default:
-		if p.network.sent++; p.network.sent%lossOneOf == 0 {
-			pause = retransmission
+		if p.network.sent++; p.network.sent%lossInterval == 0 {
+			delay = retransmissionDelay
 		}
 	}
 	p.mu.Unlock()
-	if pause > 0 {
-		p.env.Sleep(pause)
+	if delay > 0 {
+		p.env.Sleep(delay)
 	}
 }
 
@@ -178,9 +178,9 @@ func (p *Plan) Err(point Point, version uint64) error {
 	defer p.mu.Unlock()
 	now := p.env.Now()
 	if ok {
-		p.refused[point] = now.Add(f.For)
+		p.refusedUntil[point] = now.Add(f.For)
 	}
-	if ok || now.Before(p.refused[point]) {
+	if ok || now.Before(p.refusedUntil[point]) {
 		return fmt.Errorf("%s: %w", point, ErrInjected)
 	}
 	return nil
@@ -197,7 +197,7 @@ func (p *Plan) Loses(point Point, version uint64) bool {
 
 func (p *Plan) resolveVersion(version uint64) uint64 {
 	if version == LatestVersion {
-		return p.newest.Load()
+		return p.latestVersion.Load()
 	}
 	return version
 }
@@ -229,7 +229,7 @@ func (p *Plan) Drops(taskID string) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for peer, until := range p.dropped {
+	for peer, until := range p.droppedUntil {
 		if strings.HasSuffix(path.Dir(taskID), "/"+peer) && p.env.Now().Before(until) {
 			return true
 		}

@@ -142,10 +142,10 @@ func (p PointInfo) HasRole(role Role) bool { return slices.Contains(p.Roles, rol
 const WithCopies = copies
 
 const (
-	copies        = "with copies"
-	sparse        = "with categories"
-	clipped       = "with clip_norm or skip-step"
-	modelParallel = "with model_parallel"
+	copies            = "with copies"
+	onlySparse        = "with categories"
+	onlyClipped       = "with clip_norm or skip-step"
+	onlyModelParallel = "with model_parallel"
 )
 
 // AllPoints returns all injection points in execution order.
@@ -165,16 +165,16 @@ var points = []PointInfo{
 	{PushReceived, []Role{Server}, "received a whole gradient, but has not accumulated it", ""},
 	{PushCounted, []Role{Server}, "accumulated a gradient that is not the last of the step", ""},
 	{Reduced, []Role{Server}, "received all gradients of a training step", ""},
-	{NormSent, []Role{Server}, "sent the norm of its part of the gradient", clipped},
-	{NormReceived, []Role{Server}, "received the global gradient norm, but has not applied the update", clipped},
+	{NormSent, []Role{Server}, "sent the norm of its part of the gradient", onlyClipped},
+	{NormReceived, []Role{Server}, "received the global gradient norm, but has not applied the update", onlyClipped},
 	{UpdateBegun, []Role{Server}, "reduced an update, but has not sent it to the backups", copies},
 	{UpdateHalfSent, []Role{Server}, "sent part of a reduced update to the backups", copies},
 	{UpdateSent, []Role{Server}, "sent a reduced update to the backups, and none has acknowledged it", copies},
 	{Applied, []Role{Server}, "computed new parameters, but has not published them", ""},
 	{Held, []Role{Server}, "received acknowledgments from all copies, but has not responded to workers", copies},
 	{Answered, []Role{Server}, "sent the new parameters to all workers", ""},
-	{RowsRead, []Role{Server}, "responded with embedding rows", sparse},
-	{RowsChanged, []Role{Server}, "updated embedding rows", sparse},
+	{RowsRead, []Role{Server}, "responded with embedding rows", onlySparse},
+	{RowsChanged, []Role{Server}, "updated embedding rows", onlySparse},
 	{RowsSpilled, []Role{Server}, "wrote embedding rows to disk", "with tables on disk"},
 
 	{UpdateHalfReceived, []Role{Server}, "received part of a reduced update from the primary", copies},
@@ -197,8 +197,8 @@ var points = []PointInfo{
 	{PartWritten, []Role{Server}, "stored its checkpoint part, but has not reported it", ""},
 	{PartReported, []Role{Server}, "reported its checkpoint part to the coordinators", ""},
 	{CheckpointLearned, []Role{Server}, "learned that a checkpoint is committed", ""},
-	{ActivationPosted, []Role{Server}, "received activations from a model shard", modelParallel},
-	{ActivationTaken, []Role{Server}, "forwarded activations to another model shard", modelParallel},
+	{ActivationPosted, []Role{Server}, "received activations from a model shard", onlyModelParallel},
+	{ActivationTaken, []Role{Server}, "forwarded activations to another model shard", onlyModelParallel},
 
 	{WorkerStarted, []Role{Worker}, "started, but has not registered with a coordinator", ""},
 	{RecordsOpened, []Role{Worker}, "opened its dataset", ""},

@@ -7,27 +7,27 @@ import (
 
 // tracer tracks the timing of versions at a continuously traced point.
 type tracer struct {
-	last      Event
-	unlogged  bool // last has not been logged
-	highest   uint64
-	replaying bool          // a version was repeated, and none above highest has followed
-	average   time.Duration // moving average of the time between versions
+	last         Event
+	unlogged     bool // last has not been logged
+	maxVersion   uint64
+	replaying    bool          // a version was repeated, and none above highest has followed
+	meanInterval time.Duration // moving average of the time between versions
 }
 
 // observe records a visit to the point and reports whether to log it: on the first visit, after a long pause, for a
 // repeated version, and for the first new version after repeated ones.
-func (p *tracer) observe(h Event) bool {
-	first := p.last.At.IsZero()
-	h.Since, h.Before = p.last.At, p.last.Version
-	shouldLog := first || h.Version <= h.Before || p.replaying && h.Version > p.highest
-	if !first {
-		pause := h.At.Sub(h.Since)
-		shouldLog = shouldLog || pause >= max(h.Fault.For, p.average+p.average/2)
-		// Cap the pause at twice the average, so that one fault does not mask the next.
-		p.average += (min(pause, max(2*p.average, h.Fault.For)) - p.average) / 8
-		p.replaying = h.Version <= p.highest
+func (t *tracer) observe(e Event) bool {
+	isFirst := t.last.At.IsZero()
+	e.Since, e.Before = t.last.At, t.last.Version
+	shouldLog := isFirst || e.Version <= e.Before || t.replaying && e.Version > t.maxVersion
+	if !isFirst {
+		gap := e.At.Sub(e.Since)
+		shouldLog = shouldLog || gap >= max(e.Fault.For, t.meanInterval+t.meanInterval/2)
+		// Cap the gap at twice the average, so that one fault does not mask the next.
+		t.meanInterval += (min(gap, max(2*t.meanInterval, e.Fault.For)) - t.meanInterval) / 8
+		t.replaying = e.Version <= t.maxVersion
 	}
-	p.last, p.unlogged, p.highest = h, !shouldLog, max(p.highest, h.Version)
+	t.last, t.unlogged, t.maxVersion = e, !shouldLog, max(t.maxVersion, e.Version)
 	return shouldLog
 }
 
@@ -40,11 +40,11 @@ func (p *Plan) trace(point Point, version uint64) {
 	if i < 0 {
 		return
 	}
-	h := Event{At: p.env.Now(), Fault: p.faults[i], Version: version}
-	if h.Fault.For == 0 {
+	e := Event{At: p.env.Now(), Fault: p.faults[i], Version: version}
+	if e.Fault.For == 0 {
 		p.faults = slices.Delete(p.faults, i, i+1)
-		p.env.Write(h.String())
-	} else if p.tracer.observe(h) {
+		p.env.Write(e.String())
+	} else if p.tracer.observe(e) {
 		p.env.Write(p.tracer.last.String())
 	}
 }

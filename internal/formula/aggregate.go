@@ -25,11 +25,11 @@ type Totals struct {
 
 // accumulator is the running state of one aggregate. Mean and variance use Welford's algorithm.
 type accumulator struct {
-	records, count, trues int
-	mean, squares, sum    float64
-	best                  Value
-	exact                 Value    // the sum, since edition.TypedFormulas
-	hashes                []uint64 // of values, for distinct and unique
+	records, count, numTrue int
+	mean, sumSquares, sum   float64
+	best                    Value
+	exactSum                Value    // the sum, since edition.TypedFormulas
+	hashes                  []uint64 // of values, for distinct and unique
 }
 
 // NewTotals returns empty accumulators for the formula's aggregates.
@@ -45,41 +45,41 @@ func (t *Totals) Add(fields []Value) error {
 	return nil
 }
 
-func (s *accumulator) add(t *aggregate, fields []Value) error {
+func (s *accumulator) add(agg *aggregate, fields []Value) error {
 	s.records++
-	if len(t.arguments) == 0 {
+	if len(agg.arguments) == 0 {
 		return nil
 	}
-	if t.function == "distinct" || t.function == "unique" {
-		hash, status := t.hash(fields)
+	if agg.function == "distinct" || agg.function == "unique" {
+		hash, status := agg.hash(fields)
 		if status.Is {
 			s.hashes = append(s.hashes, hash)
 		}
 		return status.Err()
 	}
-	v := t.arguments[0](fields, nil)
+	v := agg.arguments[0](fields, nil)
 	if !v.Is {
 		return v.Err()
 	}
-	if t.typed && t.kind == Text { // Only min and max accept strings.
-		return s.addString(v, t.function == "max")
+	if agg.typed && agg.kind == Text { // Only min and max accept strings.
+		return s.addString(v, agg.function == "max")
 	}
 	s.count++
-	if t.typed && t.function == "sum" {
-		s.exact = exactSum(s.exact, v)
+	if agg.typed && agg.function == "sum" {
+		s.exactSum = exactSum(s.exactSum, v)
 	}
-	switch t.function {
+	switch agg.function {
 	case "min", "max":
-		if order := compare(v, s.best, t.kind); !s.best.Is || order < 0 && t.function == "min" || order > 0 && t.function == "max" {
+		if order := compare(v, s.best, agg.kind); !s.best.Is || order < 0 && agg.function == "min" || order > 0 && agg.function == "max" {
 			s.best = v
 		}
 	case "count", "share":
-		s.trues += int(v.Number)
+		s.numTrue += int(v.Number)
 	default:
 		s.sum += v.Number
-		distance := v.Number - s.mean
-		s.mean += distance / float64(s.count)
-		s.squares += float64(distance * (v.Number - s.mean))
+		delta := v.Number - s.mean
+		s.mean += delta / float64(s.count)
+		s.sumSquares += float64(delta * (v.Number - s.mean))
 	}
 	return nil
 }
@@ -102,15 +102,15 @@ func (s *accumulator) addString(v Value, isMax bool) error {
 
 // hash returns a hash of all arguments. The second result is present on success; otherwise it is the first missing or
 // invalid argument.
-func (t *aggregate) hash(fields []Value) (uint64, Value) {
+func (agg *aggregate) hash(fields []Value) (uint64, Value) {
 	var digest xxhash.Digest
 	digest.Reset()
-	for _, argument := range t.arguments {
+	for _, argument := range agg.arguments {
 		v := argument(fields, nil)
 		if !v.Is {
 			return 0, v
 		}
-		if t.typed && v.Number == 0 {
+		if agg.typed && v.Number == 0 {
 			v.Number = 0 // normalize -0
 		}
 		var length [20]byte
@@ -149,8 +149,8 @@ func (t *Totals) Values() []Value {
 // Names returns the source text of each aggregate call in the formula.
 func (f *Formula) Names() []string {
 	names := make([]string, len(f.aggregates))
-	for i, t := range f.aggregates {
-		names[i] = t.name
+	for i, agg := range f.aggregates {
+		names[i] = agg.name
 	}
 	return names
 }
@@ -161,7 +161,7 @@ func (s *accumulator) value(t aggregate) Value {
 		if len(t.arguments) == 0 {
 			return number(float64(s.records))
 		}
-		return number(float64(s.trues))
+		return number(float64(s.numTrue))
 	case "distinct":
 		slices.Sort(s.hashes)
 		s.hashes = slices.Compact(s.hashes)
@@ -170,7 +170,7 @@ func (s *accumulator) value(t aggregate) Value {
 		return boolean(len(s.duplicates()) == 0)
 	case "sum":
 		if t.typed && s.count > 0 {
-			return s.exact
+			return s.exactSum
 		}
 		return number(s.sum)
 	}
@@ -179,11 +179,11 @@ func (s *accumulator) value(t aggregate) Value {
 	}
 	switch t.function {
 	case "share":
-		return number(float64(s.trues) / float64(s.count))
+		return number(float64(s.numTrue) / float64(s.count))
 	case "mean":
 		return number(s.mean)
 	case "deviation":
-		return number(math.Sqrt(s.squares / float64(s.count)))
+		return number(math.Sqrt(s.sumSquares / float64(s.count)))
 	}
 	return s.best
 }
@@ -202,13 +202,13 @@ func (s *accumulator) duplicates() (repeated []uint64) {
 // DuplicateMatcher returns a function that reports whether a record is one of the duplicates that unique found, along
 // with its hash. It returns nil if there are no duplicates.
 func (t *Totals) DuplicateMatcher() func(fields []Value) (hash uint64, ok bool) {
-	for i, s := range t.accumulators {
-		if of := &t.formula.aggregates[i]; of.function == "unique" {
-			if repeated := s.duplicates(); len(repeated) > 0 {
+	for i, acc := range t.accumulators {
+		if agg := &t.formula.aggregates[i]; agg.function == "unique" {
+			if repeated := acc.duplicates(); len(repeated) > 0 {
 				return func(fields []Value) (uint64, bool) {
-					hash, status := of.hash(fields)
-					_, is := slices.BinarySearch(repeated, hash)
-					return hash, status.Is && is
+					hash, status := agg.hash(fields)
+					_, found := slices.BinarySearch(repeated, hash)
+					return hash, status.Is && found
 				}
 			}
 		}

@@ -106,7 +106,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 	if c.typed {
 		return buildTyped(n, left, right, kind, isFree)
 	}
-	operate, err := operation(n.Operator, kind, isFree)
+	op, err := operation(n.Operator, kind, isFree)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 		if !b.Is {
 			return b
 		}
-		return operate(a, b)
+		return op(a, b)
 	}, nil
 }
 
@@ -156,7 +156,7 @@ func buildTyped(n *ast.BinaryNode, left, right evaluator, kind Kind, isFree bool
 	case "<", "<=", ">", ">=":
 		if kind == Text {
 			ofNumbers, _ := operation(n.Operator, Number, false) // Cannot fail: the same operator succeeded for strings.
-			operate = func(a, b Value) Value { return both(orderStrings(a, b), number(0), ofNumbers) }
+			operate = func(a, b Value) Value { return applyIfPresent(orderStrings(a, b), number(0), ofNumbers) }
 		}
 	default:
 		if kind == Number {
@@ -164,7 +164,7 @@ func buildTyped(n *ast.BinaryNode, left, right evaluator, kind Kind, isFree bool
 		}
 	}
 	return func(fields, totals []Value) Value {
-		return both(left(fields, totals), right(fields, totals), operate)
+		return applyIfPresent(left(fields, totals), right(fields, totals), operate)
 	}, nil
 }
 
@@ -176,12 +176,12 @@ func isEmpty(node ast.Node) bool {
 // operation returns the implementation of a binary operator for two non-missing values. isFree indicates that the
 // formula does not determine whether they are numbers or strings.
 func operation(operator string, kind Kind, isFree bool) (func(a, b Value) Value, error) {
-	ordered := func(is func(order int) bool) func(a, b Value) Value {
+	ordered := func(accept func(order int) bool) func(a, b Value) Value {
 		return func(a, b Value) Value {
 			if isFree {
-				return boolean(is(compareFree(a, b)))
+				return boolean(accept(compareFree(a, b)))
 			}
-			return boolean(is(compare(a, b, kind)))
+			return boolean(accept(compare(a, b, kind)))
 		}
 	}
 	switch operator {
@@ -332,7 +332,7 @@ func inRange(x, low, high evaluator) evaluator {
 		case from.Is && Compare(v, from) < 0, to.Is && Compare(v, to) > 0:
 			return boolean(false)
 		}
-		return both(from, to, func(_, _ Value) Value { return boolean(true) })
+		return applyIfPresent(from, to, func(_, _ Value) Value { return boolean(true) })
 	}
 }
 
@@ -347,11 +347,11 @@ func inList(x evaluator, items []evaluator, kind Kind, isFree bool) evaluator {
 	return func(fields, totals []Value) Value {
 		v, result := x(fields, totals), boolean(false)
 		for _, item := range items {
-			switch is := both(v, item(fields, totals), equal); {
-			case is.True():
-				return is
-			case !is.Is && result.err == nil:
-				result = is
+			switch match := applyIfPresent(v, item(fields, totals), equal); {
+			case match.True():
+				return match
+			case !match.Is && result.err == nil:
+				result = match
 			}
 		}
 		return result
@@ -368,7 +368,7 @@ func (c *compiler) buildCall(n *ast.CallNode) (evaluator, error) {
 		c.keepMarkers(n.Arguments[0], func(string) bool { return true })
 	}
 	switch {
-	case c.typed && f.ofTime != nil:
+	case c.typed && f.evalTime != nil:
 		return c.buildTime(f, n.Arguments)
 	case !f.isAggregate:
 		return c.apply(f, n.Arguments)
@@ -377,15 +377,15 @@ func (c *compiler) buildCall(n *ast.CallNode) (evaluator, error) {
 	}
 	c.inAggregate = true
 	defer func() { c.inAggregate = false }()
-	t := aggregate{name: n.String(), function: name, typed: c.typed}
+	agg := aggregate{name: n.String(), function: name, typed: c.typed}
 	for _, argument := range n.Arguments {
 		value, err := c.build(argument)
 		if err != nil {
 			return nil, err
 		}
-		t.arguments, t.kind = append(t.arguments, value), c.types[argument].resolve()
+		agg.arguments, agg.kind = append(agg.arguments, value), c.types[argument].resolve()
 	}
-	c.aggregates = append(c.aggregates, t)
+	c.aggregates = append(c.aggregates, agg)
 	index := len(c.aggregates) - 1
 	return func(_, totals []Value) Value { return totals[index] }, nil
 }
@@ -400,8 +400,8 @@ func (c *compiler) apply(f function, nodes []ast.Node) (evaluator, error) {
 		}
 	}
 	return func(fields, totals []Value) Value {
-		var few [4]Value
-		values, isComplete := few[:0], true
+		var buf [4]Value
+		values, isComplete := buf[:0], true
 		for _, argument := range arguments {
 			v := argument(fields, totals)
 			if v.err != nil && !f.acceptsMissing {

@@ -80,7 +80,7 @@ type Formula struct {
 	eval       evaluator
 	aggregates []aggregate
 	typed      bool            // follows edition.TypedFormulas
-	since      edition.Edition // first edition that has all the functions used
+	minEdition edition.Edition // first edition that has all the functions used
 }
 
 // evaluator computes an expression from the fields of a record and the results of the formula's aggregates.
@@ -123,7 +123,7 @@ func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
 	if result := root.root(); result.kind == 0 {
 		result.kind = fallback
 	}
-	f := &Formula{text: text, root: tree.Node, typed: c.typed, since: c.since}
+	f := &Formula{text: text, root: tree.Node, typed: c.typed, minEdition: c.minEdition}
 	for _, name := range c.names {
 		f.columns = append(f.columns, Column{name, c.columns[name].resolve(), c.columns[name].root().kind == 0})
 	}
@@ -148,7 +148,7 @@ func (f *Formula) Columns() []Column { return f.columns }
 func (f *Formula) Kind() Kind { return f.kind }
 
 // Since returns the first edition that can parse the formula, or 0 if all can.
-func (f *Formula) Since() edition.Edition { return f.since }
+func (f *Formula) Since() edition.Edition { return f.minEdition }
 
 // Typed reports whether the formula follows edition.TypedFormulas, in which case its fields must be built with Exact
 // and Field.
@@ -177,15 +177,15 @@ func (f *Formula) Eval(fields []Value) Value { return f.eval(fields, nil) }
 
 // simplifyParseError strips the source excerpt and the internal token names from a parser error.
 func simplifyParseError(err error) error {
-	var located *file.Error
-	if !errors.As(err, &located) {
+	var exprErr *file.Error
+	if !errors.As(err, &exprErr) {
 		return err
 	}
-	message := strings.ReplaceAll(located.Message, "unexpected token EOF", "unexpected end of formula")
-	return fmt.Errorf("at character %d: %s", located.From+1, tokens.ReplaceAllString(message, "$1"))
+	message := strings.ReplaceAll(exprErr.Message, "unexpected token EOF", "unexpected end of formula")
+	return fmt.Errorf("at character %d: %s", exprErr.From+1, tokenPattern.ReplaceAllString(message, "$1"))
 }
 
-var tokens = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
+var tokenPattern = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
 
 // typeVar is a type variable. Unified variables form a union-find tree whose root holds the type.
 type typeVar struct {
@@ -193,16 +193,16 @@ type typeVar struct {
 	kind Kind // 0 while unconstrained
 }
 
-func (s *typeVar) root() *typeVar {
-	for s.next != nil {
-		s = s.next
+func (v *typeVar) root() *typeVar {
+	for v.next != nil {
+		v = v.next
 	}
-	return s
+	return v
 }
 
 // resolve returns the inferred type. An unconstrained value is Text, so it passes through unchanged.
-func (s *typeVar) resolve() Kind {
-	if kind := s.root().kind; kind != 0 {
+func (v *typeVar) resolve() Kind {
+	if kind := v.root().kind; kind != 0 {
 		return kind
 	}
 	return Text
@@ -231,7 +231,7 @@ type compiler struct {
 	inAggregate bool   // inside the arguments of an aggregate
 	bareColumn  string // first column used outside an aggregate
 	typed       bool   // see Formula
-	since       edition.Edition
+	minEdition  edition.Edition
 	// keptMarkers reports, for one use of a column, which missing-value markers count as ordinary strings; see Marker.
 	keptMarkers map[ast.Node]func(marker string) bool
 }
@@ -251,7 +251,7 @@ func columnOf(node ast.Node) (name string, ok bool) {
 	case *ast.IdentifierNode:
 		return n.Value, true
 	case *ast.CallNode:
-		if callee, is := n.Callee.(*ast.IdentifierNode); is && callee.Value == "column" && len(n.Arguments) == 1 {
+		if callee, ok := n.Callee.(*ast.IdentifierNode); ok && callee.Value == "column" && len(n.Arguments) == 1 {
 			name, ok := n.Arguments[0].(*ast.StringNode)
 			if ok {
 				return name.Value, true
@@ -262,13 +262,13 @@ func columnOf(node ast.Node) (name string, ok bool) {
 }
 
 // expectKind constrains node to the given type. by names the operator for the error message.
-func (c *compiler) expectKind(node ast.Node, kind Kind, by string) error {
+func (c *compiler) expectKind(node ast.Node, kind Kind, context string) error {
 	s, err := c.infer(node)
 	if err != nil {
 		return err
 	}
 	if !unify(s, &typeVar{kind: kind}) {
-		return fmt.Errorf("%s is %s, but %s needs %s", node, s.resolve(), by, kind)
+		return fmt.Errorf("%s is %s, but %s needs %s", node, s.resolve(), context, kind)
 	}
 	return nil
 }
@@ -330,17 +330,17 @@ func (c *compiler) kindOf(node ast.Node) (*typeVar, error) {
 }
 
 func (c *compiler) kindOfBinary(n *ast.BinaryNode) (*typeVar, error) {
-	truth := &typeVar{kind: Truth}
+	boolType := &typeVar{kind: Truth}
 	switch n.Operator {
 	case "and", "&&", "or", "||":
-		return truth, errors.Join(c.expectKind(n.Left, Truth, n.Operator), c.expectKind(n.Right, Truth, n.Operator))
+		return boolType, errors.Join(c.expectKind(n.Left, Truth, n.Operator), c.expectKind(n.Right, Truth, n.Operator))
 	case "==", "!=", "<", "<=", ">", ">=":
 		_, err := c.expectSameKind(n.Left, n.Right, n.Operator)
-		return truth, err
+		return boolType, err
 	case "contains", "startsWith", "endsWith", "matches":
-		return truth, errors.Join(c.expectKind(n.Left, Text, n.Operator), c.expectKind(n.Right, Text, n.Operator))
+		return boolType, errors.Join(c.expectKind(n.Left, Text, n.Operator), c.expectKind(n.Right, Text, n.Operator))
 	case "in":
-		return truth, c.inferIn(n)
+		return boolType, c.inferIn(n)
 	case "+":
 		s, err := c.expectSameKind(n.Left, n.Right, "+")
 		if err != nil {
@@ -423,12 +423,12 @@ func (c *compiler) kindOfCall(n *ast.CallNode) (*typeVar, error) {
 // valueArguments returns the arguments of a call, excluding a date order argument, and records the edition that the
 // call requires.
 func (c *compiler) valueArguments(n *ast.CallNode, f function) ([]ast.Node, error) {
-	hasOrder := f.ofTime != nil && len(n.Arguments) == 2
+	hasOrder := f.evalTime != nil && len(n.Arguments) == 2
 	if !hasOrder && !f.isCast {
 		return n.Arguments, nil
 	}
-	if c.since = edition.TypedFormulas; !c.typed {
-		return nil, fmt.Errorf("%s: available only in check and transform steps, and only in edition %d or later", n, c.since)
+	if c.minEdition = edition.TypedFormulas; !c.typed {
+		return nil, fmt.Errorf("%s: available only in check and transform steps, and only in edition %d or later", n, c.minEdition)
 	}
 	if !hasOrder {
 		return n.Arguments, nil

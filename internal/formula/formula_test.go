@@ -32,7 +32,7 @@ func fieldsOf(t *testing.T, f *Formula) []Value {
 	return fields
 }
 
-func show(f *Formula, v Value) string {
+func formatValue(f *Formula, v Value) string {
 	switch {
 	case !v.Is:
 		return "missing"
@@ -92,7 +92,7 @@ func TestFormulas(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		if got := show(f, f.Eval(fieldsOf(t, f))); got != want || f.IsAggregate() {
+		if got := formatValue(f, f.Eval(fieldsOf(t, f))); got != want || f.IsAggregate() {
 			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestTotals(t *testing.T) {
 			}
 			totals.Add(fields)
 		}
-		if got := show(f, totals.Result()); got != want || !f.IsAggregate() {
+		if got := formatValue(f, totals.Result()); got != want || !f.IsAggregate() {
 			t.Errorf("%s = %s, want %s", text, got, want)
 		}
 	}

@@ -28,9 +28,9 @@ type function struct {
 	// takes several arguments from one record.
 	isAggregate bool
 	scalar      *function
-	// ofTime computes a date or time function. isCast marks the casts that edition.TypedFormulas introduced.
-	ofTime func(at time.Time) Value
-	isCast bool
+	// evalTime computes a date or time function. isCast marks the casts that edition.TypedFormulas introduced.
+	evalTime func(at time.Time) Value
+	isCast   bool
 }
 
 // variadic is the argument limit of variadic functions.
@@ -46,7 +46,7 @@ func stringFunc(usage string, f func(text string) string) function {
 
 func timeFunc(usage string, f func(at time.Time) float64) function {
 	ofTime := func(at time.Time) Value { return number(f(at)) }
-	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Number, ofTime: ofTime, apply: func(a []Value) Value {
+	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Number, evalTime: ofTime, apply: func(a []Value) Value {
 		at, err := datetime.Parse(a[0].Text, datetime.Plain)
 		if err != nil {
 			return Value{}
@@ -62,8 +62,8 @@ func aggregateFunc(usage string, minArgs, maxArgs int, param, result Kind) funct
 // number returns x as a Value, which is missing if x is not finite.
 func number(x float64) Value { return Value{Number: x, Is: !math.IsNaN(x) && !math.IsInf(x, 0)} }
 
-func boolean(is bool) Value {
-	if is {
+func boolean(b bool) Value {
+	if b {
 		return Value{Number: 1, Is: true}
 	}
 	return Value{Is: true}
@@ -88,7 +88,7 @@ var functions = map[string]function{
 	"dayofyear": timeFunc("dayofyear(time)", func(at time.Time) float64 { return float64(at.YearDay()) }),
 	"seconds":   timeFunc("seconds(time)", func(at time.Time) float64 { return float64(at.Unix()) + float64(at.Nanosecond())/1e9 }),
 
-	"time": {usage: "time(x) or time(x, DMY)", minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, ofTime: isoTime, isCast: true},
+	"time": {usage: "time(x) or time(x, DMY)", minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, evalTime: isoTime, isCast: true},
 	"text": {usage: "text(x)", minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, isCast: true, apply: func(a []Value) Value {
 		return Field(a[0].Text, textCast)
 	}},

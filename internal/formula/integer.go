@@ -29,11 +29,11 @@ func Exact(x float64, text string) Value {
 
 // parseInteger parses an integer, which may have an all-zero fraction.
 func parseInteger(text string) (*big.Int, bool) {
-	whole, fraction, _ := strings.Cut(strings.TrimSpace(text), ".")
+	intPart, fraction, _ := strings.Cut(strings.TrimSpace(text), ".")
 	if strings.Trim(fraction, "0") != "" {
 		return nil, false
 	}
-	return new(big.Int).SetString(whole, 10)
+	return new(big.Int).SetString(intPart, 10)
 }
 
 // integer returns n exactly if it has up to 64 bits, and otherwise the nearest float64.
@@ -78,16 +78,16 @@ func (v Value) negated() Value {
 	return v
 }
 
-// exactly extends a float operation to be exact for large integers. operate returns nil if the result is not an
+// withExactIntegers extends a float operation to be exact for large integers. intOp returns nil if the result is not an
 // integer.
-func exactly(approximate func(a, b Value) Value, operate func(x, y *big.Int) *big.Int) func(a, b Value) Value {
+func withExactIntegers(floatOp func(a, b Value) Value, intOp func(x, y *big.Int) *big.Int) func(a, b Value) Value {
 	return func(a, b Value) Value {
-		v := approximate(a, b)
+		v := floatOp(a, b)
 		size := max(math.Abs(a.Number), math.Abs(b.Number), math.Abs(v.Number))
 		if !v.Is || size < maxFloatInteger || !a.isInteger() || !b.isInteger() {
 			return v
 		}
-		if n := operate(a.big(), b.big()); n != nil {
+		if n := intOp(a.big(), b.big()); n != nil {
 			return integer(n)
 		}
 		return v
@@ -95,20 +95,20 @@ func exactly(approximate func(a, b Value) Value, operate func(x, y *big.Int) *bi
 }
 
 var (
-	exactSum = exactly(func(a, b Value) Value { return number(a.Number + b.Number) },
+	exactSum = withExactIntegers(func(a, b Value) Value { return number(a.Number + b.Number) },
 		func(x, y *big.Int) *big.Int { return x.Add(x, y) })
-	exactProduct = exactly(func(a, b Value) Value { return number(a.Number * b.Number) },
+	exactProduct = withExactIntegers(func(a, b Value) Value { return number(a.Number * b.Number) },
 		func(x, y *big.Int) *big.Int { return x.Mul(x, y) })
-	exactQuotient = exactly(func(a, b Value) Value { return number(a.Number / b.Number) },
+	exactQuotient = withExactIntegers(func(a, b Value) Value { return number(a.Number / b.Number) },
 		func(x, y *big.Int) *big.Int {
 			if _, remainder := x.QuoRem(x, y, new(big.Int)); remainder.Sign() != 0 {
 				return nil
 			}
 			return x
 		})
-	exactRemainder = exactly(func(a, b Value) Value { return number(math.Mod(a.Number, b.Number)) },
+	exactRemainder = withExactIntegers(func(a, b Value) Value { return number(math.Mod(a.Number, b.Number)) },
 		func(x, y *big.Int) *big.Int { return x.Rem(x, y) })
-	exactPower = exactly(realPower, func(x, y *big.Int) *big.Int {
+	exactPower = withExactIntegers(realPower, func(x, y *big.Int) *big.Int {
 		if y.Sign() < 0 || y.Cmp(big.NewInt(64)) > 0 {
 			return nil
 		}
@@ -163,9 +163,9 @@ func exactRound(a []Value) Value {
 	case !x.isInteger() || scale >= maxInteger:
 		return number(math.Round(x.Number/scale) * scale)
 	}
-	below := exactRemainder(x, number(scale))
-	x = exactSum(x, below.negated())
-	if below = exactAbs([]Value{below}); Compare(below, number(scale/2)) < 0 {
+	rem := exactRemainder(x, number(scale))
+	x = exactSum(x, rem.negated())
+	if rem = exactAbs([]Value{rem}); Compare(rem, number(scale/2)) < 0 {
 		return x
 	}
 	return exactSum(x, number(math.Copysign(scale, a[0].Number)))

@@ -36,9 +36,9 @@ func (p *pitfallFinder) Visit(node *ast.Node) {
 }
 
 func (p *pitfallFinder) problemOf(node ast.Node) string {
-	const rounded = "integers beyond 2^53 are rounded; match a long id as a string, with quotes or endsWith"
+	const roundingWarning = "integers beyond 2^53 are rounded; match a long id as a string, with quotes or endsWith"
 	if n, ok := node.(*ast.IntegerNode); ok && math.Abs(float64(n.Value)) >= maxFloatInteger {
-		return rounded
+		return roundingWarning
 	}
 	n, ok := node.(*ast.BinaryNode)
 	if !ok {
@@ -48,18 +48,18 @@ func (p *pitfallFinder) problemOf(node ast.Node) string {
 	if list, ok := n.Right.(*ast.ArrayNode); ok {
 		operands = append(operands, list.Nodes...)
 	}
-	orders := slices.Contains([]string{"<", "<=", ">", ">="}, n.Operator)
+	isOrdering := slices.Contains([]string{"<", "<=", ">", ">="}, n.Operator)
 	switch {
 	case n.Operator == "%" && p.input(n.Left) != nil:
-		return rounded
-	case !orders && !slices.Contains([]string{"==", "!=", "in"}, n.Operator):
+		return roundingWarning
+	case !isOrdering && !slices.Contains([]string{"==", "!=", "in"}, n.Operator):
 		return ""
 	case slices.ContainsFunc(operands, isDateLiteral):
 		return "dates are compared as strings; make sure that all values are written as YYYY-MM-DD, in one time zone"
 	case slices.ContainsFunc(operands, isEmpty):
 		return `"" is a missing value, so the comparison has no result; use missing()`
 	}
-	if left, right := p.input(n.Left), p.input(n.Right); orders && left != nil && right != nil && left.Kind == Text {
+	if left, right := p.input(n.Left), p.input(n.Right); isOrdering && left != nil && right != nil && left.Kind == Text {
 		return fmt.Sprintf("if these columns hold dates, they are compared as strings; for numbers, write %s - %s %s 0",
 			n.Left, n.Right, n.Operator)
 	}

@@ -49,8 +49,8 @@ func (v Value) toTime(order datetime.Order) Value {
 // reparse handles the failure of the first attempt to parse a time, retrying with the column's date order. The second
 // result is present on success.
 func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
-	var ambiguous *datetime.OrderError
-	if !errors.As(cause, &ambiguous) {
+	var orderErr *datetime.OrderError
+	if !errors.As(cause, &orderErr) {
 		if v.origin.isColumn() {
 			if x, err := v.origin.Number(text); err == nil && !x.Is {
 				return datetime.Time{}, Value{}
@@ -66,7 +66,7 @@ func (v Value) reparse(text string, cause error) (datetime.Time, Value) {
 		return datetime.Time{}, status
 	}
 	if len(column.Orders) != 1 {
-		first, last := ambiguous.Orders[0], ambiguous.Orders[len(ambiguous.Orders)-1]
+		first, last := orderErr.Orders[0], orderErr.Orders[len(orderErr.Orders)-1]
 		casts := fmt.Sprintf("time(column, %s)", first)
 		if last != first {
 			casts += fmt.Sprintf(" or time(column, %s)", last)
@@ -110,9 +110,9 @@ func (v Value) timeComparedWith(other Value) Value {
 
 // nanoseconds returns the fractional seconds of a time such as 15:04:05.25, which package datetime drops.
 func nanoseconds(text string) int {
-	const clock = len(":04:05")
-	for i := clock; i < len(text); i++ {
-		if text[i] != '.' && text[i] != ',' || text[i-3] != ':' || text[i-clock] != ':' {
+	const clockLen = len(":04:05")
+	for i := clockLen; i < len(text); i++ {
+		if text[i] != '.' && text[i] != ',' || text[i-3] != ':' || text[i-clockLen] != ':' {
 			continue
 		}
 		n := 0
@@ -145,7 +145,7 @@ func (c *compiler) buildTime(f function, arguments []ast.Node) (evaluator, error
 		if !at.Is {
 			return at
 		}
-		return f.ofTime(at.asTime())
+		return f.evalTime(at.asTime())
 	}
 	return c.apply(f, arguments[:1])
 }
@@ -154,10 +154,10 @@ func (c *compiler) buildTime(f function, arguments []ast.Node) (evaluator, error
 // and month, the first key is the day-first reading and the second the month-first one; otherwise they are equal. An
 // all-digit field counts only as a date such as 20250301, because ids look like Unix timestamps.
 func (v Value) TimeKeys() (keys [2]string, ok bool) {
-	const shortest, compact = len("1.3.25"), len("20250301")
+	const minLen, compactLen = len("1.3.25"), len("20250301")
 	text := strings.TrimSpace(v.Text)
 	isNumber := isDigits(text)
-	if v.origin == textCast || len(text) < shortest || isNumber && len(text) != compact || !mayBeTime(text) {
+	if v.origin == textCast || len(text) < minLen || isNumber && len(text) != compactLen || !mayBeTime(text) {
 		return keys, false
 	}
 	if at := v.ISOTime(); at.Is || isNumber {

@@ -181,11 +181,12 @@ func orderByType(a, b Value) Value {
 	if order, ok := compareIfNumbers(a, b); ok {
 		return number(float64(order))
 	}
-	return both(a.toNumber(), b.toNumber(), func(x, y Value) Value { return number(float64(Compare(x, y))) })
+	return applyIfPresent(a.toNumber(), b.toNumber(), func(x, y Value) Value { return number(float64(Compare(x, y))) })
 }
 
-// both applies f if a and b are both present. Otherwise it propagates a failure or, if there is none, a missing value.
-func both(a, b Value, f func(a, b Value) Value) Value {
+// applyIfPresent applies f if a and b are both present. Otherwise it propagates a failure or, if there is none, a
+// missing value.
+func applyIfPresent(a, b Value, f func(a, b Value) Value) Value {
 	switch {
 	case a.Is && b.Is:
 		return f(a, b)
@@ -200,12 +201,12 @@ var isoPrefix = regexp.MustCompile(`^\d{4}(-\d\d){0,2}$`)
 
 func compareTimes(a, b Value) Value {
 	if b.origin == otherLiteral && isoPrefix.MatchString(b.Text) {
-		return both(a.ISOTime(), b, func(x, y Value) Value { return number(float64(strings.Compare(x.Text, y.Text))) })
+		return applyIfPresent(a.ISOTime(), b, func(x, y Value) Value { return number(float64(strings.Compare(x.Text, y.Text))) })
 	}
 	if a.origin == otherLiteral && isoPrefix.MatchString(a.Text) {
 		return compareTimes(b, a).negated()
 	}
-	return both(a.timeComparedWith(b), b.timeComparedWith(a), func(x, y Value) Value { return number(float64(Compare(x, y))) })
+	return applyIfPresent(a.timeComparedWith(b), b.timeComparedWith(a), func(x, y Value) Value { return number(float64(Compare(x, y))) })
 }
 
 // equalStrings reports whether two strings are equal or denote the same time. If isFree is set, meaning that the
@@ -229,9 +230,9 @@ func equalStrings(a, b Value, isFree bool) Value {
 		return boolean(false)
 	}
 	if !a.origin.isTime() && !b.origin.isTime() {
-		left, first := typeOf(a)
-		right, second := typeOf(b)
-		if status := both(first, second, func(_, _ Value) Value { return boolean(false) }); !left.Times && !right.Times {
+		left, leftStatus := typeOf(a)
+		right, rightStatus := typeOf(b)
+		if status := applyIfPresent(leftStatus, rightStatus, func(_, _ Value) Value { return boolean(false) }); !left.Times && !right.Times {
 			return status
 		}
 	}

@@ -21,14 +21,14 @@ func Quote(path string) string { return quoter.Replace(path) }
 func Readings(pattern string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		previous := ""
-		for literal := len(pattern); ; literal = max(strings.LastIndexByte(pattern[:literal], '/'), 0) {
-			if reading := Quote(pattern[:literal]) + pattern[literal:]; reading != previous {
-				if !yield(reading) {
+		for prefixLen := len(pattern); ; prefixLen = max(strings.LastIndexByte(pattern[:prefixLen], '/'), 0) {
+			if candidate := Quote(pattern[:prefixLen]) + pattern[prefixLen:]; candidate != previous {
+				if !yield(candidate) {
 					return
 				}
-				previous = reading
+				previous = candidate
 			}
-			if literal == 0 {
+			if prefixLen == 0 {
 				return
 			}
 		}

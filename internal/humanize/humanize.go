@@ -45,11 +45,11 @@ func Count[T int | uint64](n T) string {
 }
 
 // Plural formats n with the matching form of a noun, such as "1 copy" or "2 copies".
-func Plural(n int, one, many string) string {
+func Plural(n int, singular, plural string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return fmt.Sprintf("%d %s", n, plural)
 }
 
 // Amount is Plural for a noun whose plural adds an s.

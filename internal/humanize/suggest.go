@@ -34,14 +34,14 @@ func FirstClosest(name string, known []string) string {
 
 // Suggest returns ` (did you mean "workers"?)` for a name that looks like a known one, and lists them otherwise.
 func Suggest(name string, known []string) string {
-	const most = 12
+	const maxListed = 12
 	switch best := Closest(name, known); {
 	case best != "":
 		return fmt.Sprintf(" (did you mean %q?)", best)
 	case len(known) == 0:
 		return ""
-	case len(known) > most:
-		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:most], ", "))
+	case len(known) > maxListed:
+		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:maxListed], ", "))
 	}
 	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
 }
@@ -54,7 +54,7 @@ func EditDistance(a, b string) int {
 	if len(a) > limit || len(b) > limit {
 		return limit
 	}
-	var older []int
+	var prevPrev []int
 	previous := make([]int, len(b)+1)
 	for j := range previous {
 		previous[j] = j
@@ -69,10 +69,10 @@ func EditDistance(a, b string) int {
 			}
 			row[j] = min(previous[j]+1, row[j-1]+1, previous[j-1]+cost)
 			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], older[j-2]+1)
+				row[j] = min(row[j], prevPrev[j-2]+1)
 			}
 		}
-		older, previous = previous, row
+		prevPrev, previous = previous, row
 	}
 	return previous[len(b)]
 }

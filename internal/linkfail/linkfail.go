@@ -127,7 +127,7 @@ func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	})
 	var best Verdict
 	for _, l := range links {
-		f, reporter, peer := t.failures[l], g.working[l.reporter], g.working[l.peer]
+		f, reporter, peer := t.failures[l], g.active[l.reporter], g.active[l.peer]
 		if f.last.Sub(f.first) < Timeout || !reporter.Responsive || !peer.Responsive {
 			continue
 		}
@@ -165,8 +165,8 @@ func (t *Tracker) Applied(v Verdict, now time.Time) {
 		t.penalties = make(map[string]penalty)
 	}
 	maps.DeleteFunc(t.penalties, func(_ string, p penalty) bool { return now.Sub(p.until) > probation })
-	p, again := t.penalties[v.Process.ID]
-	if again {
+	p, isRepeat := t.penalties[v.Process.ID]
+	if isRepeat {
 		p.doublings = min(p.doublings+1, maxDoublings)
 	}
 	p.until, p.peerNode = now.Add(firstPenalty<<p.doublings), v.Peer.Node
@@ -179,27 +179,27 @@ func (t *Tracker) Rejected(v Verdict) {
 	delete(t.failures, link{v.Peer.ID, v.Process.ID})
 }
 
-// graph is the working processes of a job and the failed links between them.
+// graph holds the active processes of a job and the failed links between them.
 type graph struct {
-	working map[string]Process
+	active map[string]Process
 	// degree counts the processes with which a process cannot communicate.
 	degree map[string]int
-	// suspect holds the nodes on which a process is set aside.
-	suspect map[string]bool
+	// suspectNodes holds the nodes on which a process is set aside.
+	suspectNodes map[string]bool
 }
 
 // graph builds the current graph, and drops stale failures as a side effect.
 func (t *Tracker) graph(processes []Process, now time.Time) graph {
-	g := graph{working: make(map[string]Process), degree: make(map[string]int), suspect: make(map[string]bool)}
+	g := graph{active: make(map[string]Process), degree: make(map[string]int), suspectNodes: make(map[string]bool)}
 	for _, p := range processes {
 		if p.SetAside {
-			g.suspect[p.Node] = true
+			g.suspectNodes[p.Node] = true
 		} else {
-			g.working[p.ID] = p
+			g.active[p.ID] = p
 		}
 	}
 	maps.DeleteFunc(t.failures, func(l link, f failure) bool {
-		return g.working[l.reporter].ID == "" || g.working[l.peer].ID == "" || now.Sub(f.last) > maxGap
+		return g.active[l.reporter].ID == "" || g.active[l.peer].ID == "" || now.Sub(f.last) > maxGap
 	})
 	for l := range t.failures {
 		if _, mutual := t.failures[link{l.peer, l.reporter}]; !mutual || l.reporter < l.peer {
@@ -215,7 +215,7 @@ func (t *Tracker) graph(processes []Process, now time.Time) graph {
 // After that, the process with the most failed links goes first.
 func (g graph) rank(v Verdict) []int {
 	sameSide := 0
-	if g.suspect[v.Process.Node] {
+	if g.suspectNodes[v.Process.Node] {
 		sameSide = 1
 	}
 	preference := [...]int{None: 0, Wait: 1, Replace: 2, SetAside: 3}

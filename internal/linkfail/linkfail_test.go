@@ -100,12 +100,12 @@ func TestPenaltyDoublesWhileTheLinkStaysDown(t *testing.T) {
 	var tracker Tracker
 	v := Verdict{Action: SetAside, Process: Process{ID: "s0"}, Peer: Process{Node: "b"}}
 	now := 0
-	for _, step := range []struct{ worked, want int }{{0, 5}, {6, 10}, {6, 20}, {6, 40}, {6, 80}, {6, 80}, {60, 5}} {
-		now += step.worked
+	for _, step := range []struct{ healthySeconds, want int }{{0, 5}, {6, 10}, {6, 20}, {6, 40}, {6, 80}, {6, 80}, {60, 5}} {
+		now += step.healthySeconds
 		tracker.Applied(v, at(now))
 		now += step.want
-		node, before := tracker.Penalized("s0", at(now-1))
-		if _, after := tracker.Penalized("s0", at(now)); !before || after || node != "b" {
+		node, penalizedBefore := tracker.Penalized("s0", at(now-1))
+		if _, penalizedAfter := tracker.Penalized("s0", at(now)); !penalizedBefore || penalizedAfter || node != "b" {
 			t.Fatalf("at second %d: the penalty is not %d s", now, step.want)
 		}
 	}

@@ -25,7 +25,7 @@ func TestUpdateAddressesSavesNewCoordinators(t *testing.T) {
 	if err := first.MakeCurrent(); err != nil {
 		t.Fatal(err)
 	}
-	three := []string{"10.0.0.1:7070", "10.0.0.2:7070", "10.0.0.3:7070"}
+	addresses := []string{"10.0.0.1:7070", "10.0.0.2:7070", "10.0.0.3:7070"}
 	byEnvironment := Cluster{Addresses: []string{"10.0.9.9:7070"}, Token: "ours", Name: "prod"}
 	for _, step := range []struct {
 		login   Cluster
@@ -33,7 +33,7 @@ func TestUpdateAddressesSavesNewCoordinators(t *testing.T) {
 		want    []string
 	}{
 		{byEnvironment, clusterAt("10.0.9.9:7070", "10.0.9.8:7070"), first.Addresses},
-		{first, clusterAt(three...), three},
+		{first, clusterAt(addresses...), addresses},
 	} {
 		if err := step.login.updateAddresses(step.cluster); err != nil {
 			t.Fatal(err)

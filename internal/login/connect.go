@@ -58,9 +58,9 @@ func (c Cluster) With(ctx context.Context, f func(ctx context.Context, client we
 		return err
 	}
 	defer client.Close()
-	explained := explainWaits(client.Control(), os.Stderr)
-	defer explained.Stop()
-	return exitcode.FromRPC(f(context.WithValue(ctx, clusterKey{}, c), explained))
+	wrapped := explainWaits(client.Control(), os.Stderr)
+	defer wrapped.Stop()
+	return exitcode.FromRPC(f(context.WithValue(ctx, clusterKey{}, c), wrapped))
 }
 
 // Connect returns a client once the cluster's leader has accepted the token. It records the leader and the current
@@ -74,11 +74,11 @@ func (c Cluster) Connect(ctx context.Context, log io.Writer) (*control.Client, e
 	if err != nil {
 		return nil, err
 	}
-	probe, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
-	explained := explainWaits(client.Control(), log)
-	defer explained.Stop()
-	cluster, err := explained.GetCluster(probe, &weirv1.GetClusterRequest{})
+	wrapped := explainWaits(client.Control(), log)
+	defer wrapped.Stop()
+	cluster, err := wrapped.GetCluster(probeCtx, &weirv1.GetClusterRequest{})
 	if err != nil {
 		client.Close()
 		return nil, c.connectError(ctx, err)
@@ -133,17 +133,17 @@ func explainWaits(client weirv1.ControlClient, w io.Writer) explainingClient {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		ticks := time.Tick(explainAfter)
-		for printed := ""; ; {
+		for lastReason := ""; ; {
 			select {
 			case <-stop:
 				return
 			case <-ticks:
 			}
 			reason := LeaderlessReason(client)
-			if reason != "" && reason != printed {
+			if reason != "" && reason != lastReason {
 				fmt.Fprintf(w, "waiting for a leader: %s\n", reason)
 			}
-			printed = reason
+			lastReason = reason
 		}
 	})
 	return explainingClient{client, sync.OnceFunc(func() {
@@ -162,24 +162,24 @@ func (c Cluster) IsListening(ctx context.Context) bool {
 	dialer := net.Dialer{Timeout: 2 * time.Second}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	listens := make(chan bool, len(c.Addresses))
+	results := make(chan bool, len(c.Addresses))
 	for i, address := range leaderFirst(c.Addresses) {
 		go func() {
 			if i > 0 { // The first address usually works, which avoids dialing the others.
 				if !wait.Sleep(ctx, headStart) {
-					listens <- false
+					results <- false
 					return
 				}
 			}
-			connection, err := dialer.DialContext(ctx, "tcp", address)
+			conn, err := dialer.DialContext(ctx, "tcp", address)
 			if err == nil {
-				connection.Close()
+				conn.Close()
 			}
-			listens <- err == nil
+			results <- err == nil
 		}()
 	}
 	for range c.Addresses {
-		if <-listens {
+		if <-results {
 			return true
 		}
 	}
@@ -210,8 +210,8 @@ func lastLeaderPath() string {
 // leaderFirst rotates addresses so that the last known leader is first.
 func leaderFirst(addresses []string) []string {
 	last, _ := os.ReadFile(lastLeaderPath()) // A missing file means no hint.
-	at := max(slices.Index(addresses, string(last)), 0)
-	return slices.Concat(addresses[at:], addresses[:at])
+	i := max(slices.Index(addresses, string(last)), 0)
+	return slices.Concat(addresses[i:], addresses[:i])
 }
 
 // rememberLeader caches the leader's address. Errors are ignored, because the hint is optional.

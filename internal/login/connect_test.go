@@ -17,23 +17,23 @@ type leaderlessClient struct {
 	reason atomic.Value // a string
 }
 
-func (o *leaderlessClient) Leaderless() string { return o.reason.Load().(string) }
+func (c *leaderlessClient) Leaderless() string { return c.reason.Load().(string) }
 
 // The reason is printed again each time the leader is lost.
 func TestLeaderlessReasonIsPrinted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var printed bytes.Buffer
+		var output bytes.Buffer
 		client := new(leaderlessClient)
-		explained := explainWaits(client, &printed)
+		wrapped := explainWaits(client, &output)
 		for _, reason := range []string{"", "full", "full", "", "full"} {
 			client.reason.Store(reason)
 			time.Sleep(explainAfter)
 			synctest.Wait()
 		}
-		explained.Stop()
-		explained.Stop()
-		if want := "waiting for a leader: full\nwaiting for a leader: full\n"; printed.String() != want || explained.Leaderless() != "full" {
-			t.Errorf("got output %q", printed.String())
+		wrapped.Stop()
+		wrapped.Stop()
+		if want := "waiting for a leader: full\nwaiting for a leader: full\n"; output.String() != want || wrapped.Leaderless() != "full" {
+			t.Errorf("got output %q", output.String())
 		}
 	})
 }

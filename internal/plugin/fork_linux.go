@@ -18,12 +18,12 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
-// forked is a process created by a ForkServer. It is killed when the connection closes.
-type forked struct {
+// forkedProcess is a process created by a ForkServer. It is killed when the connection closes.
+type forkedProcess struct {
 	conn      *net.UnixConn
 	processID int
 	output    *os.File
-	copying   sync.WaitGroup // the goroutine that copies the output
+	copier    sync.WaitGroup // the goroutine that copies the output
 }
 
 // forkTimeout is how long the fork server may take to create a process. It may first have to import large libraries.
@@ -35,30 +35,30 @@ func fork(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs, err := os.Pipe()
+	parentEnd, childEnd, err := os.Pipe()
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	f := &forked{conn: conn, output: ours}
-	err = f.request(cfg, append(files, theirs))
-	_ = theirs.Close() // The process has a duplicate.
+	f := &forkedProcess{conn: conn, output: parentEnd}
+	err = f.request(cfg, append(files, childEnd))
+	_ = childEnd.Close() // The process has a duplicate.
 	if err != nil {
-		return nil, errors.Join(err, conn.Close(), ours.Close())
+		return nil, errors.Join(err, conn.Close(), parentEnd.Close())
 	}
-	f.copying.Go(func() { _, _ = io.Copy(output, ours) }) // exits with the process, or at the deadline set in wait
+	f.copier.Go(func() { _, _ = io.Copy(output, parentEnd) }) // exits with the process, or at the deadline set in wait
 	return f, nil
 }
 
-func (f *forked) request(cfg Config, files []*os.File) error {
+func (f *forkedProcess) request(cfg Config, files []*os.File) error {
 	dir, err := filepath.Abs(cfg.Dir)
 	if err != nil {
 		return err
 	}
 	// The program imports modules after the fork, so it needs the interpreter's files too.
-	equivalent := exec.Command(cfg.Command[0], cfg.Command[1:]...)
-	equivalent.Dir, equivalent.Env = dir, cfg.Environment
+	cmd := exec.Command(cfg.Command[0], cfg.Command[1:]...)
+	cmd.Dir, cmd.Env = dir, cfg.Environment
 	box := cfg.user.Sandbox()
-	if err := box.Expose(sandbox.PathsOf(equivalent)...); err != nil {
+	if err := box.Expose(sandbox.PathsOf(cmd)...); err != nil {
 		return err
 	}
 	message, err := json.Marshal(map[string]any{
@@ -88,7 +88,7 @@ func (f *forked) request(cfg Config, files []*os.File) error {
 	return f.conn.SetReadDeadline(time.Time{})
 }
 
-func (f *forked) receive(message any) error {
+func (f *forkedProcess) receive(message any) error {
 	buffer := make([]byte, 4096)
 	n, err := f.conn.Read(buffer)
 	if err != nil {
@@ -97,17 +97,17 @@ func (f *forked) receive(message any) error {
 	return json.Unmarshal(buffer[:n], message)
 }
 
-func (f *forked) pid() int { return f.processID }
+func (f *forkedProcess) pid() int { return f.processID }
 
-func (f *forked) signal(signal syscall.Signal) {
+func (f *forkedProcess) signal(signal syscall.Signal) {
 	_, _ = fmt.Fprintf(f.conn, `{"signal": %d}`, signal) // The process may have just exited.
 }
 
-func (f *forked) wait() string {
+func (f *forkedProcess) wait() string {
 	end := struct{ How string }{How: "the fork server exited"}
 	_ = f.receive(&end)                                       // On error, the default applies.
 	_ = f.output.SetReadDeadline(time.Now().Add(outputDelay)) // The process's children may still hold the pipe open.
-	f.copying.Wait()
+	f.copier.Wait()
 	_ = errors.Join(f.output.Close(), f.conn.Close())
 	return end.How
 }

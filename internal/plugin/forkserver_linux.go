@@ -87,25 +87,25 @@ func (p *ForkServer) awaitCaller() bool {
 		return false
 	}
 	return raw.Read(func(fd uintptr) bool {
-		polled := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		n, err := unix.Poll(polled, 0)
+		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+		n, err := unix.Poll(fds, 0)
 		return err == nil && n > 0
 	}) == nil
 }
 
 // runProcess runs the server process until it exits.
 func (p *ForkServer) runProcess(ctx context.Context) error {
-	theirs, ours, err := os.Pipe()
+	childEnd, parentEnd, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	defer ours.Close() // never written to
-	output := new(tail)
+	defer parentEnd.Close() // never written to
+	output := new(tailWriter)
 	command := exec.Command(p.cfg.Command[0], p.cfg.Command[1:]...)
 	command.Dir, command.Env, command.Stderr = p.cfg.Dir, p.cfg.Environment, output
-	command.ExtraFiles, command.WaitDelay = []*os.File{p.socket, theirs}, outputDelay
+	command.ExtraFiles, command.WaitDelay = []*os.File{p.socket, childEnd}, outputDelay
 	err = command.Start()
-	_ = theirs.Close() // The process has a duplicate.
+	_ = childEnd.Close() // The process has a duplicate.
 	if err != nil {
 		return fmt.Errorf("start %s: %w", strings.Join(command.Args, " "), err)
 	}

@@ -50,7 +50,7 @@ type Process struct {
 	responses  *os.File
 	lines      *bufio.Reader
 	memory     *os.File // nil if the caller supplied Config.Memory
-	output     *tail
+	output     *tailWriter
 	exited     chan struct{} // closed when the process has exited
 	exitStatus string        // set before exited is closed
 }
@@ -89,7 +89,7 @@ func Start(cfg Config) (*Process, error) {
 
 // start runs a program as cfg.user, and closes that user's sandbox when the program has exited.
 func start(cfg Config) (*Process, error) {
-	p := &Process{output: &tail{next: cfg.Output}, exited: make(chan struct{})}
+	p := &Process{output: &tailWriter{next: cfg.Output}, exited: make(chan struct{})}
 	theirRequests, ourRequests, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -122,11 +122,11 @@ func start(cfg Config) (*Process, error) {
 // spawn creates the process, passing files as descriptors 3 and up. It tries the fork server first.
 func spawn(cfg Config, output io.Writer, files ...*os.File) (osProcess, error) {
 	if cfg.ForkServer != "" {
-		if b, err := fork(cfg, output, files); err == nil {
-			return b, nil
+		if process, err := fork(cfg, output, files); err == nil {
+			return process, nil
 		}
 	}
-	return execute(cfg, output, files)
+	return execProcess(cfg, output, files)
 }
 
 // Memory returns the anonymous file shared with the program, which grows as it is written. It is nil if Config.Memory
@@ -199,7 +199,7 @@ type child struct{ *exec.Cmd }
 // outputDelay is how long to keep reading output after a program exits while its children hold the pipe open.
 const outputDelay = time.Second
 
-func execute(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
+func execProcess(cfg Config, output io.Writer, files []*os.File) (osProcess, error) {
 	command := exec.Command(cfg.Command[0], cfg.Command[1:]...)
 	command.Dir, command.Env = cfg.Dir, cfg.Environment
 	command.Stdout, command.Stderr = output, output
@@ -227,19 +227,19 @@ func (c child) wait() string {
 	return c.ProcessState.String()
 }
 
-// tail is a writer that forwards a process's output and retains the last few kilobytes.
-type tail struct {
+// tailWriter is a writer that forwards a process's output and retains the last few kilobytes.
+type tailWriter struct {
 	next io.Writer // may be nil
 
 	mu   sync.Mutex // guards last
 	last []byte
 }
 
-func (t *tail) Write(p []byte) (int, error) {
-	const kept = 4 << 10
+func (t *tailWriter) Write(p []byte) (int, error) {
+	const maxTailBytes = 4 << 10
 	t.mu.Lock()
 	t.last = append(t.last, p...)
-	t.last = t.last[max(0, len(t.last)-kept):]
+	t.last = t.last[max(0, len(t.last)-maxTailBytes):]
 	t.mu.Unlock()
 	if t.next != nil {
 		return t.next.Write(p)
@@ -248,12 +248,12 @@ func (t *tail) Write(p []byte) (int, error) {
 }
 
 // String returns the last line, which is where Python prints an exception. A missing module is reworded as advice.
-func (t *tail) String() string {
+func (t *tailWriter) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	lines := strings.Split(strings.TrimSpace(string(t.last)), "\n")
 	last := lines[len(lines)-1]
-	if missing, is := strings.CutPrefix(last, "ModuleNotFoundError: No module named "); is {
+	if missing, ok := strings.CutPrefix(last, "ModuleNotFoundError: No module named "); ok {
 		return fmt.Sprintf("python3 on this machine lacks the package %s; install it, or set WEIR_PYTHON to an interpreter that has it", missing)
 	}
 	return last

@@ -41,8 +41,8 @@ const (
 // PackagePath returns the path from which programs import the package returned by PythonPackage.
 func PackagePath(source *shm.Memory) string { return cmp.Or(os.Getenv(PackageVariable), source.Path()) }
 
-// inherited lists the variables that user programs inherit. It excludes addresses, tokens and credentials.
-var inherited = []string{
+// inheritedVars lists the variables that user programs inherit. It excludes addresses, tokens and credentials.
+var inheritedVars = []string{
 	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "HF_HOME", "TORCH_HOME", "XDG_CACHE_HOME",
 	"CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES",
 }
@@ -56,21 +56,21 @@ func ModelEnvironment(machine []string) []string {
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		isRuntimeSetting := slices.ContainsFunc([]string{"LC_", "OMP_", "MKL_", "OPENBLAS_", "PYTHON"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-		return !isRuntimeSetting && name != "WEIR_THREADS" && !slices.Contains(inherited, name)
+		return !isRuntimeSetting && name != "WEIR_THREADS" && !slices.Contains(inheritedVars, name)
 	})
 }
 
-// Environment returns the environment for a training program, derived from the host's environment, machine. It prepends
+// Environment returns the environment for a training program, derived from hostEnv. It prepends
 // packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability.
-func Environment(machine []string, packagePath, capability string) []string {
+func Environment(hostEnv []string, packagePath, capability string) []string {
 	names := capabilities[capability]
 	var secrets []string
-	for _, variable := range machine {
+	for _, variable := range hostEnv {
 		if secret, found := strings.CutPrefix(variable, SecretPrefix); found {
 			name, _, _ := strings.Cut(secret, "=")
 			secrets = append(secrets, name)
-			machine = slices.DeleteFunc(slices.Clone(machine), func(other string) bool { return strings.HasPrefix(other, name+"=") })
-			machine = append(machine, secret)
+			hostEnv = slices.DeleteFunc(slices.Clone(hostEnv), func(other string) bool { return strings.HasPrefix(other, name+"=") })
+			hostEnv = append(hostEnv, secret)
 		}
 	}
 	environment := []string{
@@ -82,12 +82,12 @@ func Environment(machine []string, packagePath, capability string) []string {
 		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1",
 		"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2],
 	}
-	for _, variable := range machine {
+	for _, variable := range hostEnv {
 		name, value, _ := strings.Cut(variable, "=")
 		if name == "PYTHONPATH" && value != "" {
 			packagePath = strings.TrimPrefix(packagePath+string(os.PathListSeparator)+value, string(os.PathListSeparator))
 		}
-		if slices.Contains(inherited, name) || slices.Contains(secrets, name) || strings.HasPrefix(name, "LC_") {
+		if slices.Contains(inheritedVars, name) || slices.Contains(secrets, name) || strings.HasPrefix(name, "LC_") {
 			environment = append(environment, variable)
 		}
 	}
@@ -114,10 +114,10 @@ var capabilities = map[string][3]string{
 // Capability returns the instruction set for PyTorch on this machine. It defaults to avx2 even if the CPU supports
 // more, so that nearly all machines compute bit-identical results. WEIR_CPU overrides it.
 func Capability() string {
-	switch wanted := os.Getenv("WEIR_CPU"); {
-	case wanted == "avx512" && HasCapability(avx512):
+	switch requested := os.Getenv("WEIR_CPU"); {
+	case requested == "avx512" && HasCapability(avx512):
 		return avx512
-	case wanted == "portable" || !HasCapability(avx2):
+	case requested == "portable" || !HasCapability(avx2):
 		return portable
 	}
 	return avx2

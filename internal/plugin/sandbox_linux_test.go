@@ -85,16 +85,16 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 			if line, _ := p.lines.ReadString('\n'); !strings.Contains(line, "greet") {
 				t.Fatalf("the program responds %q: %v", line, p.ExitError())
 			}
-			if _, isForked := p.proc.(*forked); isForked != (test.parent != "") {
+			if _, isForked := p.proc.(*forkedProcess); isForked != (test.parent != "") {
 				t.Errorf("forked: %t", isForked)
 			}
 			if group, _ := unix.Getpgid(p.PID()); group != unix.Getpgrp() {
 				t.Errorf("got process group %d, want this process's", group)
 			}
 			for _, kind := range []string{"mnt", "pid"} {
-				of := func(pid int) string { link, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/%s", pid, kind)); return link }
-				if own := of(p.PID()); (own == of(os.Getpid())) != test.inHost || (own == of(shared.PID())) != test.inShared {
-					t.Errorf("the program is in namespace %s; the host's is %s, the run's %s", own, of(os.Getpid()), of(shared.PID()))
+				namespaceOf := func(pid int) string { link, _ := os.Readlink(fmt.Sprintf("/proc/%d/ns/%s", pid, kind)); return link }
+				if got := namespaceOf(p.PID()); (got == namespaceOf(os.Getpid())) != test.inHost || (got == namespaceOf(shared.PID())) != test.inShared {
+					t.Errorf("the program is in namespace %s; the host's is %s, the run's %s", got, namespaceOf(os.Getpid()), namespaceOf(shared.PID()))
 				}
 			}
 			p.Kill()

@@ -21,8 +21,8 @@ type Cache struct {
 }
 
 type cacheEntry struct {
-	used  uint64 // clock value of the last use; this and bytes are guarded by Cache.mu
-	bytes int
+	lastUsed uint64 // clock value of the last use; this and bytes are guarded by Cache.mu
+	bytes    int
 
 	mu     sync.Mutex // guards the fields below; held while loading and while a caller reads the series
 	keys   []string   // keys of the objects loaded into series, in order
@@ -35,21 +35,21 @@ func NewCache(store blob.Store, bytes int) *Cache {
 }
 
 // Read calls f with the up-to-date series of a step. f must not modify or retain it.
-func (s *Cache) Read(ctx context.Context, run, step string, f func(*Series) error) error {
+func (c *Cache) Read(ctx context.Context, run, step string, f func(*Series) error) error {
 	prefix := Prefix(run) + step + "/"
-	v := s.acquire(prefix)
-	defer s.release(v)
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	entry := c.acquire(prefix)
+	defer c.release(entry)
+	entry.mu.Lock()
+	defer entry.mu.Unlock()
 	for {
-		err := v.refresh(ctx, s.store, prefix)
+		err := entry.refresh(ctx, c.store, prefix)
 		if err == nil {
-			return f(v.series)
+			return f(entry.series)
 		}
 		if !errors.Is(err, blob.ErrNotFound) {
 			return err // The loaded chunks stay cached, so a retry resumes here.
 		}
-		v.keys, v.series = nil, nil // The chunks were compacted concurrently.
+		entry.keys, entry.series = nil, nil // The chunks were compacted concurrently.
 	}
 }
 
@@ -75,40 +75,40 @@ func (v *cacheEntry) refresh(ctx context.Context, store blob.Store, prefix strin
 	return nil
 }
 
-func (s *Cache) acquire(prefix string) *cacheEntry {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.clock++
-	v := s.entries[prefix]
+func (c *Cache) acquire(prefix string) *cacheEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.clock++
+	v := c.entries[prefix]
 	if v == nil {
 		v = new(cacheEntry)
-		s.entries[prefix] = v
+		c.entries[prefix] = v
 	}
-	v.used = s.clock
+	v.lastUsed = c.clock
 	return v
 }
 
 // release updates the size of an entry, and evicts the least recently used entries while the cache is over its limit.
-func (s *Cache) release(v *cacheEntry) {
-	v.mu.Lock()
-	bytes := v.series.bytes()
-	v.mu.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	v.bytes = bytes
+func (c *Cache) release(entry *cacheEntry) {
+	entry.mu.Lock()
+	bytes := entry.series.bytes()
+	entry.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry.bytes = bytes
 	total := 0
-	for _, v := range s.entries {
-		total += v.bytes
+	for _, entry := range c.entries {
+		total += entry.bytes
 	}
-	for total > s.bytes && len(s.entries) > 1 {
+	for total > c.bytes && len(c.entries) > 1 {
 		oldest := ""
-		for prefix, v := range s.entries {
-			if oldest == "" || v.used < s.entries[oldest].used {
+		for prefix, entry := range c.entries {
+			if oldest == "" || entry.lastUsed < c.entries[oldest].lastUsed {
 				oldest = prefix
 			}
 		}
-		total -= s.entries[oldest].bytes
-		delete(s.entries, oldest)
+		total -= c.entries[oldest].bytes
+		delete(c.entries, oldest)
 	}
 }
 
@@ -120,8 +120,8 @@ func (s *Series) bytes() int {
 		return 0
 	}
 	total := overheadBytes + 8*cap(s.steps) + 8*cap(s.times)
-	for _, c := range s.metrics {
-		total += 4*cap(c.rows) + 8*cap(c.values)
+	for _, s := range s.metrics {
+		total += 4*cap(s.rows) + 8*cap(s.values)
 	}
 	return total
 }

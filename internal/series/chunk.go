@@ -89,8 +89,8 @@ func writeParts(ctx context.Context, store blob.Store, run, step string, c Chunk
 // create stores content under the first unused copy number and returns its key. It reuses an identical object, which
 // makes retries idempotent.
 func create(ctx context.Context, store blob.Store, run, step, name, suffix string, content []byte) (key string, err error) {
-	for copy := 1; ; copy++ { // Another chunk may cover the same steps.
-		key := fmt.Sprintf("%s%s/%s-%03d%s", Prefix(run), step, name, copy, suffix)
+	for attempt := 1; ; attempt++ { // Another chunk may cover the same steps.
+		key := fmt.Sprintf("%s%s/%s-%03d%s", Prefix(run), step, name, attempt, suffix)
 		if created, err := store.Create(ctx, key, content); err != nil || created {
 			return key, err
 		}

@@ -60,50 +60,50 @@ func (s *Series) encodeColumns(head columnsHeader) ([]byte, error) {
 		return nil, err
 	}
 	var b bytes.Buffer
-	compressed, err := zstd.NewWriter(&b, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
+	zw, err := zstd.NewWriter(&b, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return nil, err
 	}
 	// Write errors are sticky, and reported by Flush.
-	w := bufio.NewWriterSize(compressed, 1<<16)
+	w := bufio.NewWriterSize(zw, 1<<16)
 	_, _ = w.Write(append(text, '\n'))
-	var number [binary.MaxVarintLen64]byte
-	before := uint64(0)
+	var buf [binary.MaxVarintLen64]byte
+	prev := uint64(0)
 	for _, step := range s.steps {
-		_, _ = w.Write(number[:binary.PutUvarint(number[:], step-before)])
-		before = step
+		_, _ = w.Write(buf[:binary.PutUvarint(buf[:], step-prev)])
+		prev = step
 	}
 	prevTime := int64(0)
-	for _, at := range s.times {
-		_, _ = w.Write(number[:binary.PutVarint(number[:], at-prevTime)])
-		prevTime = at
+	for _, ts := range s.times {
+		_, _ = w.Write(buf[:binary.PutVarint(buf[:], ts-prevTime)])
+		prevTime = ts
 	}
 	for _, metric := range head.Metrics {
 		c := s.metrics[metric.Name]
 		if len(c.rows) < len(s.steps) {
-			before := uint32(0)
+			prev := uint32(0)
 			for _, row := range c.rows {
-				_, _ = w.Write(number[:binary.PutUvarint(number[:], uint64(row-before))])
-				before = row
+				_, _ = w.Write(buf[:binary.PutUvarint(buf[:], uint64(row-prev))])
+				prev = row
 			}
 		}
 		for _, value := range c.values {
-			_, _ = w.Write(binary.LittleEndian.AppendUint64(number[:0], math.Float64bits(value)))
+			_, _ = w.Write(binary.LittleEndian.AppendUint64(buf[:0], math.Float64bits(value)))
 		}
 	}
-	if err := errors.Join(w.Flush(), compressed.Close()); err != nil {
+	if err := errors.Join(w.Flush(), zw.Close()); err != nil {
 		return nil, err
 	}
 	return b.Bytes(), nil
 }
 
 func decodeColumns(content []byte) (s *Series, head columnsHeader, err error) {
-	decompressed, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+	zr, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		return nil, head, err
 	}
-	defer decompressed.Close()
-	r := bufio.NewReaderSize(io.LimitReader(decompressed, maxColumnsBytes), 1<<16)
+	defer zr.Close()
+	r := bufio.NewReaderSize(io.LimitReader(zr, maxColumnsBytes), 1<<16)
 	text, err := r.ReadBytes('\n')
 	if err != nil {
 		return nil, head, noEOF(err)
@@ -157,20 +157,20 @@ func decodeColumns(content []byte) (s *Series, head columnsHeader, err error) {
 // maxPrealloc is how many values the decoder allocates before reading them, since counts in the header are untrusted.
 const maxPrealloc = 1 << 13
 
-// readAscending reads n delta-encoded, strictly ascending numbers that do not exceed highest.
-func readAscending[T uint32 | uint64](r *bufio.Reader, n int, highest uint64) ([]T, error) {
+// readAscending reads n delta-encoded, strictly ascending numbers that do not exceed limit.
+func readAscending[T uint32 | uint64](r *bufio.Reader, n int, limit uint64) ([]T, error) {
 	list := make([]T, 0, min(n, maxPrealloc))
-	number := uint64(0)
+	value := uint64(0)
 	for i := range n {
 		delta, err := binary.ReadUvarint(r)
 		if err != nil {
 			return nil, noEOF(err)
 		}
-		if delta > highest-number || delta == 0 && i > 0 {
-			return nil, fmt.Errorf("values must be in ascending order, but %d follows %d", number+delta, number)
+		if delta > limit-value || delta == 0 && i > 0 {
+			return nil, fmt.Errorf("values must be in ascending order, but %d follows %d", value+delta, value)
 		}
-		number += delta
-		list = append(list, T(number))
+		value += delta
+		list = append(list, T(value))
 	}
 	return list, nil
 }

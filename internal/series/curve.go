@@ -73,8 +73,8 @@ func (s *Series) Curve(metric string, f Frame) Curve {
 // indexOf returns the index of the first value of a column at or after a training step.
 func (s *Series) indexOf(c *column, step uint64) int {
 	row, _ := slices.BinarySearch(s.steps, step)
-	at, _ := slices.BinarySearch(c.rows, uint32(row))
-	return at
+	i, _ := slices.BinarySearch(c.rows, uint32(row))
+	return i
 }
 
 // smoothingHorizon is the distance, in time constants, beyond which a value's weight in the mean is negligible.
@@ -89,12 +89,12 @@ func (s *Series) smoothed(c *column, indexes []int, f Frame) []float64 {
 		return means
 	}
 	first, end := s.indexOf(c, f.From-min(f.From, smoothingHorizon*f.Smoothing)), s.indexOf(c, f.To+smoothingHorizon*f.Smoothing)
-	before := make([]sum, len(indexes))
+	forwardSums := make([]sum, len(indexes))
 	m := decayingMean{timeConstant: float64(f.Smoothing)}
 	for i, next := first, 0; next < len(indexes); i++ {
 		m.add(s.steps[c.rows[i]], c.values[i])
 		if i == indexes[next] {
-			before[next] = m.sum
+			forwardSums[next] = m.sum
 			next++
 		}
 	}
@@ -102,7 +102,7 @@ func (s *Series) smoothed(c *column, indexes []int, f Frame) []float64 {
 	for i, next := end-1, len(indexes)-1; next >= 0; i-- {
 		m.add(s.steps[c.rows[i]], c.values[i])
 		if i == indexes[next] { // Both passes have counted this value.
-			means[next] = (before[next].values + m.values - c.values[i]) / (before[next].weights + m.weights - 1)
+			means[next] = (forwardSums[next].values + m.values - c.values[i]) / (forwardSums[next].weights + m.weights - 1)
 			next--
 		}
 	}
@@ -151,10 +151,10 @@ func (m *decayingMean) add(step uint64, value float64) {
 
 // SmoothingSteps returns the Frame.Smoothing that corresponds to a fraction of the longest curve's length. It is
 // rounded to a power of two, so that a growing curve rarely changes the part already plotted.
-func SmoothingSteps(fraction float64, longest uint64) uint64 {
-	over := fraction * float64(longest)
-	if !(over >= 2) {
+func SmoothingSteps(fraction float64, maxSteps uint64) uint64 {
+	window := fraction * float64(maxSteps)
+	if !(window >= 2) {
 		return 0
 	}
-	return 1 << int(math.Round(math.Log2(min(over, maxStep))))
+	return 1 << int(math.Round(math.Log2(min(window, maxStep))))
 }

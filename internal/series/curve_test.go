@@ -41,14 +41,14 @@ func TestDownsamplingKeepsExtremes(t *testing.T) {
 			lowest, highest = c.Last, c.Last
 		}
 		for i, step := range c.Steps {
-			begin := max(step/c.BucketSize*c.BucketSize, f.From, 1)
-			part := values[begin-1 : min((step/c.BucketSize+1)*c.BucketSize-1, f.To, uint64(len(values)))]
+			start := max(step/c.BucketSize*c.BucketSize, f.From, 1)
+			part := values[start-1 : min((step/c.BucketSize+1)*c.BucketSize-1, f.To, uint64(len(values)))]
 			if lowest[i] != slices.Min(part) || highest[i] != slices.Max(part) || c.Last[i] != part[len(part)-1] {
 				t.Fatalf("seed %d: bucket %d of %d steps has %v to %v, last %v; its values are %v", seed, i, c.BucketSize, lowest[i], highest[i], c.Last[i], part)
 			}
 		}
-		if at := uint64(spike + 1); at >= f.From && at <= f.To && !slices.Contains(highest, 1000) {
-			t.Errorf("seed %d: the spike at step %d is missing", seed, at)
+		if spikeStep := uint64(spike + 1); spikeStep >= f.From && spikeStep <= f.To && !slices.Contains(highest, 1000) {
+			t.Errorf("seed %d: the spike at step %d is missing", seed, spikeStep)
 		}
 	}
 }
@@ -56,19 +56,19 @@ func TestDownsamplingKeepsExtremes(t *testing.T) {
 func TestCompleteBucketsAreStableAsCurveGrows(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 3))
 	var values []float64
-	var before Curve
+	var prev Curve
 	for range 20 {
 		for range 300 {
 			values = append(values, random.Float64())
 		}
 		s := series(values...)
 		c := s.Curve("loss", Frame{From: 1, To: s.Last(), Width: 100})
-		if n := len(before.Steps) - 1; c.BucketSize == before.BucketSize {
-			if !slices.Equal(before.Lowest[:n], c.Lowest[:n]) || !slices.Equal(before.Highest[:n], c.Highest[:n]) {
+		if n := len(prev.Steps) - 1; c.BucketSize == prev.BucketSize {
+			if !slices.Equal(prev.Lowest[:n], c.Lowest[:n]) || !slices.Equal(prev.Highest[:n], c.Highest[:n]) {
 				t.Fatalf("after %d steps, complete buckets have changed", len(values))
 			}
 		}
-		before = c
+		prev = c
 	}
 }
 
@@ -81,13 +81,13 @@ func TestMeansDoNotDependOnTheFrame(t *testing.T) {
 	}
 	s := series(values...)
 	all := s.Curve("loss", Frame{From: 1, To: 10_000, Width: 50, Smoothing: 128})
-	near := s.Curve("loss", Frame{From: 7000, To: 7400, Width: 1000, Smoothing: 128})
+	zoomed := s.Curve("loss", Frame{From: 7000, To: 7400, Width: 1000, Smoothing: 128})
 	compared := 0
 	for i, step := range all.Steps {
-		if at, ok := slices.BinarySearch(near.Steps, step); ok {
+		if j, ok := slices.BinarySearch(zoomed.Steps, step); ok {
 			compared++
-			if math.Abs(all.Smoothed[i]-near.Smoothed[at]) > 1e-6 {
-				t.Errorf("the mean at step %d is %v, zoomed %v", step, all.Smoothed[i], near.Smoothed[at])
+			if math.Abs(all.Smoothed[i]-zoomed.Smoothed[j]) > 1e-6 {
+				t.Errorf("the mean at step %d is %v, zoomed %v", step, all.Smoothed[i], zoomed.Smoothed[j])
 			}
 		}
 	}

@@ -113,7 +113,7 @@ func Parse(line []byte) (Point, error) {
 		}
 		p.Step, hasStep = uint64(step), true
 	}
-	if at, given := p.Values[timeField]; given {
+	if at, hasStep := p.Values[timeField]; hasStep {
 		if !(math.Abs(at) < 1e15) {
 			return Point{}, fmt.Errorf("time must be in milliseconds since 1970, got %v", at)
 		}

@@ -66,8 +66,8 @@ func TestEachStepAppearsExactlyOnce(t *testing.T) {
 		if err := Compact(t.Context(), store, "R", "train"); err != nil {
 			t.Fatal(err)
 		}
-		if joined := readAll(t, store); !reflect.DeepEqual(points, joined) {
-			t.Errorf("seed %d: after compaction got %v, want %v", seed, joined, points)
+		if compacted := readAll(t, store); !reflect.DeepEqual(points, compacted) {
+			t.Errorf("seed %d: after compaction got %v, want %v", seed, compacted, points)
 		}
 		if objects, err := store.List(t.Context(), Prefix("R")); err != nil || len(objects) > maxUncompactedChunks {
 			t.Errorf("seed %d: %d chunks are left, %v", seed, len(objects), err)
@@ -108,11 +108,11 @@ func TestCacheMatchesUncachedRead(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			fresh, err := Read(t.Context(), store, "R", name)
+			uncached, err := Read(t.Context(), store, "R", name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			want, _ := fresh.Points(0, 0)
+			want, _ := uncached.Points(0, 0)
 			if err := cache.Read(t.Context(), "R", name, func(s *Series) error {
 				if got, _ := s.Points(0, 0); !reflect.DeepEqual(got, want) {
 					t.Fatalf("seed %d, round %d: %v, want %v", seed, round, got, want)
@@ -219,13 +219,13 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		written, err := json.Marshal(&p)
+		encoded, err := json.Marshal(&p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, err := Parse(written)
-		if err != nil || fmt.Sprint(p) != fmt.Sprint(again) {
-			t.Errorf("%q is %v, and written as %s %v, %v", line, p, written, again, err)
+		decoded, err := Parse(encoded)
+		if err != nil || fmt.Sprint(p) != fmt.Sprint(decoded) {
+			t.Errorf("%q is %v, and written as %s %v, %v", line, p, encoded, decoded, err)
 		}
 	})
 }
@@ -244,16 +244,16 @@ func FuzzColumns(f *testing.F) {
 		if err != nil {
 			return
 		}
-		written, err := s.encodeColumns(head)
+		encoded, err := s.encodeColumns(head)
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, _, err := decodeColumns(written)
+		decoded, _, err := decodeColumns(encoded)
 		if err != nil {
 			t.Fatal(err)
 		}
 		a, _ := s.Points(0, 0)
-		b, _ := again.Points(0, 0)
+		b, _ := decoded.Points(0, 0)
 		if fmt.Sprint(a) != fmt.Sprint(b) {
 			t.Errorf("%v was written as %v", a, b)
 		}

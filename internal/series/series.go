@@ -172,35 +172,35 @@ func (s *Series) column(name string) *column {
 }
 
 // addColumns adds a series decoded from a columnar object.
-func (s *Series) addColumns(o *Series, head columnsHeader) {
-	if o.lineage > s.lineage && (head.Whole || len(s.steps) == 0) {
+func (s *Series) addColumns(other *Series, head columnsHeader) {
+	if other.lineage > s.lineage && (head.Whole || len(s.steps) == 0) {
 		if !head.Whole && s.lineage > 0 {
-			o.rollbacks = append(s.rollbacks, head.After)
+			other.rollbacks = append(s.rollbacks, head.After)
 		}
-		*s = *o
+		*s = *other
 		return
 	}
-	s.StartLineage(o.lineage, head.After)
-	s.merge(o)
+	s.StartLineage(other.lineage, head.After)
+	s.merge(other)
 }
 
-// merge adds the values of o that s lacks.
-func (s *Series) merge(o *Series) {
+// merge adds the values of other that s lacks.
+func (s *Series) merge(other *Series) {
 	merged := Series{lineage: s.lineage, rollbacks: s.rollbacks, metrics: make(map[string]*column)}
-	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(o.steps))} // maps the old row indexes of s and o to new ones
+	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(other.steps))} // maps the old row indexes of s and other to new ones
 	next := func(list []uint64, i int) uint64 {
 		if i < len(list) {
 			return list[i]
 		}
 		return math.MaxUint64
 	}
-	for i, j := 0, 0; i < len(s.steps) || j < len(o.steps); {
-		a, b := next(s.steps, i), next(o.steps, j)
+	for i, j := 0, 0; i < len(s.steps) || j < len(other.steps); {
+		a, b := next(s.steps, i), next(other.steps, j)
 		row := uint32(len(merged.steps))
 		merged.steps = append(merged.steps, min(a, b))
 		if b <= a {
 			rows[1][j] = row
-			merged.times = append(merged.times, o.times[j])
+			merged.times = append(merged.times, other.times[j])
 			j++
 		}
 		if a <= b {
@@ -210,33 +210,33 @@ func (s *Series) merge(o *Series) {
 		}
 	}
 	for name := range s.metrics {
-		merged.metrics[name] = s.metrics[name].merge(o.metrics[name], rows)
+		merged.metrics[name] = s.metrics[name].merge(other.metrics[name], rows)
 	}
-	for name := range o.metrics {
+	for name := range other.metrics {
 		if merged.metrics[name] == nil {
-			merged.metrics[name] = new(column).merge(o.metrics[name], rows)
+			merged.metrics[name] = new(column).merge(other.metrics[name], rows)
 		}
 	}
 	*s = merged
 }
 
 // merge returns the union of two columns, with row indexes remapped through rows. On a conflict, c wins.
-func (c *column) merge(o *column, rows [2][]uint32) *column {
-	if o == nil {
-		o = new(column)
+func (c *column) merge(other *column, rows [2][]uint32) *column {
+	if other == nil {
+		other = new(column)
 	}
-	merged := &column{rows: make([]uint32, 0, len(c.rows)+len(o.rows)), values: make([]float64, 0, len(c.rows)+len(o.rows))}
-	for i, j := 0, 0; i < len(c.rows) || j < len(o.rows); {
+	merged := &column{rows: make([]uint32, 0, len(c.rows)+len(other.rows)), values: make([]float64, 0, len(c.rows)+len(other.rows))}
+	for i, j := 0, 0; i < len(c.rows) || j < len(other.rows); {
 		a, b := uint32(math.MaxUint32), uint32(math.MaxUint32)
 		if i < len(c.rows) {
 			a = rows[0][c.rows[i]]
 		}
-		if j < len(o.rows) {
-			b = rows[1][o.rows[j]]
+		if j < len(other.rows) {
+			b = rows[1][other.rows[j]]
 		}
 		value := 0.0
 		if b <= a {
-			value = o.values[j]
+			value = other.values[j]
 			j++
 		}
 		if a <= b {

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-var literal = regexp.MustCompile(`^[A-Za-z0-9_@%+:,./-][A-Za-z0-9_@%+:,./=-]*$`)
+var safeWord = regexp.MustCompile(`^[A-Za-z0-9_@%+:,./-][A-Za-z0-9_@%+:,./=-]*$`)
 
 // Quote returns text as one word of a POSIX shell. It adds quotes only if they are needed.
 func Quote(text string) string {
-	if literal.MatchString(text) {
+	if safeWord.MatchString(text) {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"

@@ -31,16 +31,16 @@ func ExpandHosts(list string) ([]string, error) {
 // splitOutsideBrackets splits at commas and white space, and drops empty parts.
 func splitOutsideBrackets(list string) []string {
 	var parts []string
-	start, inside := 0, false
+	start, inBrackets := 0, false
 	for i := 0; i <= len(list); i++ {
 		switch {
-		case i == len(list) || !inside && strings.IndexByte(", \t\n", list[i]) >= 0:
+		case i == len(list) || !inBrackets && strings.IndexByte(", \t\n", list[i]) >= 0:
 			if i > start {
 				parts = append(parts, list[start:i])
 			}
 			start = i + 1
 		case list[i] == '[' || list[i] == ']':
-			inside = list[i] == '['
+			inBrackets = list[i] == '['
 		}
 	}
 	return parts
@@ -50,13 +50,13 @@ func splitOutsideBrackets(list string) []string {
 func expandPattern(pattern string, limit int) ([]string, error) {
 	names := []string{""}
 	for pattern != "" {
-		prefix, rest, opened := strings.Cut(pattern, "[")
-		ranges, rest, closed := strings.Cut(rest, "]")
-		if opened != closed || strings.Contains(prefix, "]") {
+		prefix, rest, hasOpen := strings.Cut(pattern, "[")
+		ranges, rest, hasClose := strings.Cut(rest, "]")
+		if hasOpen != hasClose || strings.Contains(prefix, "]") {
 			return nil, fmt.Errorf("unbalanced brackets in %q", pattern)
 		}
 		numbers := []string{""}
-		if opened {
+		if hasOpen {
 			var err error
 			if numbers, err = expandRanges(ranges); err != nil {
 				return nil, err
@@ -65,16 +65,16 @@ func expandPattern(pattern string, limit int) ([]string, error) {
 		if len(names)*len(numbers) > limit {
 			return nil, fmt.Errorf("more than %d names", MaxHosts)
 		}
-		longer := make([]string, 0, len(names)*len(numbers))
+		expanded := make([]string, 0, len(names)*len(numbers))
 		for _, name := range names {
 			for _, number := range numbers {
 				if len(name)+len(prefix)+len(number) > maxHostBytes {
 					return nil, fmt.Errorf("a host name is longer than %d characters", maxHostBytes)
 				}
-				longer = append(longer, name+prefix+number)
+				expanded = append(expanded, name+prefix+number)
 			}
 		}
-		names, pattern = longer, rest
+		names, pattern = expanded, rest
 	}
 	return names, nil
 }

@@ -15,8 +15,8 @@ const MaxIndices = 1 << 17
 // number after "%", or 0.
 func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 	invalid := fmt.Errorf("invalid array indices %q; use a form such as 0-15, 1,3,7, 0-15:4 or 0-99%%10", text)
-	list, limit, throttled := strings.Cut(text, "%")
-	if throttled {
+	list, limit, hasThrottle := strings.Cut(text, "%")
+	if hasThrottle {
 		count, err := strconv.ParseUint(limit, 10, 31)
 		if err != nil {
 			return nil, 0, invalid
@@ -24,18 +24,18 @@ func ParseIndices(text string) (indices []uint32, throttle uint32, err error) {
 		throttle = uint32(count)
 	}
 	for part := range strings.SplitSeq(list, ",") {
-		span, by, stepped := strings.Cut(part, ":")
+		span, stepText, hasStep := strings.Cut(part, ":")
 		from, to, isRange := strings.Cut(span, "-")
 		if !isRange {
 			to = from
 		}
-		if !stepped {
-			by = "1"
+		if !hasStep {
+			stepText = "1"
 		}
 		first, firstErr := strconv.ParseUint(from, 10, 31)
 		last, lastErr := strconv.ParseUint(to, 10, 31)
-		step, stepErr := strconv.ParseUint(by, 10, 31)
-		if cmp.Or(firstErr, lastErr, stepErr) != nil || last < first || step == 0 || stepped && !isRange {
+		step, stepErr := strconv.ParseUint(stepText, 10, 31)
+		if cmp.Or(firstErr, lastErr, stepErr) != nil || last < first || step == 0 || hasStep && !isRange {
 			return nil, 0, invalid
 		}
 		if uint64(len(indices))+(last-first)/step >= MaxIndices {

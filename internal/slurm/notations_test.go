@@ -195,18 +195,18 @@ func FuzzNotations(f *testing.F) {
 		_, _ = ParseSignal(text)
 		_, _ = ParseUpdate(strings.Fields(text), time.Unix(1e9, 0))
 		if d, err := ParseDuration(text); err == nil {
-			if again, _ := ParseDuration(FormatDuration(d)); again != d {
-				t.Errorf("%v round-trips to %v", d, again)
+			if parsed, _ := ParseDuration(FormatDuration(d)); parsed != d {
+				t.Errorf("%v round-trips to %v", d, parsed)
 			}
 		}
 		if hosts, err := ExpandHosts(text); err == nil {
-			if again, _ := ExpandHosts(CompressHosts(hosts)); !slices.Equal(again, hosts) {
-				t.Errorf("%q round-trips to %q", hosts, again)
+			if parsed, _ := ExpandHosts(CompressHosts(hosts)); !slices.Equal(parsed, hosts) {
+				t.Errorf("%q round-trips to %q", hosts, parsed)
 			}
 		}
 		if indices, throttle, err := ParseIndices(text); err == nil {
-			if again, limit, _ := ParseIndices(FormatIndices(indices, throttle)); !slices.Equal(again, indices) || limit != throttle {
-				t.Errorf("%v round-trips to %v", indices, again)
+			if parsed, limit, _ := ParseIndices(FormatIndices(indices, throttle)); !slices.Equal(parsed, indices) || limit != throttle {
+				t.Errorf("%v round-trips to %v", indices, parsed)
 			}
 		}
 	})

@@ -75,7 +75,7 @@ func (o Options) Parse(words []string) (Line, error) { return o.parse(words, fal
 // program.
 func (o Options) ParseLeading(words []string) (Line, error) { return o.parse(words, true) }
 
-func (o Options) parse(words []string, leading bool) (line Line, err error) {
+func (o Options) parse(words []string, stopAtArg bool) (line Line, err error) {
 	for len(words) > 0 && err == nil {
 		word, rest := words[0], words[1:]
 		switch {
@@ -86,7 +86,7 @@ func (o Options) parse(words []string, leading bool) (line Line, err error) {
 			words, err = o.parseLong(&line, word, rest)
 		case len(word) > 1 && word[0] == '-':
 			words, err = o.parseShort(&line, word[1:], rest)
-		case leading:
+		case stopAtArg:
 			line.Args = words
 			return line, nil
 		default:
@@ -105,7 +105,7 @@ func (o Options) parseLong(line *Line, word string, rest []string) ([]string, er
 			matches = Options{option}
 			break
 		}
-		if begins := func(long string) bool { return strings.HasPrefix(long, name) }; begins(option.Long) || slices.ContainsFunc(option.Aliases, begins) {
+		if matchesPrefix := func(long string) bool { return strings.HasPrefix(long, name) }; matchesPrefix(option.Long) || slices.ContainsFunc(option.Aliases, matchesPrefix) {
 			matches = append(matches, option)
 		}
 	}
@@ -113,11 +113,11 @@ func (o Options) parseLong(line *Line, word string, rest []string) ([]string, er
 		return nil, optionErrorf("unrecognized option '%s'", word)
 	}
 	if len(matches) > 1 {
-		var possible strings.Builder
+		var candidates strings.Builder
 		for _, option := range matches {
-			fmt.Fprintf(&possible, " '--%s'", option.Long)
+			fmt.Fprintf(&candidates, " '--%s'", option.Long)
 		}
-		return nil, optionErrorf("option '%s' is ambiguous; possibilities:%s", word, &possible)
+		return nil, optionErrorf("option '%s' is ambiguous; possibilities:%s", word, &candidates)
 	}
 	option := matches[0]
 	switch {
@@ -137,11 +137,11 @@ func (o Options) parseLong(line *Line, word string, rest []string) ([]string, er
 func (o Options) parseShort(line *Line, letters string, rest []string) ([]string, error) {
 	for letters != "" {
 		letter := letters[0]
-		at := slices.IndexFunc(o, func(option Option) bool { return option.Short == letter })
-		if at < 0 || letter == 0 {
+		i := slices.IndexFunc(o, func(option Option) bool { return option.Short == letter })
+		if i < 0 || letter == 0 {
 			return nil, optionErrorf("invalid option -- '%c'", []rune(letters)[0])
 		}
-		option, value := o[at], ""
+		option, value := o[i], ""
 		letters = letters[1:]
 		if option.Value != "" {
 			value, letters = letters, ""
@@ -179,16 +179,16 @@ func (o Options) Help() string {
 		if option.Help == "" {
 			continue
 		}
-		form := "    --" + option.Long
+		usage := "    --" + option.Long
 		if option.Short != 0 {
-			form = fmt.Sprintf("-%c, --%s", option.Short, option.Long)
+			usage = fmt.Sprintf("-%c, --%s", option.Short, option.Long)
 		}
 		if option.Optional {
-			form += "[=" + option.Value + "]"
+			usage += "[=" + option.Value + "]"
 		} else if option.Value != "" {
-			form += "=" + option.Value
+			usage += "=" + option.Value
 		}
-		fmt.Fprintf(&text, "  %-30s %s\n", form, option.Help)
+		fmt.Fprintf(&text, "  %-30s %s\n", usage, option.Help)
 	}
 	return text.String()
 }

@@ -33,11 +33,11 @@ func FormatSize(bytes uint64) string { return formatExact(float64((bytes+1<<20-1
 func FormatUsage(bytes uint64) string { return formatExact(float64(bytes>>10), 'K') }
 
 func formatExact(count float64, unit byte) string {
-	at := strings.IndexByte(sizeUnits, unit)
-	for ; count >= 1024 && math.Mod(count, 512) == 0 && at < len(sizeUnits)-1; at++ {
+	i := strings.IndexByte(sizeUnits, unit)
+	for ; count >= 1024 && math.Mod(count, 512) == 0 && i < len(sizeUnits)-1; i++ {
 		count /= 1024
 	}
-	return formatCount(count, sizeUnits[at])
+	return formatCount(count, sizeUnits[i])
 }
 
 // FormatSizeIn formats a size in one of the units K, M, G, T and P.

@@ -19,14 +19,14 @@ import (
 // first keyword with that prefix.
 func Keyword(word string, keywords ...string) string {
 	word = strings.ToLower(word)
-	at := slices.Index(keywords, word)
-	if at < 0 {
-		at = slices.IndexFunc(keywords, func(keyword string) bool { return strings.HasPrefix(keyword, word) })
+	i := slices.Index(keywords, word)
+	if i < 0 {
+		i = slices.IndexFunc(keywords, func(keyword string) bool { return strings.HasPrefix(keyword, word) })
 	}
-	if at < 0 || word == "" {
+	if i < 0 || word == "" {
 		return ""
 	}
-	return keywords[at]
+	return keywords[i]
 }
 
 // Update is a parsed 'scontrol update' command, which changes either jobs or nodes.
@@ -62,7 +62,7 @@ func ParseUpdate(words []string, now time.Time) (Update, error) {
 	return Update{}, errors.New("No valid entity in update command\nInput line must include \"NodeName\" or \"JobId\"") //lint:ignore ST1005 Slurm's wording
 }
 
-func unsupported(word, supported string) error {
+func unsupportedError(word, supported string) error {
 	return fmt.Errorf("Update of this parameter is not supported: %s\nRequest aborted: Weir can update %s", word, supported)
 }
 
@@ -118,7 +118,7 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 			err = errors.New("use 0 or 1")
 		}
 	default:
-		return unsupported(word, "TimeLimit, QOS, JobName, Comment, Dependency, StartTime, ArrayTaskThrottle and Requeue")
+		return unsupportedError(word, "TimeLimit, QOS, JobName, Comment, Dependency, StartTime, ArrayTaskThrottle and Requeue")
 	}
 	if err != nil {
 		return fmt.Errorf("scontrol: error: Invalid %s value: %w", key, err)
@@ -149,7 +149,7 @@ func parseNodeUpdate(list string, words []string) (Update, error) {
 		case "reason":
 			reason = strings.Trim(value, `"`)
 		default:
-			return Update{}, unsupported(word, "State and Reason; 'weir node label' sets partition and features")
+			return Update{}, unsupportedError(word, "State and Reason; 'weir node label' sets partition and features")
 		}
 	}
 	nodes, err := ExpandHosts(list)

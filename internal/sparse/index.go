@@ -70,11 +70,11 @@ func (x *Index) FindAll(slots []uint32, keys []uint64) {
 	}
 	entries, shift, mask := x.entries, x.shift, uint64(len(x.entries)-1)
 	for i, key := range keys {
-		at := key * golden >> shift
-		for entries[at&mask].key != key && entries[at&mask].slot != 0 {
-			at++
+		pos := key * fibonacciMultiplier >> shift
+		for entries[pos&mask].key != key && entries[pos&mask].slot != 0 {
+			pos++
 		}
-		slots[i] = entries[at&mask].slot - 1 // For a free entry, 0 - 1 wraps around to NoSlot.
+		slots[i] = entries[pos&mask].slot - 1 // For a free entry, 0 - 1 wraps around to NoSlot.
 	}
 }
 
@@ -113,14 +113,14 @@ func (x *Index) Reserve(keys int) {
 	}
 }
 
-// golden is the multiplier for Fibonacci hashing (Knuth, TAOCP 6.4). Keys need rehashing because those of one partition
-// share their upper bits.
-const golden = 0x9e3779b97f4a7c15
+// fibonacciMultiplier is the multiplier for Fibonacci hashing (Knuth, TAOCP 6.4). Keys need rehashing because those of
+// one partition share their upper bits.
+const fibonacciMultiplier = 0x9e3779b97f4a7c15
 
 // search returns the index of a key's entry, or of the free entry where the key would be inserted.
 func (x *Index) search(key uint64) int {
 	mask := len(x.entries) - 1
-	i := int(key * golden >> x.shift)
+	i := int(key * fibonacciMultiplier >> x.shift)
 	for x.entries[i].slot != 0 && x.entries[i].key != key {
 		i = (i + 1) & mask
 	}

@@ -48,13 +48,13 @@ func (g *Guard) protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, known := r.Context().Value(connKey{}).(*pki.Conn)
 		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		local := known && pki.IsLocal(conn)
+		isLocal := known && pki.IsLocal(conn)
 		switch {
-		case local && !fromRun(conn):
+		case isLocal && !fromRun(conn):
 			next.ServeHTTP(w, r)
 		case r.URL.Path == "/livez" || r.URL.Path == "/readyz":
 			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), unauthenticatedKey{}, true)))
-		case local && (g == nil || conn.State() == nil):
+		case isLocal && (g == nil || conn.State() == nil):
 			http.Error(w, "metrics and profiles are not available to processes inside a run; scrape them from outside a run", http.StatusForbidden)
 		case g == nil:
 			http.Error(w, "this endpoint accepts only local connections", http.StatusForbidden)

@@ -39,10 +39,10 @@ func TestRunsCannotReadMetrics(t *testing.T) {
 			defer server.Close()
 			run, prometheusUser := &uid.User{ID: uid.DefaultRange.First}, &uid.User{ID: 65534}
 			for _, test := range []struct {
-				user   *uid.User
-				path   string
-				status int
-				named  bool
+				user        *uid.User
+				path        string
+				status      int
+				wantRunName bool
 			}{
 				{nil, "/metrics", http.StatusOK, true},
 				{prometheusUser, "/metrics", http.StatusOK, true},
@@ -63,7 +63,7 @@ func TestRunsCannotReadMetrics(t *testing.T) {
 				}
 				body, _ := io.ReadAll(response.Body)
 				_ = response.Body.Close()
-				if response.StatusCode != test.status || strings.Contains(string(body), "payroll") != test.named {
+				if response.StatusCode != test.status || strings.Contains(string(body), "payroll") != test.wantRunName {
 					t.Errorf("user %d, %s: %s: %.200s", test.user.UID(), test.path, response.Status, body)
 				}
 			}

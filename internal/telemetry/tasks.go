@@ -37,8 +37,8 @@ const (
 func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logger *slog.Logger) {
 	ticks := time.Tick(recordInterval)
 	level := slog.LevelWarn
-	for ended := false; !ended; {
-		ended = !wait.Tick(ctx, ticks)
+	for done := false; !done; {
+		done = !wait.Tick(ctx, ticks)
 		if err := prometheus.WriteToTextfile(path, gatherer); err != nil {
 			logger.Log(ctx, level, "metrics not recorded", "error", err)
 			level = slog.LevelDebug
@@ -50,9 +50,9 @@ func Record(ctx context.Context, path string, gatherer prometheus.Gatherer, logg
 // names and labels. Counters and histograms of finished tasks stay in the sums, which keeps them monotonic; gauges
 // disappear with their task. Tasks is safe for concurrent use.
 type Tasks struct {
-	mu      sync.Mutex           // guards the fields below; no file is read while it is held
-	running map[string]*taskFile // by path
-	ended   sums
+	mu        sync.Mutex           // guards the fields below; no file is read while it is held
+	running   map[string]*taskFile // by path
+	endedSums sums
 }
 
 // taskFile is the metrics file of a running task.
@@ -64,7 +64,7 @@ type taskFile struct {
 
 // NewTasks returns an empty aggregator.
 func NewTasks() *Tasks {
-	return &Tasks{running: make(map[string]*taskFile), ended: make(sums)}
+	return &Tasks{running: make(map[string]*taskFile), endedSums: make(sums)}
 }
 
 // Begin registers a task that records its metrics to path.
@@ -87,14 +87,14 @@ func (t *Tasks) End(path string) {
 	if last == nil {
 		last = task.last
 	}
-	t.ended.add(last, task.role, false)
-	t.ended.evict(maxEnded)
+	t.endedSums.add(last, task.role, false)
+	t.endedSums.evict(maxEnded)
 }
 
 // Gather implements prometheus.Gatherer.
 func (t *Tasks) Gather() ([]*dto.MetricFamily, error) {
 	t.mu.Lock()
-	total := t.ended.clone()
+	total := t.endedSums.clone()
 	running := maps.Clone(t.running)
 	t.mu.Unlock()
 	for path, task := range running {

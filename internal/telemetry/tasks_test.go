@@ -36,10 +36,10 @@ func newTask(t *testing.T) *task {
 }
 
 // record writes the task's metrics once, as on exit.
-func (k *task) record(t *testing.T) {
+func (tk *task) record(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	Record(ctx, k.path, k.registry, slog.New(slog.DiscardHandler))
+	Record(ctx, tk.path, tk.registry, slog.New(slog.DiscardHandler))
 }
 
 func TestTasksAreSummedByRole(t *testing.T) {
@@ -160,13 +160,13 @@ func TestOldSeriesAreEvicted(t *testing.T) {
 		total.add(readFamilies(path), "serve", false)
 		total.evict(2)
 	}
-	var kept []string
+	var remaining []string
 	for _, family := range total.families() {
 		for _, metric := range family.GetMetric() {
-			kept = append(kept, metric.GetLabel()[1].GetValue())
+			remaining = append(remaining, metric.GetLabel()[1].GetValue())
 		}
 	}
-	if strings.Join(kept, " ") != "3 4" {
-		t.Errorf("versions %v are kept, want the newest two", kept)
+	if strings.Join(remaining, " ") != "3 4" {
+		t.Errorf("versions %v are kept, want the newest two", remaining)
 	}
 }

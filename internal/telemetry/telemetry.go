@@ -127,11 +127,11 @@ func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logg
 		Handler: guard.protect(handler), ConnContext: withConn, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute,
 		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = server.Serve(guard.listen(listener)) }) // returns when stop is called
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = server.Serve(guard.listen(listener)) }) // returns when stop is called
 	logger.Info("serving metrics and health", "url", fmt.Sprintf("http://%s/metrics", listener.Addr()))
 	return func() {
 		_ = server.Close() // Errors from closing connections do not matter.
-		serving.Wait()
+		wg.Wait()
 	}, nil
 }

@@ -20,10 +20,10 @@ const helloTimeout = 30 * time.Second
 func Accept(ctx context.Context, listener net.Listener, serve func(ctx context.Context, conn net.Conn) error) error {
 	a := &acceptor{serve: serve}
 	a.group, a.ctx = errgroup.WithContext(ctx)
-	a.streams = newStreamServer(a)
+	a.grpcServer = newStreamServer(a)
 	a.group.Go(func() error {
 		<-a.ctx.Done()
-		a.streams.Stop()
+		a.grpcServer.Stop()
 		return nil
 	})
 	// Closing the listener unblocks accept. Its error is irrelevant during shutdown.
@@ -36,10 +36,10 @@ func Accept(ctx context.Context, listener net.Listener, serve func(ctx context.C
 
 // acceptor holds the state of an Accept call.
 type acceptor struct {
-	serve   func(ctx context.Context, conn net.Conn) error
-	streams *grpc.Server // serves clients that use HTTP/2
-	group   *errgroup.Group
-	ctx     context.Context // the group's context; its goroutines outlive the calls that start them
+	serve      func(ctx context.Context, conn net.Conn) error
+	grpcServer *grpc.Server // serves clients that use HTTP/2
+	group      *errgroup.Group
+	ctx        context.Context // the group's context; its goroutines outlive the calls that start them
 }
 
 func (a *acceptor) accept(listener net.Listener) error {
@@ -64,12 +64,12 @@ func (a *acceptor) handle(conn net.Conn) error {
 			_ = conn.Close()
 		}
 	}()
-	http2, err := sniffHTTP2(conn)
+	isHTTP2, err := sniffHTTP2(conn)
 	switch {
 	case err != nil:
 		return nil // not a Weir client
-	case http2:
-		_ = a.streams.Serve(&http2Conn{Conn: conn, unread: http2Preface, closed: make(chan struct{})}) // returns when the connection, and with it every stream, has ended
+	case isHTTP2:
+		_ = a.grpcServer.Serve(&http2Conn{Conn: conn, unread: http2Preface, closed: make(chan struct{})}) // returns when the connection, and with it every stream, has ended
 		return nil
 	}
 	return a.serve(a.ctx, conn)

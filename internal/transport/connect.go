@@ -20,26 +20,26 @@ import (
 type transport int
 
 const (
-	direct   transport = iota // raw frames over TCP or TLS
-	streamed                  // frames tunneled through a gRPC stream
+	transportDirect transport = iota // raw frames over TCP or TLS
+	transportGRPC                    // frames tunneled through a gRPC stream
 )
 
-func (t transport) other() transport { return streamed - t }
+func (t transport) other() transport { return transportGRPC - t }
 
 // outcome is the result of one attempt to connect to a server.
 type outcome int
 
 const (
-	unreachable outcome = iota // no connection, or the wrong server; another transport would not help
-	noResponse                 // the connection closed or timed out before the server's challenge arrived
-	responded
+	outcomeUnreachable outcome = iota // no connection, or the wrong server; another transport would not help
+	outcomeNoResponse                 // the connection closed or timed out before the server's challenge arrived
+	outcomeResponded
 )
 
-// verdict is the next action to take with a transport.
-type verdict int
+// action is the next action to take with a transport.
+type action int
 
 const (
-	actionTry verdict = iota
+	actionTry action = iota
 	actionUse
 	actionGiveUp
 )
@@ -49,26 +49,26 @@ const (
 //
 // A broken connection may mean either that the network blocks raw frames or that the server is crashing. The direct
 // transport is therefore abandoned only if the server responds over gRPC and then fails a second direct attempt.
-func decide(preferred transport, outcomes []outcome) (verdict, transport) {
+func decide(preferred transport, outcomes []outcome) (action, transport) {
 	switch n := len(outcomes); {
 	case n == 0:
 		return actionTry, preferred
-	case outcomes[n-1] == unreachable:
+	case outcomes[n-1] == outcomeUnreachable:
 		return actionGiveUp, preferred
-	case n == 1 && outcomes[0] == responded:
+	case n == 1 && outcomes[0] == outcomeResponded:
 		return actionUse, preferred
 	case n == 1:
 		return actionTry, preferred.other()
-	case n == 2 && outcomes[1] == noResponse:
+	case n == 2 && outcomes[1] == outcomeNoResponse:
 		return actionGiveUp, preferred
-	case n == 2 && preferred == streamed:
-		return actionUse, direct
+	case n == 2 && preferred == transportGRPC:
+		return actionUse, transportDirect
 	case n == 2:
-		return actionTry, direct
-	case outcomes[2] == responded:
-		return actionUse, direct
+		return actionTry, transportDirect
+	case outcomes[2] == outcomeResponded:
+		return actionUse, transportDirect
 	}
-	return actionUse, streamed
+	return actionUse, transportGRPC
 }
 
 // Fallbacks caches which servers are reachable only over gRPC, so that this is discovered and logged once. It is safe
@@ -76,13 +76,13 @@ func decide(preferred transport, outcomes []outcome) (verdict, transport) {
 type Fallbacks struct {
 	logger *slog.Logger
 
-	mu       sync.Mutex // guards streamed
-	streamed map[string]bool
+	mu       sync.Mutex // guards usesGRPC
+	usesGRPC map[string]bool
 }
 
 // NewFallbacks returns an empty cache, to be shared by all clients of a process.
 func NewFallbacks(logger *slog.Logger) *Fallbacks {
-	return &Fallbacks{logger: logger, streamed: make(map[string]bool)}
+	return &Fallbacks{logger: logger, usesGRPC: make(map[string]bool)}
 }
 
 const (
@@ -99,17 +99,17 @@ const liveServerTimeout = 2 * time.Second
 // one server, it probably does so for others, so the timeout is shortened to avoid paying it in full for each.
 func (f *Fallbacks) preferred(address string) (transport, time.Duration) {
 	if f == nil {
-		return direct, IdleTimeout
+		return transportDirect, IdleTimeout
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case f.streamed[address]:
-		return streamed, IdleTimeout
-	case len(f.streamed) > 0:
-		return direct, liveServerTimeout
+	case f.usesGRPC[address]:
+		return transportGRPC, IdleTimeout
+	case len(f.usesGRPC) > 0:
+		return transportDirect, liveServerTimeout
 	}
-	return direct, IdleTimeout
+	return transportDirect, IdleTimeout
 }
 
 // record caches the transport that reached a server. reason is the error of the direct transport, if it failed.
@@ -119,12 +119,12 @@ func (f *Fallbacks) record(address string, via transport, reason error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if via == direct {
-		delete(f.streamed, address)
+	if via == transportDirect {
+		delete(f.usesGRPC, address)
 		return
 	}
-	if !f.streamed[address] {
-		f.streamed[address] = true
+	if !f.usesGRPC[address] {
+		f.usesGRPC[address] = true
 		f.logger.Warn("falling back to HTTP/2 for a parameter server; transfers will use three times as much CPU", "address", address, "err", reason)
 	}
 }
@@ -151,14 +151,14 @@ type ClientConn struct {
 }
 
 // Close closes the connection. If the context is closing it concurrently, Close waits for that.
-func (o *ClientConn) Close() error {
-	o.stopAutoClose()
-	return o.Conn.Close()
+func (c *ClientConn) Close() error {
+	c.stopAutoClose()
+	return c.Conn.Close()
 }
 
-func (o *ClientConn) abandon() {
-	if o != nil {
-		_ = o.Close() // no I/O is in progress
+func (c *ClientConn) abandon() {
+	if c != nil {
+		_ = c.Close() // no I/O is in progress
 	}
 }
 
@@ -176,17 +176,17 @@ func (s *Server) Open(ctx context.Context) (*ClientConn, error) {
 			s.Fallbacks.record(s.Address, via, failure)
 			return conns[via], nil
 		case actionGiveUp:
-			conns[streamed].abandon()
+			conns[transportGRPC].abandon()
 			return nil, failure
 		}
-		o, result, err := s.attempt(ctx, via, timeout)
-		if failure == nil || result == unreachable {
+		c, result, err := s.attempt(ctx, via, timeout)
+		if failure == nil || result == outcomeUnreachable {
 			failure = err
 		}
-		if result == responded {
+		if result == outcomeResponded {
 			timeout = liveServerTimeout
 		}
-		conns[via], outcomes = o, append(outcomes, result)
+		conns[via], outcomes = c, append(outcomes, result)
 	}
 }
 
@@ -196,10 +196,10 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 	defer cancel()
 	conn, err := s.Dial(dialCtx, s.Address)
 	if err != nil {
-		return nil, unreachable, err
+		return nil, outcomeUnreachable, err
 	}
-	_, local := conn.(*net.UnixConn)
-	if local {
+	_, isUnix := conn.(*net.UnixConn)
+	if isUnix {
 		timeout = 2 * IdleTimeout // No network can interfere with a local connection.
 	} else if len(s.Certificate) > 0 {
 		conn = newTLSClient(conn, s.Certificate, via)
@@ -208,29 +208,29 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 	defer cancel()
 	// Closing interrupts any read or write in progress.
 	stopTimeout := context.AfterFunc(handshakeCtx, func() { _ = conn.Close() })
-	o, err := s.handshake(ctx, conn, via)
+	c, err := s.handshake(ctx, conn, via)
 	if !stopTimeout() {
-		o.abandon()
+		c.abandon()
 		err = fmt.Errorf("connected, but no response for %v", timeout)
 	}
 	switch {
 	case err == nil:
-		return o, responded, nil
-	case local, errors.Is(err, pki.ErrCertificateMismatch):
-		return nil, unreachable, err
+		return c, outcomeResponded, nil
+	case isUnix, errors.Is(err, pki.ErrCertificateMismatch):
+		return nil, outcomeUnreachable, err
 	}
-	return nil, noResponse, err
+	return nil, outcomeNoResponse, err
 }
 
 // handshake announces the transport to the server and reads its challenge.
 func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*ClientConn, error) {
 	var err error
-	if encrypted, ok := conn.(*tlsConn); ok {
-		err = encrypted.Handshake()
+	if secureConn, ok := conn.(*tlsConn); ok {
+		err = secureConn.Handshake()
 	}
 	switch _, local := conn.(*net.UnixConn); {
 	case err != nil, local: // Unix sockets have only one transport.
-	case via == streamed:
+	case via == transportGRPC:
 		conn, err = openStream(ctx, conn, s.Address)
 	default:
 		_, err = conn.Write([]byte(framesPreface))
@@ -238,19 +238,19 @@ func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	o := &ClientConn{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
-	o.stopAutoClose = context.AfterFunc(ctx, func() { _ = conn.Close() })
+	c := &ClientConn{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
+	c.stopAutoClose = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var h wire.Header
-	err = o.Reader.Next(&h)
+	err = c.Reader.Next(&h)
 	if err == nil && (h.Type != wire.Challenge || h.PayloadBytes != wire.NonceBytes) {
 		err = fmt.Errorf("%w: the peer sent no authentication challenge", wire.ErrCorrupt)
 	}
 	if err == nil {
-		err = o.Reader.Payload(o.Nonce)
+		err = c.Reader.Payload(c.Nonce)
 	}
 	if err != nil {
-		o.abandon()
+		c.abandon()
 		return nil, err
 	}
-	return o, nil
+	return c, nil
 }

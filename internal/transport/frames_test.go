@@ -19,8 +19,8 @@ func exampleHeader() wire.Header {
 	}
 }
 
-// frames encodes a frame for each payload.
-func frames(tb testing.TB, payloads ...[]byte) []byte {
+// encodeFrames encodes a frame for each payload.
+func encodeFrames(tb testing.TB, payloads ...[]byte) []byte {
 	tb.Helper()
 	var b bytes.Buffer
 	w := NewWriter(&b)
@@ -36,7 +36,7 @@ func frames(tb testing.TB, payloads ...[]byte) []byte {
 
 func TestFramesRoundTrip(t *testing.T) {
 	payloads := [][]byte{nil, []byte("small"), bytes.Repeat([]byte{1, 2, 3}, CopyBytes), []byte("after a large one"), make([]byte, 2*readBufferBytes+1)}
-	encoded := frames(t, payloads...)
+	encoded := encodeFrames(t, payloads...)
 	for name, source := range map[string]io.Reader{
 		"whole": bytes.NewReader(encoded), "byte by byte": iotest.OneByteReader(bytes.NewReader(encoded)),
 	} {
@@ -86,7 +86,7 @@ func TestPartsAreOnePayload(t *testing.T) {
 }
 
 func TestDiscardSkipsToNextFrame(t *testing.T) {
-	r := NewReader(bytes.NewReader(frames(t, make([]byte, 100_000), []byte("next"))))
+	r := NewReader(bytes.NewReader(encodeFrames(t, make([]byte, 100_000), []byte("next"))))
 	var h wire.Header
 	if err := r.Next(&h); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestDiscardSkipsToNextFrame(t *testing.T) {
 
 // TestHeaderBitFlipsAreDetected flips each bit of a header in turn.
 func TestHeaderBitFlipsAreDetected(t *testing.T) {
-	encoded := frames(t, nil)
+	encoded := encodeFrames(t, nil)
 	for bit := range 8 * len(encoded) {
 		changed := slices.Clone(encoded)
 		changed[bit/8] ^= 1 << (bit % 8)
@@ -114,7 +114,7 @@ func TestHeaderBitFlipsAreDetected(t *testing.T) {
 }
 
 func TestTruncatedFrameIsUnexpectedEOF(t *testing.T) {
-	encoded := frames(t, []byte("payload"))
+	encoded := encodeFrames(t, []byte("payload"))
 	for end := 1; end < len(encoded); end++ {
 		r := NewReader(bytes.NewReader(encoded[:end]))
 		var h wire.Header
@@ -132,13 +132,13 @@ func TestTruncatedFrameIsUnexpectedEOF(t *testing.T) {
 // identically.
 func FuzzReader(f *testing.F) {
 	f.Add([]byte{})
-	f.Add(frames(f, nil))
-	f.Add(frames(f, []byte("one"), []byte("two")))
-	f.Add(frames(f, make([]byte, 1000))[:500])
+	f.Add(encodeFrames(f, nil))
+	f.Add(encodeFrames(f, []byte("one"), []byte("two")))
+	f.Add(encodeFrames(f, make([]byte, 1000))[:500])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := NewReader(bytes.NewReader(data))
-		var again bytes.Buffer
-		w := NewWriter(&again)
+		var reencoded bytes.Buffer
+		w := NewWriter(&reencoded)
 		for {
 			var h wire.Header
 			if r.Next(&h) != nil || int(h.PayloadBytes) > len(data) {
@@ -153,8 +153,8 @@ func FuzzReader(f *testing.F) {
 		if err := w.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		if !bytes.HasPrefix(data, again.Bytes()) {
-			t.Errorf("% x was read and written as % x", data, again.Bytes())
+		if !bytes.HasPrefix(data, reencoded.Bytes()) {
+			t.Errorf("% x was read and written as % x", data, reencoded.Bytes())
 		}
 	})
 }

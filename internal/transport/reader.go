@@ -17,10 +17,10 @@ const readBufferBytes = 16 << 10
 // of Part, or Discard.
 type Reader struct {
 	r             *bufio.Reader
-	left          int    // unread bytes of the current payload
+	remaining     int    // unread bytes of the current payload
 	shared        Shared // memory shared with the sender; may be empty
 	sharedPayload []byte // unread part of the payload, if it is in shared memory
-	kept          bool   // whether the payload is in Shared.Vectors
+	inVectors     bool   // whether the payload is in Shared.Vectors
 }
 
 // NewReader returns a buffered Reader.
@@ -32,8 +32,8 @@ func (r *Reader) Share(memory Shared) { r.shared = memory }
 // Next reads a frame header. It returns io.EOF if the stream ends between frames. After a timeout, Next can be retried
 // without losing data.
 func (r *Reader) Next(h *wire.Header) error {
-	if r.left != 0 {
-		panic(fmt.Sprintf("transport: %d bytes of the last payload were not read", r.left))
+	if r.remaining != 0 {
+		panic(fmt.Sprintf("transport: %d bytes of the last payload were not read", r.remaining))
 	}
 	b, err := r.r.Peek(wire.HeaderBytes)
 	if err != nil {
@@ -47,21 +47,21 @@ func (r *Reader) Next(h *wire.Header) error {
 	}
 	r.sharedPayload = nil
 	if h.Offset != 0 {
-		if r.sharedPayload, err = r.shared.at(h.Offset, int(h.PayloadBytes)); err != nil {
+		if r.sharedPayload, err = r.shared.slice(h.Offset, int(h.PayloadBytes)); err != nil {
 			return err
 		}
-		r.kept = h.Offset > uint64(len(r.shared.Scratch))
+		r.inVectors = h.Offset > uint64(len(r.shared.Scratch))
 	}
 	// Discard cannot fail: the bytes are buffered.
 	_, _ = r.r.Discard(wire.HeaderBytes)
-	r.left = int(h.PayloadBytes)
+	r.remaining = int(h.PayloadBytes)
 	return nil
 }
 
 // Payload reads the whole payload of the current frame into dst, which must have exactly the payload's length.
 func (r *Reader) Payload(dst []byte) error {
-	if len(dst) != r.left {
-		panic(fmt.Sprintf("transport: cannot read a payload of %d bytes into a buffer of %d bytes", r.left, len(dst)))
+	if len(dst) != r.remaining {
+		panic(fmt.Sprintf("transport: cannot read a payload of %d bytes into a buffer of %d bytes", r.remaining, len(dst)))
 	}
 	return r.Part(dst)
 }
@@ -69,10 +69,10 @@ func (r *Reader) Payload(dst []byte) error {
 // Part reads the next len(dst) bytes of the payload, and panics if fewer remain. After an error the connection is
 // unusable.
 func (r *Reader) Part(dst []byte) error {
-	if len(dst) > r.left {
-		panic(fmt.Sprintf("transport: cannot read %d bytes when only %d remain in the payload", len(dst), r.left))
+	if len(dst) > r.remaining {
+		panic(fmt.Sprintf("transport: cannot read %d bytes when only %d remain in the payload", len(dst), r.remaining))
 	}
-	r.left -= len(dst)
+	r.remaining -= len(dst)
 	if r.sharedPayload != nil {
 		if !sameStart(dst, r.sharedPayload) {
 			copy(dst, r.sharedPayload)
@@ -81,44 +81,44 @@ func (r *Reader) Part(dst []byte) error {
 		return nil
 	}
 	_, err := io.ReadFull(r.r, dst)
-	return unexpected(err)
+	return noEOF(err)
 }
 
 // View returns the next size bytes of the payload without copying if they are in shared memory. Otherwise it returns
-// nil, and the caller must use Part. The view is valid until the response to the frame is sent. If kept is true, the
-// view is in Shared.Vectors and stays valid until the version that it contributes to is published.
-func (r *Reader) View(size int) (view []byte, kept bool) {
-	if r.sharedPayload == nil || size > r.left {
+// nil, and the caller must use Part. The view is valid until the response to the frame is sent. If persistent is true,
+// the view is in Shared.Vectors and stays valid until the version that it contributes to is published.
+func (r *Reader) View(size int) (view []byte, persistent bool) {
+	if r.sharedPayload == nil || size > r.remaining {
 		return nil, false
 	}
 	view = r.sharedPayload[:size:size]
-	r.sharedPayload, r.left = r.sharedPayload[size:], r.left-size
-	return view, r.kept
+	r.sharedPayload, r.remaining = r.sharedPayload[size:], r.remaining-size
+	return view, r.inVectors
 }
 
 // At returns the shared memory at an offset that the sender specified, such as the buffer for its response.
-func (r *Reader) At(offset uint64, size int) ([]byte, error) { return r.shared.at(offset, size) }
+func (r *Reader) At(offset uint64, size int) ([]byte, error) { return r.shared.slice(offset, size) }
 
 // Discard skips the rest of the payload.
 func (r *Reader) Discard() error {
-	n := r.left
-	r.left = 0
+	n := r.remaining
+	r.remaining = 0
 	if r.sharedPayload != nil {
 		return nil
 	}
 	_, err := r.r.Discard(n)
-	return unexpected(err)
+	return noEOF(err)
 }
 
 // Idle reports whether reading the rest of the current payload, or else the next header, may block.
 func (r *Reader) Idle() bool {
-	if r.left > 0 {
-		return r.sharedPayload == nil && r.r.Buffered() < r.left
+	if r.remaining > 0 {
+		return r.sharedPayload == nil && r.r.Buffered() < r.remaining
 	}
 	return r.r.Buffered() < wire.HeaderBytes
 }
 
-func unexpected(err error) error {
+func noEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}

@@ -16,16 +16,16 @@ type Shared struct {
 	Vectors []byte
 }
 
-// at returns size bytes at a 1-based offset.
-func (s *Shared) at(offset uint64, size int) ([]byte, error) {
-	memory, first := s.Scratch, offset-1 // wraps around for the invalid offset 0
-	if first >= uint64(len(memory)) {
-		memory, first = s.Vectors, first-uint64(len(memory))
+// slice returns size bytes at a 1-based offset.
+func (s *Shared) slice(offset uint64, size int) ([]byte, error) {
+	memory, start := s.Scratch, offset-1 // wraps around for the invalid offset 0
+	if start >= uint64(len(memory)) {
+		memory, start = s.Vectors, start-uint64(len(memory))
 	}
-	if offset == 0 || first >= uint64(len(memory)) || uint64(size) > uint64(len(memory))-first {
+	if offset == 0 || start >= uint64(len(memory)) || uint64(size) > uint64(len(memory))-start {
 		return nil, fmt.Errorf("%w: %d bytes at offset %d are outside the %d bytes of shared memory", wire.ErrCorrupt, size, offset, len(s.Scratch)+len(s.Vectors))
 	}
-	return memory[first:][:size:size], nil
+	return memory[start:][:size:size], nil
 }
 
 // vectorOffset returns the offset of b if it is in Vectors, and otherwise 0.
@@ -33,11 +33,11 @@ func (s *Shared) vectorOffset(b []byte) uint64 {
 	if len(b) == 0 || len(s.Vectors) == 0 {
 		return 0
 	}
-	first := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - uintptr(unsafe.Pointer(unsafe.SliceData(s.Vectors)))
-	if first >= uintptr(len(s.Vectors)) {
+	start := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - uintptr(unsafe.Pointer(unsafe.SliceData(s.Vectors)))
+	if start >= uintptr(len(s.Vectors)) {
 		return 0
 	}
-	return uint64(len(s.Scratch)) + uint64(first) + 1
+	return uint64(len(s.Scratch)) + uint64(start) + 1
 }
 
 // sameStart reports whether two slices start at the same address.

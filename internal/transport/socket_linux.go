@@ -16,11 +16,11 @@ type socket struct {
 
 // newSocket returns nil if conn is closed or is not an operating system socket.
 func newSocket(conn any) *socket {
-	system, ok := conn.(syscall.Conn)
+	sysConn, ok := conn.(syscall.Conn)
 	if !ok {
 		return nil
 	}
-	raw, err := system.SyscallConn()
+	raw, err := sysConn.SyscallConn()
 	if err != nil {
 		return nil
 	}

@@ -140,14 +140,14 @@ func (c *streamConn) receive(to net.Conn) {
 // openStream opens the client side of a stream over conn, and takes ownership of conn.
 func openStream(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	unused := make(chan net.Conn, 1)
-	unused <- conn
+	pendingConn := make(chan net.Conn, 1)
+	pendingConn <- conn
 	client, err := grpc.NewClient(
 		"passthrough:///"+address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // conn already uses TLS if it leaves the machine.
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
 			select {
-			case conn := <-unused:
+			case conn := <-pendingConn:
 				return conn, nil
 			default:
 				return nil, net.ErrClosed // Reconnecting is up to the caller of Open.
@@ -160,18 +160,18 @@ func openStream(ctx context.Context, conn net.Conn, address string) (net.Conn, e
 		cancel()
 		return conn, err
 	}
-	var receiving sync.WaitGroup
+	var wg sync.WaitGroup
 	readEnd, writeEnd := net.Pipe()
 	c := &streamConn{Conn: readEnd, end: sync.OnceFunc(func() {
 		cancel()
 		_ = conn.Close() // Otherwise client.Close would wait for a dead server.
 		_ = client.Close()
-		receiving.Wait()
+		wg.Wait()
 	})}
 	if c.messages, err = weirv1.NewFramesClient(client).Carry(ctx); err != nil {
 		return c, err
 	}
-	receiving.Go(func() { c.receive(writeEnd) })
+	wg.Go(func() { c.receive(writeEnd) })
 	return c, nil
 }
 
@@ -192,16 +192,16 @@ func newStreamServer(a *acceptor) *grpc.Server {
 }
 
 // Carry serves one stream as a connection.
-func (f *streamService) Carry(stream weirv1.Frames_CarryServer) error {
-	ended := make(chan struct{})
+func (s *streamService) Carry(stream weirv1.Frames_CarryServer) error {
+	done := make(chan struct{})
 	readEnd, writeEnd := net.Pipe()
-	c := &streamConn{Conn: readEnd, messages: stream, end: sync.OnceFunc(func() { close(ended) })}
-	f.acceptor.group.Go(func() error {
+	c := &streamConn{Conn: readEnd, messages: stream, end: sync.OnceFunc(func() { close(done) })}
+	s.acceptor.group.Go(func() error {
 		c.receive(writeEnd) // returns after Carry does, which is what unblocks RecvMsg
 		return nil
 	})
-	f.acceptor.group.Go(func() error { return f.acceptor.handle(c) })
-	<-ended
+	s.acceptor.group.Go(func() error { return s.acceptor.handle(c) })
+	<-done
 	return nil
 }
 

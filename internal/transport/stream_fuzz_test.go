@@ -18,26 +18,26 @@ func FuzzContentCodec(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		for cut := range min(len(encoded)+1, 5) {
-			f.Add(encoded, cut)
+		for split := range min(len(encoded)+1, 5) {
+			f.Add(encoded, split)
 		}
 	}
 	codec := newContentCodec()
-	f.Fuzz(func(t *testing.T, encoded []byte, cut int) {
-		if cut < 0 || cut > len(encoded) {
+	f.Fuzz(func(t *testing.T, encoded []byte, split int) {
+		if split < 0 || split > len(encoded) {
 			return
 		}
 		var want weirv1.Bytes
 		wantErr := proto.Unmarshal(encoded, &want)
 		var got bytes.Buffer
-		err := codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded[:cut]), mem.SliceBuffer(encoded[cut:])}, &got)
+		err := codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded[:split]), mem.SliceBuffer(encoded[split:])}, &got)
 		if err == nil && (wantErr != nil || !bytes.Equal(got.Bytes(), want.GetContent())) {
 			t.Errorf("got %q, want %q, %v", got.Bytes(), want.GetContent(), wantErr)
 		}
 		if err == nil || wantErr != nil || len(want.ProtoReflect().GetUnknown()) > 0 {
 			return
 		}
-		if again, encodeErr := proto.Marshal(&want); encodeErr == nil && bytes.Equal(again, encoded) {
+		if reencoded, encodeErr := proto.Marshal(&want); encodeErr == nil && bytes.Equal(reencoded, encoded) {
 			t.Errorf("%q was rejected: %v", encoded, err)
 		}
 	})

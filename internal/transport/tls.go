@@ -30,7 +30,7 @@ const protocolHTTP2 = "h2"
 // newTLSClient wraps conn in a TLS client that accepts only the certificate with the given digest.
 func newTLSClient(conn net.Conn, digest []byte, via transport) *tlsConn {
 	var protocols []string
-	if via == streamed {
+	if via == transportGRPC {
 		protocols = []string{protocolHTTP2}
 	}
 	records := newRecordConn(conn)
@@ -78,14 +78,14 @@ func (c *tlsConn) Write(b []byte) (int, error) {
 }
 
 // writeAll writes several buffers as one batch.
-func (c *tlsConn) writeAll(pieces [][]byte) error {
+func (c *tlsConn) writeAll(buffers [][]byte) error {
 	err := c.Handshake()
 	if err != nil {
 		return err
 	}
 	c.records.startBatch()
-	for _, piece := range pieces {
-		if _, err = c.Conn.Write(piece); err != nil {
+	for _, buf := range buffers {
+		if _, err = c.Conn.Write(buf); err != nil {
 			break
 		}
 	}
@@ -97,7 +97,7 @@ func (c *tlsConn) writeAll(pieces [][]byte) error {
 
 // tryWrite encrypts b and sends as much as possible without blocking. It returns the number of bytes consumed, and
 // whether some of them are still buffered.
-func (c *tlsConn) tryWrite(b []byte) (n int, left bool) {
+func (c *tlsConn) tryWrite(b []byte) (n int, hasPending bool) {
 	if len(b) > batchBytes/2 { // too large to buffer
 		return 0, false
 	}

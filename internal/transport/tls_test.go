@@ -29,7 +29,7 @@ func encryptedPair(tb testing.TB) (dialed, accepted net.Conn) {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	dialed = newTLSClient(raw, listener.Certificate(), direct)
+	dialed = newTLSClient(raw, listener.Certificate(), transportDirect)
 	if accepted, err = listener.Accept(); err != nil {
 		tb.Fatal(err)
 	}
@@ -43,9 +43,9 @@ func encryptedPair(tb testing.TB) (dialed, accepted net.Conn) {
 func TestBatchedRecordsArriveIntact(t *testing.T) {
 	dialed, accepted := encryptedPair(t)
 	sizes := []int{1, 100, 20_000, batchBytes, 3*batchBytes + 5, 7}
-	var writing sync.WaitGroup
-	defer writing.Wait()
-	writing.Go(func() {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
 		for i, size := range sizes {
 			if n, err := dialed.Write(bytes.Repeat([]byte{byte(i)}, size)); n != size || err != nil {
 				t.Errorf("wrote %d of %d bytes: %v", n, size, err)
@@ -72,12 +72,12 @@ func TestCloseInterruptsWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	handshake.Wait()
-	ended := make(chan error)
+	done := make(chan error)
 	go func() {
 		b := make([]byte, 1<<20)
 		for {
 			if _, err := dialed.Write(b); err != nil {
-				ended <- err
+				done <- err
 				return
 			}
 		}
@@ -87,7 +87,7 @@ func TestCloseInterruptsWrite(t *testing.T) {
 		records.mu.Unlock()
 	}
 	dialed.Close()
-	if err := <-ended; !errors.Is(err, net.ErrClosed) {
+	if err := <-done; !errors.Is(err, net.ErrClosed) {
 		t.Errorf("writing ended with %v", err)
 	}
 }

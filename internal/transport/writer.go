@@ -13,16 +13,16 @@ const CopyBytes = 16 << 10
 
 // Writer batches frames, so that many small frames take one system call and large payloads are not copied.
 type Writer struct {
-	w      io.Writer
-	socket *socket // for nonblocking writes to w; nil if unsupported
-	copied []byte  // headers and small payloads
-	from   int     // first byte of copied that is not in vector yet
-	vector [][]byte
+	w       io.Writer
+	socket  *socket // for nonblocking writes to w; nil if unsupported
+	copyBuf []byte  // headers and small payloads
+	from    int     // first byte of copied that is not in vector yet
+	vector  [][]byte
 	// buffers is consumed by WriteTo. It is a field because a local variable would be allocated on every Flush.
 	buffers net.Buffers
 
-	shared Shared // memory shared with the reader; may be empty
-	used   int    // bytes of Scratch allocated since Reuse
+	shared      Shared // memory shared with the reader; may be empty
+	scratchUsed int    // bytes of Scratch allocated since Reuse
 
 	pending int // payload bytes added since the last Flush
 }
@@ -35,13 +35,15 @@ const PipelineBytes = 128 << 10
 func NewWriter(w io.Writer) *Writer { return &Writer{w: w, socket: newSocket(w)} }
 
 // Share sets the memory shared with the reader. Payloads are passed through it as long as they fit.
-func (w *Writer) Share(memory Shared) { w.shared, w.used = memory, 0 }
+func (w *Writer) Share(memory Shared) { w.shared, w.scratchUsed = memory, 0 }
 
 // ShareForResponses sets shared memory in which the writer uses only the response buffers that the peer has reserved.
-func (w *Writer) ShareForResponses(memory Shared) { w.shared, w.used = memory, len(memory.Scratch) }
+func (w *Writer) ShareForResponses(memory Shared) {
+	w.shared, w.scratchUsed = memory, len(memory.Scratch)
+}
 
 // Reuse frees all of Scratch. Call it when every frame that uses it has received its response.
-func (w *Writer) Reuse() { w.used = 0 }
+func (w *Writer) Reuse() { w.scratchUsed = 0 }
 
 // alignment is the alignment of payloads in shared memory: one cache line.
 const alignment = 64
@@ -49,12 +51,12 @@ const alignment = 64
 // Reserve allocates size bytes of Scratch, typically for the payload of a response, and returns their offset. It
 // returns 0 if they do not fit.
 func (w *Writer) Reserve(size int) (offset uint64) {
-	first := (w.used + alignment - 1) &^ (alignment - 1)
-	if size == 0 || size > len(w.shared.Scratch)-first {
+	start := (w.scratchUsed + alignment - 1) &^ (alignment - 1)
+	if size == 0 || size > len(w.shared.Scratch)-start {
 		return 0
 	}
-	w.used = first + size
-	return uint64(first) + 1
+	w.scratchUsed = start + size
+	return uint64(start) + 1
 }
 
 // ResponseOffset returns the offset for a response payload: that of memory if it is in Vectors and has the given size,
@@ -73,9 +75,9 @@ func (w *Writer) OffsetOf(memory []byte) uint64 { return w.shared.vectorOffset(m
 // than CopyBytes must not be modified until Flush returns, and a part in Vectors not until the response arrives.
 func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 	size := w.setPayloadSize(h, parts)
-	if offset := w.shared.vectorOffset(first(parts)); offset != 0 && size == len(parts[0]) {
+	if offset := w.shared.vectorOffset(firstPart(parts)); offset != 0 && size == len(parts[0]) {
 		h.Offset = offset
-		w.copied = h.Append(w.copied)
+		w.copyBuf = h.Append(w.copyBuf)
 		return
 	}
 	if offset := w.Reserve(size); offset != 0 {
@@ -83,27 +85,27 @@ func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 		return
 	}
 	h.Offset = 0
-	w.copied = h.Append(w.copied)
+	w.copyBuf = h.Append(w.copyBuf)
 	for _, part := range parts {
 		if len(part) <= CopyBytes {
-			w.copied = append(w.copied, part...)
+			w.copyBuf = append(w.copyBuf, part...)
 			continue
 		}
-		w.cut()
+		w.endSegment()
 		w.vector = append(w.vector, part)
 	}
 }
 
 // Respond adds a frame whose payload goes to the shared buffer that the request specified.
 func (w *Writer) Respond(offset uint64, h *wire.Header, parts ...[]byte) error {
-	to, err := w.shared.at(offset, w.setPayloadSize(h, parts))
+	to, err := w.shared.slice(offset, w.setPayloadSize(h, parts))
 	if err == nil {
 		w.addShared(h, to, offset, parts)
 	}
 	return err
 }
 
-func first(parts [][]byte) []byte {
+func firstPart(parts [][]byte) []byte {
 	if len(parts) == 0 {
 		return nil
 	}
@@ -133,15 +135,15 @@ func (w *Writer) addShared(h *wire.Header, to []byte, offset uint64, parts [][]b
 		}
 		to = to[len(part):]
 	}
-	w.copied = h.Append(w.copied)
+	w.copyBuf = h.Append(w.copyBuf)
 }
 
-// cut appends the bytes copied since the last cut to vector. If copied is reallocated later, vector keeps referencing
-// the old array.
-func (w *Writer) cut() {
-	if w.from < len(w.copied) {
-		w.vector = append(w.vector, w.copied[w.from:])
-		w.from = len(w.copied)
+// endSegment appends the bytes copied since the last call to vector. If copyBuf is reallocated later, vector keeps
+// referencing the old array.
+func (w *Writer) endSegment() {
+	if w.from < len(w.copyBuf) {
+		w.vector = append(w.vector, w.copyBuf[w.from:])
+		w.from = len(w.copyBuf)
 	}
 }
 
@@ -150,8 +152,8 @@ func (w *Writer) Pending() int { return w.pending }
 
 // CanTry reports whether the connection supports TryFlush.
 func (w *Writer) CanTry() bool {
-	encrypted, ok := w.w.(*tlsConn)
-	return w.socket != nil || ok && encrypted.records.socket != nil
+	secureConn, ok := w.w.(*tlsConn)
+	return w.socket != nil || ok && secureConn.records.socket != nil
 }
 
 // TryFlush writes as much as it can without blocking, and reports whether everything was written. Flush writes the
@@ -160,27 +162,27 @@ func (w *Writer) TryFlush() bool {
 	if len(w.vector) > 0 || !w.CanTry() {
 		return false
 	}
-	n, left := 0, false
-	if encrypted, ok := w.w.(*tlsConn); ok {
-		n, left = encrypted.tryWrite(w.copied)
+	n, hasPending := 0, false
+	if secureConn, ok := w.w.(*tlsConn); ok {
+		n, hasPending = secureConn.tryWrite(w.copyBuf)
 	} else {
-		n = w.socket.tryWrite(w.copied)
+		n = w.socket.tryWrite(w.copyBuf)
 	}
-	w.copied, w.pending = w.copied[:copy(w.copied, w.copied[n:])], 0
-	return len(w.copied) == 0 && !left
+	w.copyBuf, w.pending = w.copyBuf[:copy(w.copyBuf, w.copyBuf[n:])], 0
+	return len(w.copyBuf) == 0 && !hasPending
 }
 
 // Flush writes all frames. After an error the connection is unusable.
 func (w *Writer) Flush() error {
-	w.cut()
+	w.endSegment()
 	var err error
-	if encrypted, ok := w.w.(*tlsConn); ok {
-		err = encrypted.writeAll(w.vector)
+	if secureConn, ok := w.w.(*tlsConn); ok {
+		err = secureConn.writeAll(w.vector)
 	} else {
 		w.buffers = w.vector
 		_, err = w.buffers.WriteTo(w.w)
 	}
 	clear(w.vector) // Release the references to the payloads.
-	w.vector, w.copied, w.from, w.pending = w.vector[:0], w.copied[:0], 0, 0
+	w.vector, w.copyBuf, w.from, w.pending = w.vector[:0], w.copyBuf[:0], 0, 0
 	return err
 }

@@ -46,11 +46,11 @@ func IsClosed(c <-chan struct{}) bool {
 }
 
 // Throttle limits a loop that scans the state after every change to about a fifth of a CPU. The last iteration started
-// at start and lasted for took. Time that has elapsed since counts toward the pause, so a change after an idle period
-// is handled immediately.
-func Throttle(ctx context.Context, start time.Time, took time.Duration) {
-	const longest = 100 * time.Millisecond
-	Until(ctx, nil, start.Add(took+min(4*took, longest)))
+// at start and lasted for elapsed. Time that has elapsed since counts toward the pause, so a change after an idle
+// period is handled immediately.
+func Throttle(ctx context.Context, start time.Time, elapsed time.Duration) {
+	const maxDelay = 100 * time.Millisecond
+	Until(ctx, nil, start.Add(elapsed+min(4*elapsed, maxDelay)))
 }
 
 // Until blocks until changed is closed, the deadline passes (zero means none) or ctx is canceled. It reports whether

@@ -87,9 +87,9 @@ func (l seenRecords) encode() []string {
 }
 
 // selectNew removes the records that the base model was trained on from the job, and adds the rest to the history.
-func (e *Model) selectNew(config *workflow.TrainConfig) error {
+func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	data := config.Data
-	l := decodeHistory(e.trained.History.Data, data.Files)
+	l := decodeHistory(w.base.History.Data, data.Files)
 	skip, seen := make([]int, len(data.Files)), []string(nil)
 	for i, f := range data.Files {
 		if skip[i] = min(l[digestOf(f)], f.Records); skip[i] > 0 {
@@ -104,66 +104,66 @@ func (e *Model) selectNew(config *workflow.TrainConfig) error {
 			return errAlreadyTrained(seen)
 		}
 		config.SetData(rest)
-		e.notef("from: the model was already trained on %d of the %d files (%s); this job uses only the %d new records",
+		w.notef("from: the model was already trained on %d of the %d files (%s); this job uses only the %d new records",
 			len(seen), len(data.Files), listNames(seen), rest.Records)
 		if data.HoldsOutAtRandom() {
-			e.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +
+			w.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +
 				"before others, it includes records that the model was trained on; to avoid this, set 'test' in the split step")
 		}
-	case e.isLegacy() && len(data.Files) > legacyFiles:
-		e.notef("from: the earlier model predates edition 3, when training files were not recorded for jobs with more than %d files; "+
+	case w.isLegacy() && len(data.Files) > legacyFiles:
+		w.notef("from: the earlier model predates edition 3, when training files were not recorded for jobs with more than %d files; "+
 			"all %d files are treated as new", legacyFiles, len(data.Files))
 	}
 	if l.add(data); len(l) > maxFiles {
 		return fmt.Errorf("the model's training history would list %d files, but the limit is %d; train a new model on fewer, larger files",
 			len(l), maxFiles)
 	}
-	e.History.Data = l.encode()
+	w.History.Data = l.encode()
 	return nil
 }
 
 // isLegacy reports whether the base model was trained before edition.ChainedJobs.
-func (e *Model) isLegacy() bool { return e.Exists() && e.trained.History.Steps == 0 }
+func (w *Model) isLegacy() bool { return w.Exists() && w.base.History.Steps == 0 }
 
 // continueCounters continues the base model's step and epoch counts and, if possible, its learning rate schedule.
-func (e *Model) continueCounters(config *workflow.TrainConfig) {
-	past, now := e.trained.History, &e.History
-	now.Steps, now.Epochs = past.Steps, past.Epochs
-	if e.isLegacy() {
-		now.Steps = e.trained.Version // The checkpoint records each row's last use as a version of the job that wrote it.
+func (w *Model) continueCounters(config *workflow.TrainConfig) {
+	prev, cur := w.base.History, &w.History
+	cur.Steps, cur.Epochs = prev.Steps, prev.Epochs
+	if w.isLegacy() {
+		cur.Steps = w.base.Version // The checkpoint records each row's last use as a version of the job that wrote it.
 	}
-	config.Table.Clock, config.EarlierEpochs = now.Steps, now.Epochs
+	config.Table.Clock, config.EarlierEpochs = cur.Steps, cur.Epochs
 
 	// Chains that began under an edition that restarts schedules keep doing so. Otherwise their learning rate would
 	// decay to 0 after an upgrade.
-	now.RestartsSchedule = past.RestartsSchedule || e.isLegacy()
+	cur.RestartsSchedule = prev.RestartsSchedule || w.isLegacy()
 	schedules := [...]*optim.Schedule{&config.Optimizer.Schedule, &config.Table.Optimizer.Schedule}
 	varies := func(s *optim.Schedule) bool { return s.WarmUp > 0 || s.Name != "" && s.Name != "constant" }
-	if now.RestartsSchedule || !slices.ContainsFunc(schedules[:], varies) {
+	if cur.RestartsSchedule || !slices.ContainsFunc(schedules[:], varies) {
 		return
 	}
 	text, _ := json.Marshal(schedules) // The factors come from JSON, so they are finite.
-	now.Schedule = string(text)
+	cur.Schedule = string(text)
 	ends := func(s *optim.Schedule) bool {
 		end, ends := s.End()
-		return ends && end < past.ScheduleSteps+config.Plan(0).Steps()
+		return ends && end < prev.ScheduleSteps+config.Plan(0).Steps()
 	}
-	if !e.keepsState || now.Schedule != past.Schedule || slices.ContainsFunc(schedules[:], ends) {
+	if !w.keepsState || cur.Schedule != prev.Schedule || slices.ContainsFunc(schedules[:], ends) {
 		return
 	}
-	now.ScheduleSteps = past.ScheduleSteps
+	cur.ScheduleSteps = prev.ScheduleSteps
 	for _, s := range schedules {
-		s.Elapsed = past.ScheduleSteps
+		s.Elapsed = prev.ScheduleSteps
 	}
-	e.notef("from: the learning rate schedule continues after step %d; set 'optimizer_state: false' to restart it", past.ScheduleSteps)
+	w.notef("from: the learning rate schedule continues after step %d; set 'optimizer_state: false' to restart it", prev.ScheduleSteps)
 }
 
 // After returns the model's history once the job has reached version, having run the given steps and started the given
 // epochs.
-func (e *Model) After(version, steps, epochs uint64) model.History {
-	history := e.History
+func (w *Model) After(version, steps, epochs uint64) model.History {
+	history := w.History
 	history.Updates += version
-	if e.chained {
+	if w.chained {
 		history.Steps += steps
 		history.Epochs += epochs
 	}
@@ -173,8 +173,8 @@ func (e *Model) After(version, steps, epochs uint64) model.History {
 	return history
 }
 
-func (e *Model) notef(format string, args ...any) {
-	e.Notes = append(e.Notes, fmt.Sprintf(format, args...))
+func (w *Model) notef(format string, args ...any) {
+	w.Notes = append(w.Notes, fmt.Sprintf(format, args...))
 }
 
 func errAlreadyTrained(files []string) error {
@@ -182,10 +182,10 @@ func errAlreadyTrained(files []string) error {
 }
 
 func listNames(names []string) string {
-	const listed = 5
-	text := strings.Join(names[:min(len(names), listed)], ", ")
-	if len(names) > listed {
-		text += fmt.Sprintf(" and %d more", len(names)-listed)
+	const maxListed = 5
+	text := strings.Join(names[:min(len(names), maxListed)], ", ")
+	if len(names) > maxListed {
+		text += fmt.Sprintf(" and %d more", len(names)-maxListed)
 	}
 	return text
 }

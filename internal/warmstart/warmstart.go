@@ -28,9 +28,9 @@ var ErrIncompatible = errors.New("cannot warm start from the earlier model")
 // Model is the base model of a warm start.
 type Model struct {
 	store blob.Store
-	// trained describes the base model. If the model was exported, its checkpoint may have been deleted.
-	trained  model.Trained
-	exported string // directory of the exported files, or ""
+	// base describes the base model. If the model was exported, its checkpoint may have been deleted.
+	base      model.Trained
+	exportDir string // directory of the exported files, or ""
 
 	model *model.Model
 	// Notes are warnings for the user, such as differences between the new data and the base model's.
@@ -47,62 +47,62 @@ type Model struct {
 // Open loads the base model named in config, if any (see Exists), and modifies config so that the data is encoded with
 // the base model's schema.
 func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (*Model, error) {
-	e := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
+	w := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
 	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes, optimizers keep separate update counts.
-		e.History.Optimizer, e.History.RowOptimizer = config.Optimizer.Name, rowOptimizer(config)
+		w.History.Optimizer, w.History.RowOptimizer = config.Optimizer.Name, rowOptimizer(config)
 	}
 	if len(config.From) > 0 && string(config.From) != "null" {
-		if err := e.resolve(ctx, config.From); err != nil {
+		if err := w.resolve(ctx, config.From); err != nil {
 			return nil, fmt.Errorf("from: %w", err)
 		}
-		if err := e.adaptConfig(config); err != nil {
+		if err := w.adaptConfig(config); err != nil {
 			return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 		}
 	}
-	if !e.chained {
-		e.recordData(config)
-		return e, nil
+	if !w.chained {
+		w.recordData(config)
+		return w, nil
 	}
-	if err := e.selectNew(config); err != nil {
+	if err := w.selectNew(config); err != nil {
 		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 	}
-	e.continueCounters(config)
-	return e, e.checkTableState(ctx, config)
+	w.continueCounters(config)
+	return w, w.checkTableState(ctx, config)
 }
 
 // checkTableState warns if the job depends on row counts or ages, and the checkpoint that held them has been deleted.
-func (e *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
-	if e.exported == "" || e.keepsState || config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0 {
+func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
+	if w.exportDir == "" || w.keepsState || config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0 {
 		return nil
 	}
-	_, err := checkpoint.Read(ctx, e.store, e.trained.Checkpoint)
+	_, err := checkpoint.Read(ctx, w.store, w.base.Checkpoint)
 	if errors.Is(err, blob.ErrNotFound) {
-		e.notef("from: the earlier model's checkpoint no longer exists, so the counters for 'admit_after' and 'expire_after' restart at 0")
+		w.notef("from: the earlier model's checkpoint no longer exists, so the counters for 'admit_after' and 'expire_after' restart at 0")
 		return nil
 	}
 	return err
 }
 
 // Exists reports whether the job has a base model.
-func (e *Model) Exists() bool { return e != nil && e.model != nil }
+func (w *Model) Exists() bool { return w != nil && w.model != nil }
 
 // Updates returns the update count of the inherited optimizer state, or 0 if there is none.
-func (e *Model) Updates() uint64 { return e.updates }
+func (w *Model) Updates() uint64 { return w.updates }
 
 // resolve loads the metadata of the model that value, the 'from' setting, refers to.
-func (e *Model) resolve(ctx context.Context, value json.RawMessage) error {
-	if err := json.Unmarshal(value, &e.trained); err != nil {
+func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
+	if err := json.Unmarshal(value, &w.base); err != nil {
 		return err
 	}
 	var exported model.Exported
 	if err := json.Unmarshal(value, &exported); err != nil || exported.Prefix == "" {
-		if err == nil && e.trained.Checkpoint == "" {
+		if err == nil && w.base.Checkpoint == "" {
 			err = errors.New("the value is not a model")
 		}
 		return err
 	}
-	e.exported = exported.Prefix
-	description, err := e.store.Get(ctx, path.Join(exported.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	w.exportDir = exported.Prefix
+	description, err := w.store.Get(ctx, path.Join(exported.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
 		return err
 	}
@@ -110,41 +110,41 @@ func (e *Model) resolve(ctx context.Context, value json.RawMessage) error {
 	if err := json.Unmarshal(description, &b); err != nil {
 		return err
 	}
-	e.trained = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
+	w.base = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
 	return nil
 }
 
 // adaptConfig adapts config to the base model and decides whether to inherit the optimizer state.
-func (e *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
-	if e.model, err = model.New(e.trained.Spec, e.trained.Schema); err != nil {
+func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
+	if w.model, err = model.New(w.base.Spec, w.base.Schema); err != nil {
 		return err
 	}
-	if !config.Again && !e.chained {
-		if err := e.rejectSeenFiles(config); err != nil {
+	if !config.Again && !w.chained {
+		if err := w.rejectSeenFiles(config); err != nil {
 			return err
 		}
 	}
-	join := config.Data.Schema.Continue
-	if e.chained && config.Model.Program != nil && e.trained.Spec.Program != nil {
-		join = config.Data.Schema.ContinueProgram
+	continueSchema := config.Data.Schema.Continue
+	if w.chained && config.Model.Program != nil && w.base.Spec.Program != nil {
+		continueSchema = config.Data.Schema.ContinueProgram
 	}
-	if config.Data.Schema, e.Notes, err = join(e.trained.Schema); err != nil {
+	if config.Data.Schema, w.Notes, err = continueSchema(w.base.Schema); err != nil {
 		return err
 	}
-	past, now := e.trained.History, e.History
-	e.keepsState = past.Optimizer != "" && past.Optimizer == now.Optimizer && past.RowOptimizer == now.RowOptimizer
+	prev, cur := w.base.History, w.History
+	w.keepsState = prev.Optimizer != "" && prev.Optimizer == cur.Optimizer && prev.RowOptimizer == cur.RowOptimizer
 	switch requested := config.OptimizerState; {
 	case requested != nil && !*requested:
-		e.keepsState = false
-	case requested != nil && !e.keepsState && past.Optimizer == "":
+		w.keepsState = false
+	case requested != nil && !w.keepsState && prev.Optimizer == "":
 		return errors.New("the model has no recorded optimizer state; remove 'optimizer_state'")
-	case requested != nil && !e.keepsState:
-		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'", past.Optimizer, now.Optimizer)
-	case requested == nil && !e.keepsState:
-		e.Notes = append(e.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
+	case requested != nil && !w.keepsState:
+		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'", prev.Optimizer, cur.Optimizer)
+	case requested == nil && !w.keepsState:
+		w.Notes = append(w.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
 	}
-	if e.keepsState {
-		e.updates, e.History.Updates = past.Updates, past.Updates
+	if w.keepsState {
+		w.updates, w.History.Updates = prev.Updates, prev.Updates
 	}
 	return nil
 }
@@ -157,10 +157,10 @@ func rowOptimizer(config *workflow.TrainConfig) string {
 }
 
 // rejectSeenFiles returns an error if the base model was trained on any of the job's files.
-func (e *Model) rejectSeenFiles(config *workflow.TrainConfig) error {
+func (w *Model) rejectSeenFiles(config *workflow.TrainConfig) error {
 	var seen []string
 	for i, digest := range config.Data.Contents() {
-		if !slices.Contains(e.trained.History.Data, digest) {
+		if !slices.Contains(w.base.History.Data, digest) {
 			continue
 		}
 		if len(config.Data.Contents()) != len(config.Data.Files) {
@@ -176,11 +176,11 @@ func (e *Model) rejectSeenFiles(config *workflow.TrainConfig) error {
 }
 
 // recordData adds the job's files to the new model's history.
-func (e *Model) recordData(config *workflow.TrainConfig) {
-	e.History.Data = slices.Clone(e.trained.History.Data)
+func (w *Model) recordData(config *workflow.TrainConfig) {
+	w.History.Data = slices.Clone(w.base.History.Data)
 	for _, digest := range config.Data.Contents() {
-		if !slices.Contains(e.History.Data, digest) {
-			e.History.Data = append(e.History.Data, digest)
+		if !slices.Contains(w.History.Data, digest) {
+			w.History.Data = append(w.History.Data, digest)
 		}
 	}
 }
@@ -200,18 +200,18 @@ type Start struct {
 
 // Begin returns the initial state for m. initial holds the cold-start parameters, and Begin overwrites those that are
 // inherited.
-func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model, initial []float32) (*Start, error) {
-	s := &Start{Model: e}
+func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model, initial []float32) (*Start, error) {
+	s := &Start{Model: w}
 	var err error
-	if s.mapping, err = m.Inherit(config.Data.Schema, e.model, e.trained.Schema); err != nil {
+	if s.mapping, err = m.Inherit(config.Data.Schema, w.model, w.base.Schema); err != nil {
 		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 	}
 	var old []float32
 	// Only the checkpoint has the counts and ages of rows.
-	if needed := e.exported == "" || e.keepsState; needed || e.chained && len(e.model.Tables()) > 0 {
-		s.manifest, err = checkpoint.Read(ctx, e.store, e.trained.Checkpoint)
+	if needed := w.exportDir == "" || w.keepsState; needed || w.chained && len(w.model.Tables()) > 0 {
+		s.manifest, err = checkpoint.Read(ctx, w.store, w.base.Checkpoint)
 		if err != nil && (needed || !errors.Is(err, blob.ErrNotFound)) {
-			return nil, e.checkpointError(err)
+			return nil, w.checkpointError(err)
 		}
 	}
 	if s.manifest != nil {
@@ -219,7 +219,7 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 			return nil, err
 		}
 	} else {
-		bundle, err := e.readExported(ctx)
+		bundle, err := w.readExported(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("from: %w", err)
 		}
@@ -227,14 +227,14 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 	}
 	s.mapping.Parameters(initial, old)
 	s.Slots = [][]float32{initial}
-	if e.keepsState {
+	if w.keepsState {
 		for slot := 1; slot < s.manifest.NumSlots(); slot++ {
 			if old, err = s.readSlot(ctx, slot); err != nil {
 				return nil, err
 			}
-			kept := make([]float32, len(initial))
-			s.mapping.Slot(kept, old)
-			s.Slots = append(s.Slots, kept)
+			inherited := make([]float32, len(initial))
+			s.mapping.Slot(inherited, old)
+			s.Slots = append(s.Slots, inherited)
 		}
 		s.Missed = make(map[int]uint64)
 		for _, part := range s.manifest.Parts {
@@ -247,8 +247,8 @@ func (e *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 }
 
 // checkpointError wraps an error from reading the checkpoint, and suggests a fix if only the exported model remains.
-func (e *Model) checkpointError(err error) error {
-	if e.exported != "" && errors.Is(err, blob.ErrNotFound) {
+func (w *Model) checkpointError(err error) error {
+	if w.exportDir != "" && errors.Is(err, blob.ErrNotFound) {
 		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrIncompatible)
 	}
 	return fmt.Errorf("from: %w", err)
@@ -260,19 +260,19 @@ func (s *Start) readSlot(ctx context.Context, slot int) ([]float32, error) {
 	if err != nil {
 		return nil, fmt.Errorf("from: %w", err)
 	}
-	division, err := s.model.Divide(s.trained.Parallel, s.trained.Spec)
+	division, err := s.model.Divide(s.base.Parallel, s.base.Spec)
 	if err != nil {
 		return nil, fmt.Errorf("from: %w", err)
 	}
 	return division.Join(values), nil
 }
 
-func (e *Model) readExported(ctx context.Context) (*model.Bundle, error) {
-	description, err := e.store.Get(ctx, path.Join(e.exported, model.DescriptionFile), model.MaxDescriptionBytes)
+func (w *Model) readExported(ctx context.Context) (*model.Bundle, error) {
+	description, err := w.store.Get(ctx, path.Join(w.exportDir, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
 		return nil, err
 	}
-	weights, err := e.store.Get(ctx, path.Join(e.exported, model.WeightsFile), model.MaxWeightsBytes)
+	weights, err := w.store.Get(ctx, path.Join(w.exportDir, model.WeightsFile), model.MaxWeightsBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -284,11 +284,11 @@ func (e *Model) readExported(ctx context.Context) (*model.Bundle, error) {
 // optimizer state, which is zero unless inherited.
 func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, width int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
-		before := s.model.Tables()
-		if len(before) == 0 {
+		baseTables := s.model.Tables()
+		if len(baseTables) == 0 {
 			return
 		}
-		oldDimension := before[0].Dimension
+		oldDimension := baseTables[0].Dimension
 		for old, err := range s.baseRows(ctx, 0, partition, partitions, oldDimension) {
 			if err != nil {
 				yield(nil, fmt.Errorf("from: %w", err))
@@ -304,11 +304,11 @@ func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, widt
 				if s.keepsState {
 					s.copyRowState(values[dimension:], old.Row(i)[oldDimension:], dimension, oldDimension)
 				}
-				used := uint64(0)
+				lastUsed := uint64(0)
 				if s.chained {
-					used = old.Used[i]
+					lastUsed = old.Used[i]
 				}
-				next.Keys, next.Counts, next.Used = append(next.Keys, key), append(next.Counts, old.Counts[i]), append(next.Used, used)
+				next.Keys, next.Counts, next.Used = append(next.Keys, key), append(next.Counts, old.Counts[i]), append(next.Used, lastUsed)
 				next.Values = append(next.Values, values...)
 			}
 			if !yield(&next, nil) {
@@ -346,13 +346,13 @@ func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoi
 
 // copyRowState copies a row's optimizer state, which has either one value per element and slot, or values shared by the
 // whole row.
-func (s *Start) copyRowState(dst, earlier []float32, dimension, oldDimension int) {
-	if len(earlier)%oldDimension != 0 || len(dst)%dimension != 0 {
-		copy(dst, earlier)
+func (s *Start) copyRowState(dst, src []float32, dimension, oldDimension int) {
+	if len(src)%oldDimension != 0 || len(dst)%dimension != 0 {
+		copy(dst, src)
 		return
 	}
-	for slot := range min(len(earlier)/oldDimension, len(dst)/dimension) {
-		s.mapping.Row(dst[slot*dimension:(slot+1)*dimension], earlier[slot*oldDimension:(slot+1)*oldDimension])
+	for slot := range min(len(src)/oldDimension, len(dst)/dimension) {
+		s.mapping.Row(dst[slot*dimension:(slot+1)*dimension], src[slot*oldDimension:(slot+1)*oldDimension])
 	}
 }
 

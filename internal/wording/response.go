@@ -68,9 +68,9 @@ func visit(m protoreflect.Message, write bool) (found bool) {
 		case field.Message() != nil:
 			found = visit(value.Message(), write) || found
 		case !quotesProgram(m.Interface()):
-			if shown := Display(value.String()); shown != value.String() {
+			if displayed := Display(value.String()); displayed != value.String() {
 				if found = true; write {
-					m.Set(field, protoreflect.ValueOfString(shown))
+					m.Set(field, protoreflect.ValueOfString(displayed))
 				}
 			}
 		}
@@ -91,11 +91,11 @@ func quotesProgram(m proto.Message) bool {
 	return false
 }
 
-var relevant sync.Map // from protoreflect.FullName to []protoreflect.FieldDescriptor
+var relevantFieldsCache sync.Map // from protoreflect.FullName to []protoreflect.FieldDescriptor
 
 // relevantFields returns the fields of a message type that are listed in fields or can contain a listed field.
 func relevantFields(m protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
-	if known, ok := relevant.Load(m.FullName()); ok {
+	if known, ok := relevantFieldsCache.Load(m.FullName()); ok {
 		return known.([]protoreflect.FieldDescriptor)
 	}
 	var list []protoreflect.FieldDescriptor
@@ -104,7 +104,7 @@ func relevantFields(m protoreflect.MessageDescriptor) []protoreflect.FieldDescri
 			list = append(list, field)
 		}
 	}
-	relevant.Store(m.FullName(), list)
+	relevantFieldsCache.Store(m.FullName(), list)
 	return list
 }
 

@@ -2,10 +2,10 @@ package wording
 
 // entry maps a stored phrase to the phrase that is displayed instead.
 //
-// In both, %d stands for a number, %s for a word, %q for a quoted string and %v for any text; shown receives the values
-// in order. In stored, a leading ^ or trailing $ anchors the phrase in the message, and | marks a place where the source
-// joins two string literals.
-type entry struct{ stored, shown string }
+// In both, %d stands for a number, %s for a word, %q for a quoted string and %v for any text; displayed receives the
+// values in order. In stored, a leading ^ or trailing $ anchors the phrase in the message, and | marks a place where
+// the source joins two string literals.
+type entry struct{ stored, displayed string }
 
 // table is applied from top to bottom. Clients parse "ROLE INDEX on NODE" and "longer than its timeout" in messages
 // (see internal/explain), so no entry may change those.

@@ -26,8 +26,8 @@ type rule struct {
 }
 
 var (
-	verb     = regexp.MustCompile(`%[dsqv]`)
-	patterns = map[string]string{"%d": `(\d+)`, "%s": `(\S+)`, "%q": `("[^"]*")`, "%v": `(.+?)`}
+	verbPattern  = regexp.MustCompile(`%[dsqv]`)
+	verbPatterns = map[string]string{"%d": `(\d+)`, "%s": `(\S+)`, "%q": `("[^"]*")`, "%v": `(.+?)`}
 )
 
 var rules = sync.OnceValue(func() []rule {
@@ -42,12 +42,12 @@ func compile(e entry) rule {
 	stored, atStart := strings.CutPrefix(strings.ReplaceAll(e.stored, "|", ""), "^")
 	stored, atEnd := strings.CutSuffix(stored, "$")
 	r := rule{suffix: atEnd && !atStart}
-	for _, literal := range verb.Split(stored, -1) {
+	for _, literal := range verbPattern.Split(stored, -1) {
 		if len(literal) > len(r.needle) {
 			r.needle = literal
 		}
 	}
-	pattern := verb.ReplaceAllStringFunc(regexp.QuoteMeta(stored), func(v string) string { return patterns[v] })
+	pattern := verbPattern.ReplaceAllStringFunc(regexp.QuoteMeta(stored), func(v string) string { return verbPatterns[v] })
 	if atStart {
 		pattern = "^" + pattern
 	}
@@ -56,7 +56,7 @@ func compile(e entry) rule {
 	}
 	group := 0
 	r.pattern = regexp.MustCompile(pattern)
-	r.replacement = verb.ReplaceAllStringFunc(strings.ReplaceAll(e.shown, "$", "$$"), func(string) string {
+	r.replacement = verbPattern.ReplaceAllStringFunc(strings.ReplaceAll(e.displayed, "$", "$$"), func(string) string {
 		group++
 		return "${" + strconv.Itoa(group) + "}"
 	})
@@ -66,18 +66,18 @@ func compile(e entry) rule {
 // Display returns a message with every stored phrase replaced by its displayed wording. It does not change the output
 // of a program that the message quotes.
 func Display(message string) string {
-	quoted := ""
-	if at := strings.Index(message, "exited with code "); at >= 0 { // The output of the process follows.
-		message, quoted = message[:at], message[at:]
+	processOutput := ""
+	if start := strings.Index(message, "exited with code "); start >= 0 { // The output of the process follows.
+		message, processOutput = message[:start], message[start:]
 	}
 	for _, r := range rules() {
 		text := &message
-		if r.suffix && quoted != "" {
-			text = &quoted
+		if r.suffix && processOutput != "" {
+			text = &processOutput
 		}
 		if strings.Contains(*text, r.needle) {
 			*text = r.pattern.ReplaceAllString(*text, r.replacement)
 		}
 	}
-	return message + quoted
+	return message + processOutput
 }

@@ -24,14 +24,14 @@ func TestStoredPhrasesExistInSource(t *testing.T) {
 			}
 			for line := range strings.Lines(string(content)) {
 				if !strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(strings.TrimSpace(line), "//") {
-					source.WriteString(verb.ReplaceAllString(line, "%v"))
+					source.WriteString(verbPattern.ReplaceAllString(line, "%v"))
 				}
 			}
 		}
 	}
 	for _, e := range table {
 		for literal := range strings.SplitSeq(strings.Trim(e.stored, "^$"), "|") {
-			if !strings.Contains(source.String(), verb.ReplaceAllString(literal, "%v")) {
+			if !strings.Contains(source.String(), verbPattern.ReplaceAllString(literal, "%v")) {
 				t.Errorf("no source file contains %q", literal)
 			}
 		}
@@ -41,12 +41,12 @@ func TestStoredPhrasesExistInSource(t *testing.T) {
 func TestEveryEntryIsApplied(t *testing.T) {
 	fill := strings.NewReplacer("%d", "12", "%s", "name", "%q", `"name"`, "%v", "some text", "|", "")
 	for _, e := range table {
-		stored, want := fill.Replace(strings.Trim(e.stored, "^$")), fill.Replace(e.shown)
+		stored, want := fill.Replace(strings.Trim(e.stored, "^$")), fill.Replace(e.displayed)
 		if got := Display(stored); got != want || got == stored {
 			t.Errorf("Display(%q) = %q, want %q", stored, got, want)
 		}
-		if again := Display(want); again != want {
-			t.Errorf("%q is reworded a second time, to %q", want, again)
+		if second := Display(want); second != want {
+			t.Errorf("%q is reworded a second time, to %q", want, second)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestDisplay(t *testing.T) {
 }
 
 func TestResponse(t *testing.T) {
-	const stored, shown = "train has a checkpoint of version 5", "train saved a checkpoint at step 5"
+	const stored, displayed = "train has a checkpoint of version 5", "train saved a checkpoint at step 5"
 	run := func(text string) *weirv1.Run {
 		return &weirv1.Run{
 			Note: stored, Tags: map[string]string{"tag": stored},
@@ -75,7 +75,7 @@ func TestResponse(t *testing.T) {
 	}
 	original := run(stored)
 	got := Response(original)
-	if !proto.Equal(got, run(shown)) {
+	if !proto.Equal(got, run(displayed)) {
 		t.Errorf("got %v", got)
 	}
 	if !proto.Equal(original, run(stored)) {

@@ -98,9 +98,9 @@ func Start(t testing.TB, config Config) *Cluster {
 	if err := unix.Mount(c.kubelet.hosts(), "/etc/hosts", "", unix.MS_BIND, ""); err != nil {
 		t.Fatal(err)
 	}
-	working, stop := context.WithCancel(context.Background())
+	runCtx, stop := context.WithCancel(context.Background())
 	var done sync.WaitGroup
-	done.Go(func() { c.kubelet.run(working) })
+	done.Go(func() { c.kubelet.run(runCtx) })
 	t.Cleanup(func() { stop(); done.Wait() })
 	return c
 }
@@ -216,11 +216,11 @@ func (c *Cluster) Pods(labels string) []Pod {
 }
 
 // Await polls until a condition holds. On timeout, it fails the test with the status and logs of all pods.
-func (c *Cluster) Await(what string, within time.Duration, condition func() bool) {
+func (c *Cluster) Await(description string, timeout time.Duration, condition func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(within); !condition(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("%s: not within %v\n%s", what, within, c.Describe())
+			c.t.Fatalf("%s: not within %v\n%s", description, timeout, c.Describe())
 		}
 	}
 }

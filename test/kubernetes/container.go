@@ -157,9 +157,9 @@ func (c container) mount() error {
 	}
 	slices.SortFunc(mounts, func(a, b bindMount) int { return strings.Compare(a.Target, b.Target) })
 	slices.SortStableFunc(c.Volumes, func(a, b bindMount) int { return strings.Compare(a.Target, b.Target) })
-	for _, l := range append(mounts, c.Volumes...) {
-		if err := l.mount(c.Root); err != nil {
-			return fmt.Errorf("mount %s on %s: %w", l.Source, l.Target, err)
+	for _, m := range append(mounts, c.Volumes...) {
+		if err := m.mount(c.Root); err != nil {
+			return fmt.Errorf("mount %s on %s: %w", m.Source, m.Target, err)
 		}
 	}
 	if c.ReadOnly {
@@ -168,12 +168,12 @@ func (c container) mount() error {
 	return nil
 }
 
-func (l bindMount) mount(root string) error {
-	info, err := os.Stat(l.Source)
+func (m bindMount) mount(root string) error {
+	info, err := os.Stat(m.Source)
 	if err != nil {
 		return err
 	}
-	target := filepath.Join(root, l.Target)
+	target := filepath.Join(root, m.Target)
 	if _, err := os.Stat(target); err != nil {
 		if err := os.MkdirAll(filepath.Dir(target), 0o755); err != nil {
 			return err
@@ -187,10 +187,10 @@ func (l bindMount) mount(root string) error {
 			return err
 		}
 	}
-	if err := unix.Mount(l.Source, target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+	if err := unix.Mount(m.Source, target, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 		return err
 	}
-	if l.ReadOnly {
+	if m.ReadOnly {
 		return unix.Mount("", target, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, "")
 	}
 	return nil

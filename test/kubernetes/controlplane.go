@@ -144,7 +144,7 @@ func writeKeys(dir string) error {
 	if err != nil {
 		return err
 	}
-	accounts, err := rsa.GenerateKey(rand.Reader, 2048)
+	serviceAccountKey, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func writeKeys(dir string) error {
 		"ca.crt":       {Type: "CERTIFICATE", Bytes: authorityBytes},
 		"server.crt":   {Type: "CERTIFICATE", Bytes: serverBytes},
 		"server.key":   {Type: "EC PRIVATE KEY", Bytes: encodedKey},
-		"accounts.key": {Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(accounts)},
+		"accounts.key": {Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(serviceAccountKey)},
 	} {
 		var text bytes.Buffer
 		if err := pem.Encode(&text, block); err != nil {

@@ -46,11 +46,11 @@ func newKubelet(client *apiserver.Client, dir string, images map[string]Image, l
 func (k *kubelet) hosts() string { return filepath.Join(k.dir, "hosts") }
 
 func (k *kubelet) run(ctx context.Context) {
-	var following sync.WaitGroup
-	following.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		apiserver.ListAndWatch(ctx, k.client, "/api/v1/pods", nil, k.logger, func(pods map[string]Pod) { k.syncPods(ctx, pods) })
 	})
-	following.Go(func() {
+	wg.Go(func() {
 		apiserver.ListAndWatch(ctx, k.client, "/api/v1/services", nil, k.logger, func(services map[string]Service) {
 			k.mu.Lock()
 			defer k.mu.Unlock()
@@ -58,10 +58,10 @@ func (k *kubelet) run(ctx context.Context) {
 			k.writeHosts()
 		})
 	})
-	following.Go(func() {
+	wg.Go(func() {
 		apiserver.ListAndWatch(ctx, k.client, "/api/v1/persistentvolumeclaims", nil, k.logger, func(claims map[string]Claim) { k.provision(ctx, claims) })
 	})
-	following.Wait()
+	wg.Wait()
 	k.mu.Lock()
 	for _, s := range k.pods {
 		s.terminate(0)

@@ -45,9 +45,9 @@ spec:
 		pods := c.Pods("app=stand-in")
 		return len(pods) == 1 && pods[0].Status.Phase == "Failed"
 	})
-	ended := c.Pods("app=stand-in")[0].Status.ContainerStatuses[0].State.Terminated
-	if ended.ExitCode != 3 || ended.Message != "hello" {
-		t.Errorf("container terminated with %+v, want exit code 3 and message hello", ended)
+	terminated := c.Pods("app=stand-in")[0].Status.ContainerStatuses[0].State.Terminated
+	if terminated.ExitCode != 3 || terminated.Message != "hello" {
+		t.Errorf("container terminated with %+v, want exit code 3 and message hello", terminated)
 	}
 	t.Log(c.Log("speaker"))
 }

@@ -80,13 +80,13 @@ func runInNamespaces() (code int, err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	inside := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
-	inside.Env = append(os.Environ(), insideVariable+"=1", binaryVariable+"="+binary, "TMPDIR="+dir)
-	inside.Stdin, inside.Stdout, inside.Stderr = os.Stdin, os.Stdout, os.Stderr
-	inside.SysProcAttr = &syscall.SysProcAttr{
+	child := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
+	child.Env = append(os.Environ(), insideVariable+"=1", binaryVariable+"="+binary, "TMPDIR="+dir)
+	child.Stdin, child.Stdout, child.Stderr = os.Stdin, os.Stdout, os.Stderr
+	child.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS, Pdeathsig: syscall.SIGKILL,
 	}
-	err = inside.Run()
+	err = child.Run()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.ExitCode() > 0 {
 		return failed.ExitCode(), nil
 	}

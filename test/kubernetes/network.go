@@ -26,8 +26,8 @@ func runIP(commands ...string) error {
 }
 
 // connect creates a pod's network namespace and returns its name and IP address.
-func connect(number int) (name, address string, err error) {
-	name, address = fmt.Sprintf("p%d", number), fmt.Sprintf("10.244.%d.%d", 1+number/250, 1+number%250)
+func connect(index int) (name, address string, err error) {
+	name, address = fmt.Sprintf("p%d", index), fmt.Sprintf("10.244.%d.%d", 1+index/250, 1+index%250)
 	return name, address, runIP(
 		"netns add "+name,
 		"link add v"+name+" type veth peer name eth0 netns "+name,
@@ -66,11 +66,11 @@ func renderHosts(pods map[string]Pod, services map[string]Service) string {
 		if address == "" {
 			return
 		}
-		full := name + "." + namespace
-		lines = append(lines, strings.Join([]string{address, full + ".svc.cluster.local", full + ".svc", full, name}, " "))
+		qualified := name + "." + namespace
+		lines = append(lines, strings.Join([]string{address, qualified + ".svc.cluster.local", qualified + ".svc", qualified, name}, " "))
 	}
 	for _, pod := range pods {
-		if pod.ended() {
+		if pod.isTerminal() {
 			continue
 		}
 		address := pod.Status.PodIP

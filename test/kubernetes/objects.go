@@ -217,7 +217,7 @@ type Terminated struct {
 	FinishedAt time.Time `json:"finishedAt"`
 }
 
-func (p Pod) ended() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
+func (p Pod) isTerminal() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
 // Ready reports whether the pod's Ready condition is true.
 func (p Pod) Ready() bool {

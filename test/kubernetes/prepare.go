@@ -30,18 +30,18 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 	if !ok {
 		return container{}, reasonImagePull, fmt.Errorf("no image %q can be pulled", c.Image)
 	}
-	pod := s.pod.Spec.SecurityContext
-	user := lastSet(image.User, pod.RunAsUser, c.SecurityContext.RunAsUser)
-	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 && (nonRoot != nil && *nonRoot || nonRoot == nil && pod.RunAsNonRoot != nil && *pod.RunAsNonRoot) {
+	podSecurity := s.pod.Spec.SecurityContext
+	user := lastSet(image.User, podSecurity.RunAsUser, c.SecurityContext.RunAsUser)
+	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 && (nonRoot != nil && *nonRoot || nonRoot == nil && podSecurity.RunAsNonRoot != nil && *podSecurity.RunAsNonRoot) {
 		return container{}, reasonConfigError, errors.New("container has runAsNonRoot and image will run as root")
 	}
 	ready = container{
 		Root: filepath.Join(s.dir, "root"), Files: image.Files, Dirs: image.Dirs, Directory: cmp.Or(c.WorkingDir, "/"),
-		Hostname: cmp.Or(s.pod.Spec.Hostname, s.pod.Metadata.Name), User: user, Group: lastSet(0, pod.RunAsGroup, c.SecurityContext.RunAsGroup),
+		Hostname: cmp.Or(s.pod.Spec.Hostname, s.pod.Metadata.Name), User: user, Group: lastSet(0, podSecurity.RunAsGroup, c.SecurityContext.RunAsGroup),
 		ReadOnly: c.SecurityContext.ReadOnlyRootFilesystem != nil && *c.SecurityContext.ReadOnlyRootFilesystem,
 	}
-	if pod.FSGroup != nil {
-		ready.Groups = []int{*pod.FSGroup}
+	if podSecurity.FSGroup != nil {
+		ready.Groups = []int{*podSecurity.FSGroup}
 	}
 	if err := os.MkdirAll(ready.Root, 0o755); err != nil {
 		return container{}, reasonCreating, err

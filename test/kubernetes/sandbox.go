@@ -24,9 +24,9 @@ type sandbox struct {
 	dir              string
 	network, address string
 
-	ending  chan struct{} // closed when the pod must stop
-	changed chan struct{} // holds a value while a status change is unreported
-	deleted chan struct{} // closed when the pod is deleted through the API
+	stopping chan struct{} // closed when the pod must stop
+	changed  chan struct{} // holds a value while a status change is unreported
+	deleted  chan struct{} // closed when the pod is deleted through the API
 
 	mu              sync.Mutex // guards the fields below
 	status          PodStatus
@@ -34,13 +34,13 @@ type sandbox struct {
 	reason, message string        // node-level cause of termination
 }
 
-func newSandbox(k *kubelet, number int, pod Pod) *sandbox {
+func newSandbox(k *kubelet, index int, pod Pod) *sandbox {
 	s := &sandbox{
-		kubelet: k, pod: pod, dir: filepath.Join(k.dir, "pods", fmt.Sprint(number)),
-		ending: make(chan struct{}), changed: make(chan struct{}, 1), deleted: make(chan struct{}),
+		kubelet: k, pod: pod, dir: filepath.Join(k.dir, "pods", fmt.Sprint(index)),
+		stopping: make(chan struct{}), changed: make(chan struct{}, 1), deleted: make(chan struct{}),
 	}
 	var err error
-	if s.network, s.address, err = connect(number); err != nil {
+	if s.network, s.address, err = connect(index); err != nil {
 		k.logf("no network for the pod %s: %v", pod.Metadata.Name, err)
 	}
 	now := time.Now()
@@ -52,9 +52,9 @@ func newSandbox(k *kubelet, number int, pod Pod) *sandbox {
 func (s *sandbox) terminate(grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !wait.IsClosed(s.ending) {
+	if !wait.IsClosed(s.stopping) {
 		s.grace = grace
-		close(s.ending)
+		close(s.stopping)
 	}
 }
 
@@ -76,10 +76,10 @@ func (s *sandbox) fail(reason, message string) {
 }
 
 // updateStatus modifies the status and schedules a report to the API server.
-func (s *sandbox) updateStatus(by func(*PodStatus)) {
+func (s *sandbox) updateStatus(mutate func(*PodStatus)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	by(&s.status)
+	mutate(&s.status)
 	wait.Notify(s.changed)
 }
 
@@ -176,7 +176,7 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 		for err != nil {
 			s.updateStatus(func(p *PodStatus) { status(p).State = ContainerState{Waiting: &Waiting{reason, err.Error()}} })
 			select {
-			case <-s.ending:
+			case <-s.stopping:
 				return false
 			case <-ctx.Done():
 				return false
@@ -184,24 +184,24 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 			}
 			prepared, reason, err = s.prepare(ctx, c)
 		}
-		if wait.IsClosed(s.ending) {
+		if wait.IsClosed(s.stopping) {
 			return false
 		}
-		ended := s.runOnce(ctx, c, prepared, func(change func(*ContainerStatus)) {
+		terminated := s.runOnce(ctx, c, prepared, func(mutate func(*ContainerStatus)) {
 			s.updateStatus(func(p *PodStatus) {
 				if main {
 					p.Phase = "Running"
 				}
-				change(status(p))
+				mutate(status(p))
 			})
 		})
-		s.updateStatus(func(p *PodStatus) { status(p).Ready, status(p).State = false, ContainerState{Terminated: ended} })
+		s.updateStatus(func(p *PodStatus) { status(p).Ready, status(p).State = false, ContainerState{Terminated: terminated} })
 		policy := cmp.Or(s.pod.Spec.RestartPolicy, "Always")
-		if succeeded := ended.ExitCode == 0; policy == "Never" || succeeded && (policy == "OnFailure" || !main) {
+		if succeeded := terminated.ExitCode == 0; policy == "Never" || succeeded && (policy == "OnFailure" || !main) {
 			return succeeded
 		}
 		select {
-		case <-s.ending:
+		case <-s.stopping:
 			return false
 		case <-ctx.Done():
 			return false
@@ -212,28 +212,28 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 
 // runOnce runs a container's process until it exits.
 func (s *sandbox) runOnce(ctx context.Context, c Container, prepared container, report func(func(*ContainerStatus))) *Terminated {
-	began := time.Now()
+	start := time.Now()
 	log := filepath.Join(s.kubelet.dir, "logs", s.pod.Metadata.Namespace+"_"+s.pod.Metadata.Name+"_"+c.Name+".log")
 	command, err := prepared.start(s.network, log)
 	if err != nil {
-		return &Terminated{ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: began, FinishedAt: time.Now()}
+		return &Terminated{ExitCode: 128, Reason: "StartError", Message: err.Error(), StartedAt: start, FinishedAt: time.Now()}
 	}
 	report(func(status *ContainerStatus) {
-		status.Ready, status.State = c.ReadinessProbe == nil, ContainerState{Running: &Running{began}}
+		status.Ready, status.State = c.ReadinessProbe == nil, ContainerState{Running: &Running{start}}
 	})
 	exited := make(chan struct{})
-	var watching sync.WaitGroup
-	watching.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		s.probe(c, exited, func(ready bool) { report(func(status *ContainerStatus) { status.Ready = ready }) })
 	})
-	watching.Go(func() {
+	wg.Go(func() {
 		select {
 		case <-exited:
 			return
 		case <-ctx.Done():
 			_ = command.Process.Kill()
 			return
-		case <-s.ending:
+		case <-s.stopping:
 		}
 		_ = command.Process.Signal(syscall.SIGTERM) // it may have exited
 		s.mu.Lock()
@@ -249,8 +249,8 @@ func (s *sandbox) runOnce(ctx context.Context, c Container, prepared container, 
 	})
 	_ = command.Wait() // ProcessState has the result
 	close(exited)
-	watching.Wait()
-	ended := &Terminated{ExitCode: command.ProcessState.ExitCode(), Reason: "Completed", StartedAt: began, FinishedAt: time.Now()}
+	wg.Wait()
+	ended := &Terminated{ExitCode: command.ProcessState.ExitCode(), Reason: "Completed", StartedAt: start, FinishedAt: time.Now()}
 	if status, ok := command.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		ended.ExitCode, ended.Signal = 128+int(status.Signal()), int(status.Signal())
 	}

@@ -70,15 +70,15 @@ func manifests(t *testing.T) (objects []map[string]any) {
 	return objects
 }
 
-// ready reports whether exactly number pods match labels and all of them are ready.
-func ready(c *kubernetes.Cluster, labels string, number int) bool {
+// ready reports whether exactly count pods match labels and all of them are ready.
+func ready(c *kubernetes.Cluster, labels string, count int) bool {
 	pods := c.Pods(labels)
 	for _, pod := range pods {
 		if !pod.Ready() {
 			return false
 		}
 	}
-	return len(pods) == number
+	return len(pods) == count
 }
 
 // digestPattern matches the model digest in the output of 'weir run show' for examples/digits.
@@ -88,10 +88,10 @@ var digestPattern = regexp.MustCompile(`train\.digest +([0-9a-f]{64})`)
 func digest(t *testing.T, run func(arguments ...string) string, number string) string {
 	t.Helper()
 	run("run", "watch", number) // fails if the run does
-	shown := run("run", "show", number)
-	found := digestPattern.FindStringSubmatch(shown)
+	output := run("run", "show", number)
+	found := digestPattern.FindStringSubmatch(output)
 	if found == nil {
-		t.Fatalf("the run has no model:\n%s", shown)
+		t.Fatalf("the run has no model:\n%s", output)
 	}
 	return found[1]
 }
@@ -110,17 +110,17 @@ func variableRef(t *testing.T, c *kubernetes.Cluster) string {
 	return digest(t, run, submit(t, run))
 }
 
-// zero is the first image in examples/digits.
-const zero = "0,0,5,13,9,1,0,0,0,0,13,15,10,15,5,0,0,3,15,2,0,11,8,0,0,4,12,0,0,8,8,0,0,5,8,0,0,9,8,0,0,4,11,0,1,12,7,0,0,2,14,5,10,12,0,0,0,0,6,13,10,0,0,0"
+// firstDigit is the first image in examples/digits.
+const firstDigit = "0,0,5,13,9,1,0,0,0,0,13,15,10,15,5,0,0,3,15,2,0,11,8,0,0,4,12,0,0,8,8,0,0,5,8,0,0,9,8,0,0,4,11,0,1,12,7,0,0,2,14,5,10,12,0,0,0,0,6,13,10,0,0,0"
 
 // submit starts a training job that runs long enough for pods to be deleted during it.
 func submit(t *testing.T, run func(arguments ...string) string) (number string) {
 	t.Helper()
-	var made struct{ Number json.Number }
-	if err := json.Unmarshal([]byte(run("submit", "../../examples/digits/digits.yaml", "-p", "epochs=400", "-o", "json")), &made); err != nil {
+	var created struct{ Number json.Number }
+	if err := json.Unmarshal([]byte(run("submit", "../../examples/digits/digits.yaml", "-p", "epochs=400", "-o", "json")), &created); err != nil {
 		t.Fatal(err)
 	}
-	return made.Number.String()
+	return created.Number.String()
 }
 
 func train(t *testing.T, c *kubernetes.Cluster) {
@@ -150,7 +150,7 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 		t.Errorf("the run does not report two deleted pods:\n%s", shown)
 	}
 	c.Await("gateways are ready", time.Minute, func() bool { return ready(c, "app.kubernetes.io/component=serving", 2) })
-	if response := run("predict", "digits", zero); !strings.Contains(response, "\n0 ") {
+	if response := run("predict", "digits", firstDigit); !strings.Contains(response, "\n0 ") {
 		t.Errorf("prediction for an image of a zero:\n%s", response)
 	}
 	c.Await("the run's pods and secrets are deleted", time.Minute, func() bool {

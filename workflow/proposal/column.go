@@ -50,9 +50,9 @@ const (
 
 // classify makes a column a numeric or categorical feature, or ignores it.
 func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount) {
-	present := records - c.Missing
+	numPresent := records - c.Missing
 	isNumber := (c.Type == dataloader.TypeInteger || c.Type == dataloader.TypeNumber) && !c.Stamps
-	isCategorical := c.Type == dataloader.TypeText || c.Type == dataloader.TypeInteger && isCategoricalInteger(c, present)
+	isCategorical := c.Type == dataloader.TypeText || c.Type == dataloader.TypeInteger && isCategoricalInteger(c, numPresent)
 	isCategorical = isCategorical || c.Categorical && c.Type != dataloader.TypeList
 	var reason string
 	switch {
@@ -62,14 +62,14 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 		reason = "Missing from " + c.Without + "."
 	case c.Type == dataloader.TypeStructure:
 		reason = "Nested values are not supported."
-	case present == 0:
+	case numPresent == 0:
 		reason = "All values are missing."
-	case isNumber && !isCategorical && c.Missing > 0 && present < minPresent:
-		reason = fmt.Sprintf("Present in only %s.", humanize.Amount(present, "record"))
+	case isNumber && !isCategorical && c.Missing > 0 && numPresent < minPresent:
+		reason = fmt.Sprintf("Present in only %s.", humanize.Amount(numPresent, "record"))
 	case isNumber && !isCategorical:
 		p.Features++
 		if c.Outlier != nil {
-			if p.outliers++; p.outliers <= workflow.MaxOutlierWarnings {
+			if p.numOutliers++; p.numOutliers <= workflow.MaxOutlierWarnings {
 				p.Warnings = append(p.Warnings, workflow.OutlierWarning(oneLine(c.Name), *c.Outlier, false, p.Normalize))
 			}
 		}
@@ -94,32 +94,32 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 		values.categories += c.Distinct
 		p.Categories = append(p.Categories, Decision{What: "each(" + c.Name + ")"})
 		return
-	case c.Categorical && 2*c.Distinct <= present:
+	case c.Categorical && 2*c.Distinct <= numPresent:
 		if c.Numbers != nil {
-			p.codes = append(p.codes, c.Name)
+			p.codeColumns = append(p.codeColumns, c.Name)
 		}
 		values.categories += c.Distinct
 		p.Categories = append(p.Categories, Decision{What: c.Name})
 		return
-	case isCategorical && c.Odd > 0 && c.Numbers == nil && 2*c.Distinct > present:
+	case isCategorical && c.Odd > 0 && c.Numbers == nil && 2*c.Distinct > numPresent:
 		reason = OddValues(c, records)
-	case isCategorical && 2*c.Distinct > present && c.Words >= minWords:
+	case isCategorical && 2*c.Distinct > numPresent && c.Words >= minWords:
 		values.textColumns++
 		p.Categories = append(p.Categories, Decision{What: "words(" + c.Name + ")"})
 		return
-	case isCategorical && 2*c.Distinct > present:
+	case isCategorical && 2*c.Distinct > numPresent:
 		reason = "Most values are unique."
 		if c.Type == dataloader.TypeText && len(c.Frequent) > 0 && beginsWithNumber().MatchString(c.Frequent[0].Value) {
 			reason += fmt.Sprintf(" If values such as %q are quantities, remove the non-numeric characters; if they are times of day, add the date.", c.Frequent[0].Value)
 		}
 	case isCategorical:
-		why := ""
+		reason := ""
 		if c.Odd > 0 && c.Numbers == nil {
-			why = "Not numeric, because " + OddValues(c, records)
+			reason = "Not numeric, because " + OddValues(c, records)
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: treated as categorical instead of numeric, because %s", oneLine(c.Name), OddValues(c, records)))
 		}
 		values.categories += c.Distinct
-		p.Categories = append(p.Categories, Decision{c.Name, why})
+		p.Categories = append(p.Categories, Decision{c.Name, reason})
 		return
 	default: // a time or a date
 		p.addTime(c)
@@ -151,7 +151,7 @@ func (p *Proposal) addTime(c dataloader.Column) {
 	}
 	p.Categories = append(p.Categories, Decision{c.TimeTerm(part), why}, Decision{c.TimeTerm("weekday"), why})
 	if c.Offset != "" {
-		p.zoned = append(p.zoned, c)
+		p.zonedColumns = append(p.zonedColumns, c)
 	}
 	if c.Sorted && c.Distinct > 1 && p.Order == "" {
 		p.Order = c.Name
@@ -173,7 +173,7 @@ func OddValues(c dataloader.Column, records int) string {
 // unique values are not reported.
 func leaksByValue(c, label dataloader.Column) bool {
 	const minRepeats = 10 // records per value
-	with := make(map[uint64]uint64)
+	labelByValue := make(map[uint64]uint64)
 	labels := make(map[uint64]bool)
 	seen := 0
 	for i, value := range c.Sample[:min(len(c.Sample), len(label.Sample))] {
@@ -183,10 +183,10 @@ func leaksByValue(c, label dataloader.Column) bool {
 		}
 		seen++
 		labels[outcome] = true
-		if known, ok := with[value]; ok && known != outcome {
+		if known, ok := labelByValue[value]; ok && known != outcome {
 			return false
 		}
-		with[value] = outcome
+		labelByValue[value] = outcome
 	}
-	return len(labels) > 1 && seen >= minRepeats*len(with)
+	return len(labels) > 1 && seen >= minRepeats*len(labelByValue)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// usualLabels are common names of label columns.
-var usualLabels = []string{"label", "target", "class", "y", "click"}
+// commonLabelNames are common names of label columns.
+var commonLabelNames = []string{"label", "target", "class", "y", "click"}
 
 // labelColumn returns the index of the column to predict: the one named label, or one with a common label name, or else
 // the last one that is not an index or a time. Times usually record when a row was created.
@@ -27,9 +27,9 @@ func labelColumn(columns []dataloader.Column, label string) (int, error) {
 	find := func(name string) int {
 		return slices.IndexFunc(columns, func(c dataloader.Column) bool { return strings.EqualFold(c.Name, name) })
 	}
-	for _, usual := range usualLabels {
-		isCoordinate := usual == "y" && find("z") >= 0
-		if i := find(usual); i >= 0 && !isCoordinate {
+	for _, name := range commonLabelNames {
+		isCoordinate := name == "y" && find("z") >= 0
+		if i := find(name); i >= 0 && !isCoordinate {
 			return i, nil
 		}
 	}
@@ -46,9 +46,9 @@ func labelColumn(columns []dataloader.Column, label string) (int, error) {
 
 // joinNames lists the names of the first columns for a message.
 func joinNames(columns []dataloader.Column) string {
-	const listed = 40
+	const maxListed = 40
 	var names []string
-	for _, c := range columns[:min(len(columns), listed)] {
+	for _, c := range columns[:min(len(columns), maxListed)] {
 		names = append(names, c.Name)
 	}
 	if len(names) < len(columns) {
@@ -64,9 +64,9 @@ func isRegression(label dataloader.Column, records int) bool {
 	if label.Numbers == nil || label.Categorical {
 		return false
 	}
-	whole := label.Type == dataloader.TypeInteger
-	return !whole && label.Distinct > 2 || dataloader.HoldsNumbers(label.Distinct, records, whole) || leavesGaps(label) ||
-		whole && holdsCounts(label, records)
+	isInteger := label.Type == dataloader.TypeInteger
+	return !isInteger && label.Distinct > 2 || dataloader.HoldsNumbers(label.Distinct, records, isInteger) || hasGaps(label) ||
+		isInteger && holdsCounts(label, records)
 }
 
 // Label names that indicate counts, or classes.
@@ -93,13 +93,13 @@ func holdsCounts(label dataloader.Column, records int) bool {
 		}
 		low, high = min(low, x), max(high, x)
 	}
-	peaks := 2*label.Frequent[0].Records*label.Distinct > 3*(records-label.Missing)
-	return peaks && high-low <= max(5, (label.Numbers.Max-label.Numbers.Min)/3)
+	hasPeak := 2*label.Frequent[0].Records*label.Distinct > 3*(records-label.Missing)
+	return hasPeak && high-low <= max(5, (label.Numbers.Max-label.Numbers.Min)/3)
 }
 
-// leavesGaps reports whether a label has many distinct numbers that cover at most half of their range. That is typical
+// hasGaps reports whether a label has many distinct numbers that cover at most half of their range. That is typical
 // of prices, whereas classes are numbered consecutively.
-func leavesGaps(label dataloader.Column) bool {
+func hasGaps(label dataloader.Column) bool {
 	return label.Distinct >= dataloader.MinDistinctNumbers && label.Numbers.Max-label.Numbers.Min >= 2*float64(label.Distinct)
 }
 
@@ -110,8 +110,8 @@ type Baseline struct {
 
 func (p *Proposal) baseline(label dataloader.Column, records int) Baseline {
 	if p.Deviation > 0 {
-		deviation := humanize.ThreeDigits(p.Deviation)
-		return Baseline{"steps.evaluate.rmse < " + deviation, "Baseline: always predicting the mean has an RMSE of " + deviation + "."}
+		stddev := humanize.ThreeDigits(p.Deviation)
+		return Baseline{"steps.evaluate.rmse < " + stddev, "Baseline: always predicting the mean has an RMSE of " + stddev + "."}
 	}
 	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
 	return Baseline{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
@@ -123,8 +123,8 @@ func baselineLogLoss(label dataloader.Column, records int) (loss float64) {
 	rest := records
 	add := func(n, classes int) {
 		if n > 0 {
-			share := float64(n) / float64(records)
-			loss -= share * math.Log(share/float64(classes))
+			fraction := float64(n) / float64(records)
+			loss -= fraction * math.Log(fraction/float64(classes))
 		}
 	}
 	for _, class := range label.Frequent {

@@ -38,8 +38,8 @@ func leaksByPresence(c, label dataloader.Column) bool {
 		}
 		for outcome, n := range labels[side] {
 			all := float64(n + labels[1-side][outcome])
-			chance := math.Pow(all/float64(records[0]+records[1]), float64(n))
-			if float64(n) >= minCoverage*all && (chance < maxChance || float64(n) == all) {
+			pValue := math.Pow(all/float64(records[0]+records[1]), float64(n))
+			if float64(n) >= minCoverage*all && (pValue < maxChance || float64(n) == all) {
 				return true
 			}
 		}

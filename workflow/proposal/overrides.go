@@ -24,39 +24,39 @@ type Overrides struct {
 }
 
 // WorkflowFor returns the YAML of the proposed workflow with overrides applied.
-func (p *Proposal) WorkflowFor(w Overrides) (string, error) {
+func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 	changed := *p
 	p = &changed
-	if w.Class != "" {
+	if o.Class != "" {
 		p.Training = customTraining(p.Training)
 	}
 	// An override replaces a whole list or mapping, so the proposed one is not generated.
-	if w.Settings["split.ignore"] != "" {
+	if o.Settings["split.ignore"] != "" {
 		p.Ignore = nil
 	}
-	if w.Settings["split.categories"] != "" {
+	if o.Settings["split.categories"] != "" {
 		p.Categories = nil
 	}
-	if w.Settings["split.classes"] != "" {
+	if o.Settings["split.classes"] != "" {
 		p.ClassNames = nil
 	}
-	if w.Settings["split.missing_values"] != "" {
+	if o.Settings["split.missing_values"] != "" {
 		p.MissingValues = nil
 	}
-	if w.Settings["train.optimizer"] != "" {
+	if o.Settings["train.optimizer"] != "" {
 		p.Training.Optimizer = nil
 	}
-	if w.Settings["train.table"] != "" {
+	if o.Settings["train.table"] != "" {
 		p.Training.Table = nil
 	}
-	if w.Settings["train.model"] != "" {
+	if o.Settings["train.model"] != "" {
 		p.Training.Units = nil
 	}
-	text := execute("workflow", struct {
+	text := renderTemplate("workflow", struct {
 		*Proposal
 		Overrides
-	}{p, w})
-	text, _, err := workflow.WriteSettings(text, w.Settings)
+	}{p, o})
+	text, _, err := workflow.WriteSettings(text, o.Settings)
 	if err != nil {
 		return "", err
 	}
@@ -80,12 +80,12 @@ func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string
 			warnings = append(warnings, fmt.Sprintf("column %s: ignored. %s", name, column.Why))
 		}
 	}
-	for _, name := range p.codes {
+	for _, name := range p.codeColumns {
 		if hasCategories && !slices.Contains(read, name) && !slices.Contains(ignored, name) {
 			warnings = append(warnings, fmt.Sprintf("column %s: categorical, but used as a number; add it to 'categories'", oneLine(name)))
 		}
 	}
-	for _, c := range p.zoned {
+	for _, c := range p.zonedColumns {
 		if settings["split.zone"] == "" && (!hasCategories || slices.Contains(read, c.Name)) {
 			warnings = append(warnings, fmt.Sprintf("column %s: its times have offsets such as %s and are converted to UTC, so the same local time without an offset gets a different prediction; always send the offset, or set 'zone' in the split step to the local time zone; in Python, for example, pass settings={'split.zone': 'Asia/Tokyo'}",
 				oneLine(c.Name), c.Offset))

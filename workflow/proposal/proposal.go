@@ -50,12 +50,12 @@ type Proposal struct {
 	// known to be classes.
 	Numbered, Declared bool
 	// Normalize is the value of the split's setting; empty for its default.
-	Normalize string
-	outliers  int // number of features that have an outlier
-	// codes are the categorical columns of numbers, which become features unless they are listed as categories.
-	codes []string
-	// zoned are the columns of times with an offset from UTC.
-	zoned []dataloader.Column
+	Normalize   string
+	numOutliers int // number of features that have an outlier
+	// codeColumns are the categorical columns of numbers, which become features unless they are listed as categories.
+	codeColumns []string
+	// zonedColumns are the columns of times with an offset from UTC.
+	zonedColumns []dataloader.Column
 	// markedCodes are the columns whose NA is probably a value.
 	markedCodes []string
 	// Warnings describe issues with the columns that a user should review before trusting the model.
@@ -85,8 +85,8 @@ type Options struct {
 
 // New returns a proposal for the table at data, which has the given profile.
 func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error) {
-	declared := *profile // Callers share profiles.
-	profile, declared.Columns = &declared, slices.Clone(profile.Columns)
+	profileCopy := *profile // Callers share profiles.
+	profile, profileCopy.Columns = &profileCopy, slices.Clone(profile.Columns)
 	for i := range profile.Columns {
 		c := &profile.Columns[i]
 		isTime := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // Its parts generalize; its values do not.
@@ -95,11 +95,11 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	if profile.Records == 0 {
 		return nil, fmt.Errorf("%s: %s", data, explainNoRecords(profile))
 	}
-	at, err := labelColumn(profile.Columns, o.Label)
+	labelIndex, err := labelColumn(profile.Columns, o.Label)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", data, err)
 	}
-	target := profile.Columns[at]
+	target := profile.Columns[labelIndex]
 	if profile.Unreadable > profile.Records {
 		return nil, fmt.Errorf("%s: %d of %d records cannot be read, too many to train a representative model: %s", data, profile.Unreadable, profile.Unreadable+profile.Records, profile.Errors[0])
 	}
@@ -118,11 +118,11 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		p.Normalize = "robust"
 	}
 	p.allowBadRecords(profile.Unreadable, profile.Errors...)
-	unlabelled := "column " + target.Name + ": the label is empty"
+	emptyLabelError := "column " + target.Name + ": the label is empty"
 	if p.MissingValues != nil {
-		unlabelled += " or listed in missing_values; if that value is a class, remove it from the list"
+		emptyLabelError += " or listed in missing_values; if that value is a class, remove it from the list"
 	}
-	p.allowBadRecords(target.Missing, unlabelled)
+	p.allowBadRecords(target.Missing, emptyLabelError)
 	if isRegression(target, profile.Records) {
 		p.Deviation = target.Numbers.Deviation
 		p.allowBadRecords(target.Odd, target.FirstOdd)
@@ -144,7 +144,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	var values valueCount
 	for i, c := range profile.Columns {
-		if i == at {
+		if i == labelIndex {
 			continue
 		}
 		if c.Foreign {

@@ -31,12 +31,12 @@ func Remarks(c dataloader.Column, records int) (remarks []string) {
 	if c.Stamps {
 		add("the numbers look like timestamps")
 	}
-	switch present := records - c.Missing; {
+	switch numPresent := records - c.Missing; {
 	case c.Type == dataloader.TypeStructure:
 		add("nested values cannot be used for training")
-	case present == 0:
+	case numPresent == 0:
 		add("all values are missing")
-	case c.Distinct == 1 && present > 1:
+	case c.Distinct == 1 && numPresent > 1:
 		add("all values are the same")
 	}
 	return remarks

@@ -184,17 +184,17 @@ func (o *Optimizer) String() string {
 }
 
 // Split returns the start of a workflow, up to and including the split step.
-func (p *Proposal) Split() string { return execute("split", p) }
+func (p *Proposal) Split() string { return renderTemplate("split", p) }
 
 // Workflow returns the YAML of a complete workflow.
 func (p *Proposal) Workflow(name string) string {
-	return execute("workflow", struct {
+	return renderTemplate("workflow", struct {
 		*Proposal
 		Overrides
 	}{p, Overrides{Name: name}})
 }
 
-func execute(name string, data any) string {
+func renderTemplate(name string, data any) string {
 	var text strings.Builder
 	if err := templates.ExecuteTemplate(&text, name, data); err != nil {
 		panic(fmt.Sprintf("proposal: template %s: %v", name, err)) // The templates work for every Proposal.
@@ -236,7 +236,7 @@ func yamlNames(values []string) string {
 // HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because
 // column names can be numbers.
 func HeaderWarning(p *dataloader.Profile) string {
-	numbers, named, counted := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
+	numNumeric, numNumericNames, numIndexNames := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
 	for i, c := range p.Columns {
 		if i > 0 && c.Name == "" && c.Type != "" {
 			return fmt.Sprintf("column %d: has values but no name; check for an extra line above the header", i+1)
@@ -244,15 +244,15 @@ func HeaderWarning(p *dataloader.Profile) string {
 		if c.Numbers == nil {
 			continue
 		}
-		numbers++
+		numNumeric++
 		if _, err := strconv.ParseFloat(c.Name, 64); err == nil {
-			named++
+			numNumericNames++
 		}
 		if c.Name == strconv.Itoa(i) || c.Name == strconv.Itoa(i+1) {
-			counted++
+			numIndexNames++
 		}
 	}
-	if p.Format != "csv" || numbers == 0 || named < numbers || counted == numbers {
+	if p.Format != "csv" || numNumeric == 0 || numNumericNames < numNumeric || numIndexNames == numNumeric {
 		return ""
 	}
 	return "the column names are numbers; if the first line is data, add a header line or pass the names with --header a,b,c"

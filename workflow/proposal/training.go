@@ -31,9 +31,9 @@ type Optimizer struct {
 const (
 	replicas = 2
 	// The global batch size is small for a small table, and grows so that an epoch of a large table has about
-	// stepsOfEpoch steps.
+	// stepsPerEpoch steps.
 	minBatch, maxBatch = 32, 4096
-	stepsOfEpoch       = 1000
+	stepsPerEpoch      = 1000
 	// minSteps keeps the result for a small table from depending on the seed.
 	minSteps = 1000
 	// maxEpochs and maxRecords, the total over all epochs, keep training under a minute.
@@ -64,7 +64,7 @@ func (p *Proposal) effectiveRecords(label dataloader.Column, records int) int {
 func (p *Proposal) chooseTraining(records, effective int, values valueCount) Training {
 	n := max(float64(records-p.BadRecords)*(1-holdout), 1)
 	batch := minBatch
-	for float64(batch*stepsOfEpoch) < n && batch < maxBatch {
+	for float64(batch*stepsPerEpoch) < n && batch < maxBatch {
 		batch *= 2
 	}
 	t := Training{Batch: batch / replicas, Replicas: replicas}

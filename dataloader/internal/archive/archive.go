@@ -26,15 +26,15 @@ func Open(in io.ReaderAt, size int64, rank func(name string) int) (*zip.File, er
 		return nil, err
 	}
 	var best []*zip.File
-	highest := 1
+	bestRank := 1
 	for _, f := range r.File {
 		if strings.HasSuffix(f.Name, "/") || strings.HasPrefix(f.Name, "__MACOSX/") {
 			continue
 		}
 		switch r := rank(path.Base(f.Name)); {
-		case r > highest:
-			best, highest = []*zip.File{f}, r
-		case r == highest:
+		case r > bestRank:
+			best, bestRank = []*zip.File{f}, r
+		case r == bestRank:
 			best = append(best, f)
 		}
 	}

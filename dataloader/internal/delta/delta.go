@@ -91,8 +91,8 @@ func Segment(names []string) ([]string, error) {
 		}
 	}
 	segment := checkpoints[start]
-	if own := commits[start.version]; own != "" {
-		segment = append([]string{own}, segment...) // Replay lets the checkpoint replace it.
+	if startCommit := commits[start.version]; startCommit != "" {
+		segment = append([]string{startCommit}, segment...) // Replay lets the checkpoint replace it.
 	}
 	for version := start.version; version < latest; version++ {
 		if commits[version+1] == "" {
@@ -216,8 +216,8 @@ func (s *state) apply(a action) {
 // key decodes the path, which is a URI, because writers differ in which characters they escape.
 func (f *fileAction) key() logicalFile {
 	key := logicalFile{path: f.Path}
-	if plain, err := url.PathUnescape(f.Path); err == nil {
-		key.path = plain
+	if unescaped, err := url.PathUnescape(f.Path); err == nil {
+		key.path = unescaped
 	}
 	if f.DeletionVector != nil {
 		key.vector = *f.DeletionVector

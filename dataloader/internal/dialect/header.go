@@ -33,10 +33,10 @@ func Declared(text string) byte {
 }
 
 type record struct {
-	fields []string // trimmed, without trailing empty ones
-	width  int      // including the trailing empty fields
-	filled int      // non-empty fields
-	line   int      // 1-based
+	fields    []string // trimmed, without trailing empty ones
+	width     int      // including the trailing empty fields
+	numFilled int      // non-empty fields
+	line      int      // 1-based
 }
 
 func parse(text string, separator byte) (records []record) {
@@ -51,10 +51,10 @@ func parse(text string, separator byte) (records []record) {
 		next.line, _ = r.FieldPos(0)
 		for i := range fields {
 			if fields[i] = strings.TrimSpace(fields[i]); fields[i] != "" {
-				next.fields, next.filled = fields[:i+1], next.filled+1
+				next.fields, next.numFilled = fields[:i+1], next.numFilled+1
 			}
 		}
-		if next.filled > 0 {
+		if next.numFilled > 0 {
 			records = append(records, next)
 		}
 	}
@@ -67,8 +67,8 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 	tables := make([][]record, len(separators))
 	for i := range tables {
 		if tables[i] = parse(text, separators[i]); len(tables[i]) > 0 && fitsAsHeader(tables[i]) {
-			above := strings.Join(strings.SplitN(text, "\n", tables[i][0].line)[:tables[i][0].line-1], "")
-			if strings.Trim(above, "\r") == "" { // Readers skip empty lines anyway.
+			preamble := strings.Join(strings.SplitN(text, "\n", tables[i][0].line)[:tables[i][0].line-1], "")
+			if strings.Trim(preamble, "\r") == "" { // Readers skip empty lines anyway.
 				return 0, 0
 			}
 			return tables[i][0].line - 1, separators[i]
@@ -76,11 +76,11 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 	}
 	columns := 0
 	for i, records := range tables {
-		widest := 0 // of the title rows
-		for at := 1; at < min(len(records)-1, MaxTitleRows+1); at++ {
-			widest = max(widest, records[at-1].filled)
-			if r := records[at]; r.filled > max(widest, columns) && fitsAsHeader(records[at:]) && isHeader(records[at-1:], missing) {
-				skip, separator, columns = r.line-1, separators[i], r.filled
+		maxTitleWidth := 0 // of the title rows
+		for row := 1; row < min(len(records)-1, MaxTitleRows+1); row++ {
+			maxTitleWidth = max(maxTitleWidth, records[row-1].numFilled)
+			if r := records[row]; r.numFilled > max(maxTitleWidth, columns) && fitsAsHeader(records[row:]) && isHeader(records[row-1:], missing) {
+				skip, separator, columns = r.line-1, separators[i], r.numFilled
 				break
 			}
 		}
@@ -91,25 +91,25 @@ func FindHeader(text, separators string, missing func(string) bool) (skip int, s
 // fitsAsHeader reports whether the first record has a name for each column of the next record and of most that follow.
 // One name may be empty, as pandas writes it for the index.
 func fitsAsHeader(records []record) bool {
-	n, below := len(records[0].fields), records[1:min(len(records), sampledRecords+1)]
-	if n < 2 || records[0].filled < n-1 {
+	n, dataRows := len(records[0].fields), records[1:min(len(records), sampledRecords+1)]
+	if n < 2 || records[0].numFilled < n-1 {
 		return false
 	}
-	fitting := 0
-	for i, r := range below {
+	numFitting := 0
+	for i, r := range dataRows {
 		if r.width >= n && len(r.fields) <= n {
-			fitting++
+			numFitting++
 		} else if i == 0 {
 			return false
 		}
 	}
-	return 2*fitting >= len(below)
+	return 2*numFitting >= len(dataRows)
 }
 
 // isHeader reports whether records[1] is a header, rather than a record below the header records[0].
 func isHeader(records []record, missing func(string) bool) bool {
-	title, header, below := records[0], records[1], records[2:]
-	setOff := header.line > title.line+1 || title.filled == 1 && title.width >= len(header.fields)
+	title, header, dataRows := records[0], records[1], records[2:]
+	setOff := header.line > title.line+1 || title.numFilled == 1 && title.width >= len(header.fields)
 	if len(slices.Compact(slices.Sorted(slices.Values(header.fields)))) < len(header.fields) {
 		return false
 	}
@@ -120,18 +120,18 @@ func isHeader(records []record, missing func(string) bool) bool {
 			return false
 		}
 		numbers := 0
-		for _, r := range below {
+		for _, r := range dataRows {
 			if i < len(r.fields) && isNumber(r.fields[i]) {
 				numbers++
 			}
 		}
-		aboveNumbers = aboveNumbers || 2*numbers > len(below)
+		aboveNumbers = aboveNumbers || 2*numbers > len(dataRows)
 	}
 	return setOff || aboveNumbers
 }
 
 func isNumber(text string) bool {
-	_, point := normalize(text, '.')
-	_, comma := normalize(text, ',')
-	return point || comma
+	_, okWithPoint := normalize(text, '.')
+	_, okWithComma := normalize(text, ',')
+	return okWithPoint || okWithComma
 }

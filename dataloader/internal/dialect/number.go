@@ -5,8 +5,9 @@ import (
 	"unicode/utf8"
 )
 
-// spacers are thousands separators that work with either decimal mark: three kinds of spaces, and apostrophes.
-const spacers = " \u00a0\u202f'\u2019"
+// neutralSeparators are thousands separators that work with either decimal mark: three kinds of spaces, and
+// apostrophes.
+const neutralSeparators = " \u00a0\u202f'\u2019"
 
 // Convert rewrites a number with the given decimal mark, such as "1.234,5", to "1234.5". Other text is unchanged.
 func Convert(text string, mark byte) string {
@@ -26,30 +27,30 @@ func normalize(text string, mark byte) (number string, ok bool) {
 	if first, size := utf8.DecodeRuneInString(text); first == '-' || first == '+' || first == '−' {
 		sign, text = strings.Replace(text[:size], "−", "-", 1), text[size:]
 	}
-	if share, found := strings.CutSuffix(text, "%"); found {
-		text, suffix = strings.TrimRight(share, " \u00a0\u202f"), "%"
-	} else if at := strings.IndexAny(text, "eE"); at >= 0 {
-		if exponent := strings.TrimLeft(text[at+1:], "+-"); !isDigits(exponent) || len(text)-at-len(exponent) > 2 {
+	if percent, found := strings.CutSuffix(text, "%"); found {
+		text, suffix = strings.TrimRight(percent, " \u00a0\u202f"), "%"
+	} else if pos := strings.IndexAny(text, "eE"); pos >= 0 {
+		if exponent := strings.TrimLeft(text[pos+1:], "+-"); !isDigits(exponent) || len(text)-pos-len(exponent) > 2 {
 			return "", false
 		}
-		text, suffix = text[:at], text[at:]
+		text, suffix = text[:pos], text[pos:]
 	}
-	whole, fraction, hasMark := strings.Cut(text, string(mark))
+	intPart, fraction, hasMark := strings.Cut(text, string(mark))
 	if hasMark {
 		if !isDigits(fraction) {
 			return "", false
 		}
 		fraction = "." + fraction
 	}
-	if !isDigits(whole) && !(whole == "" && mark == '.' && hasMark) {
-		if whole, ok = ungroup(whole, mark); !ok {
+	if !isDigits(intPart) && !(intPart == "" && mark == '.' && hasMark) {
+		if intPart, ok = ungroup(intPart, mark); !ok {
 			return "", false
 		}
 	}
-	if hasMark && len(whole) > 1 && whole[0] == '0' { // a code, such as 01,02
+	if hasMark && len(intPart) > 1 && intPart[0] == '0' { // a code, such as 01,02
 		return "", false
 	}
-	return sign + whole + fraction + suffix, true
+	return sign + intPart + fraction + suffix, true
 }
 
 // ungroup removes thousands separators. With commas, groups of two are allowed before the last one, as in India.
@@ -59,13 +60,13 @@ func ungroup(text string, mark byte) (string, bool) {
 		return "", false
 	}
 	separator, _ := utf8.DecodeRuneInString(text[at:])
-	if separator == rune(mark) || !strings.ContainsRune(".,"+spacers, separator) {
+	if separator == rune(mark) || !strings.ContainsRune(".,"+neutralSeparators, separator) {
 		return "", false
 	}
 	groups := strings.Split(text, string(separator))
 	for i, group := range groups[1:] {
-		indian := separator == ',' && at <= 2 && i < len(groups)-2 && len(groups[1]) == 2
-		if !isDigits(group) || len(group) != 3 && !indian || len(group) != 2 && indian {
+		isIndianGrouping := separator == ',' && at <= 2 && i < len(groups)-2 && len(groups[1]) == 2
+		if !isDigits(group) || len(group) != 3 && !isIndianGrouping || len(group) != 2 && isIndianGrouping {
 			return "", false
 		}
 	}
@@ -86,10 +87,10 @@ type Column struct {
 	// Separator is the file's field separator.
 	Separator byte
 
-	values, other int
-	comma, point  int  // values that are numbers with only this decimal mark
-	isList        bool // A value is a list such as 1,2,3.
-	grouped       bool // A value with a decimal point has thousands separators.
+	values, other      int
+	numComma, numPoint int  // values that are numbers with only this decimal mark
+	isList             bool // A value is a list such as 1,2,3.
+	grouped            bool // A value with a decimal point has thousands separators.
 	// The first values of the forms 1,234 and 1.234, whose meaning depends on the decimal mark, and of the form 1 234.
 	eitherComma, eitherPoint, spaced string
 	length                           int // common length of all values, or -1 if they differ
@@ -102,30 +103,30 @@ func (c *Column) Add(text string) {
 	} else if c.length != len(text) {
 		c.length = -1
 	}
-	withPoint, point := normalize(text, '.')
-	withComma, comma := normalize(text, ',')
-	first := func(example *string) {
+	withPoint, pointOK := normalize(text, '.')
+	withComma, commaOK := normalize(text, ',')
+	setExample := func(example *string) {
 		if *example == "" {
 			*example = strings.Clone(text)
 		}
 	}
 	switch {
-	case comma && !point && strings.Count(text, ".") == 3 && !strings.Contains(text, ","): // most likely an IP address
+	case commaOK && !pointOK && strings.Count(text, ".") == 3 && !strings.Contains(text, ","): // most likely an IP address
 		c.other++
-	case comma && !point:
-		c.comma++
-	case point && !comma:
-		c.point++
-		c.grouped = c.grouped || strings.ContainsAny(strings.TrimRight(text, "% "), ","+spacers)
-	case !point:
+	case commaOK && !pointOK:
+		c.numComma++
+	case pointOK && !commaOK:
+		c.numPoint++
+		c.grouped = c.grouped || strings.ContainsAny(strings.TrimRight(text, "% "), ","+neutralSeparators)
+	case !pointOK:
 		c.other++
 		c.isList = c.isList || strings.Count(text, ",") > 1 && isDigits(strings.ReplaceAll(text, ",", ""))
 	case withPoint != withComma && strings.Contains(text, ","):
-		first(&c.eitherComma)
+		setExample(&c.eitherComma)
 	case withPoint != withComma:
-		first(&c.eitherPoint)
-	case strings.ContainsAny(strings.TrimRight(text, "% "), spacers):
-		first(&c.spaced)
+		setExample(&c.eitherPoint)
+	case strings.ContainsAny(strings.TrimRight(text, "% "), neutralSeparators):
+		setExample(&c.spaced)
 	}
 }
 
@@ -135,7 +136,7 @@ const valuesPerException = 10
 // isNumeric reports whether nearly all values are numbers. Decimal commas are the norm in semicolon-separated files, so
 // there a column with them needs only a majority: the rest is typically a word for "unknown".
 func (c *Column) isNumeric() bool {
-	isExpected := c.Separator == ';' && c.comma > 0 && c.point == 0
+	isExpected := c.Separator == ';' && c.numComma > 0 && c.numPoint == 0
 	return !c.isList && (c.other*valuesPerException <= c.values || isExpected && 2*c.other < c.values)
 }
 
@@ -144,9 +145,9 @@ func (c *Column) mark() byte {
 	switch {
 	case !c.isNumeric():
 		return 0
-	case c.comma > 0 && c.point*valuesPerException <= c.comma:
+	case c.numComma > 0 && c.numPoint*valuesPerException <= c.numComma:
 		return ','
-	case c.point > 0 && c.comma*valuesPerException <= c.point:
+	case c.numPoint > 0 && c.numComma*valuesPerException <= c.numPoint:
 		return '.'
 	}
 	return 0
@@ -192,7 +193,7 @@ func (c *Column) Infer(others Evidence) Decision {
 	mark := c.mark()
 	switch {
 	case mark != 0:
-	case c.comma > 0: // Both marks are common, so the values with a comma fail as numbers.
+	case c.numComma > 0: // Both marks are common, so the values with a comma fail as numbers.
 		return Decision{}
 	case c.spaced != "" && c.length > 0: // Phone numbers and other codes have a fixed length.
 		return Decision{Ambiguous: c.spaced}
@@ -207,7 +208,7 @@ func (c *Column) Infer(others Evidence) Decision {
 	case c.spaced != "":
 		mark = '.'
 	}
-	changes := c.spaced != "" || c.eitherComma != "" || mark == '.' && c.grouped || mark == ',' && (c.comma > 0 || c.eitherPoint != "")
+	changes := c.spaced != "" || c.eitherComma != "" || mark == '.' && c.grouped || mark == ',' && (c.numComma > 0 || c.eitherPoint != "")
 	if mark == '.' && !changes && !others.grouped { // An ordinary file needs no conversion.
 		return Decision{}
 	}

@@ -142,14 +142,14 @@ func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
 			r.Files = group
 		default:
 			for _, child := range group {
-				below, err := walk(tree, rank, path.Clean(child))
+				sub, err := walk(tree, rank, path.Clean(child))
 				if err != nil {
 					return r, err
 				}
-				if i == 3 && len(below.Files) > 0 {
+				if i == 3 && len(sub.Files) > 0 {
 					r.Merged = append(r.Merged, child)
 				}
-				r.Files, r.Skipped = append(r.Files, below.Files...), append(r.Skipped, below.Skipped...)
+				r.Files, r.Skipped = append(r.Files, sub.Files...), append(r.Skipped, sub.Skipped...)
 			}
 		}
 	}
@@ -170,11 +170,11 @@ func All(tree Tree, dir string) ([]string, error) {
 		all = append(all, path.Join(dir, name))
 	}
 	for _, name := range dirs {
-		below, err := All(tree, path.Join(dir, name))
+		sub, err := All(tree, path.Join(dir, name))
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, below...)
+		all = append(all, sub...)
 	}
 	return all, nil
 }
@@ -197,8 +197,8 @@ func Partition(name string) (key, value string) {
 }
 
 func unescape(text string) string {
-	if plain, err := url.PathUnescape(text); err == nil {
-		return plain
+	if unescaped, err := url.PathUnescape(text); err == nil {
+		return unescaped
 	}
 	return text // such as discount=10%
 }

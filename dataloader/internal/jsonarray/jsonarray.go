@@ -29,7 +29,7 @@ func New(in io.Reader, maxBytes int) *Scanner {
 // Records returns the number of records so far.
 func (s *Scanner) Records() int { return s.records }
 
-const fix = `write an array of objects, such as [{"a": 1}, {"a": 2}] (in pandas: orient="records")`
+const formatAdvice = `write an array of objects, such as [{"a": 1}, {"a": 2}] (in pandas: orient="records")`
 
 // Next returns the next object as one line, and the line on which it starts. It returns io.EOF after the last one.
 // Other errors are fatal, and are returned with the line of the problem.
@@ -43,7 +43,7 @@ func (s *Scanner) Next() (record string, line int, err error) {
 	}
 	if s.records++; s.records == 1 && !s.inArray {
 		if _, err := s.peek(); errors.Is(err, io.EOF) && isWrapper(s.record) {
-			return "", line, errors.New("the file is a single object, not a list of records; " + fix)
+			return "", line, errors.New("the file is a single object, not a list of records; " + formatAdvice)
 		}
 	}
 	return string(s.record), line, nil
@@ -73,7 +73,7 @@ func (s *Scanner) advance() error {
 		}
 		return errors.New("unexpected text after the end of the array")
 	case c != '{':
-		return errors.New("a record is not an object; " + fix)
+		return errors.New("a record is not an object; " + formatAdvice)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (s *Scanner) readObject() error {
 			}
 		}
 	}
-	return fmt.Errorf("the object is longer than %d MiB; %s", s.maxBytes>>20, fix)
+	return fmt.Errorf("the object is longer than %d MiB; %s", s.maxBytes>>20, formatAdvice)
 }
 
 // isWrapper reports whether an object holds a whole table: by column, or as a list of objects under some key.

@@ -17,37 +17,37 @@ const CacheSlots = 1 << 12
 
 // NewCache returns an empty cache that stores width words per value.
 func NewCache(width int) Cache {
-	m := Cache{width: width, Keys: new([CacheSlots]uint64), strings: make([]string, CacheSlots), Words: make([]uint64, CacheSlots*width)}
+	c := Cache{width: width, Keys: new([CacheSlots]uint64), strings: make([]string, CacheSlots), Words: make([]uint64, CacheSlots*width)}
 	// A slot is empty if its key maps to another slot. The zero key does so in every slot but its own.
-	m.Keys[SlotOf(0)] = 1
-	return m
+	c.Keys[SlotOf(0)] = 1
+	return c
 }
 
 // SlotOf returns the slot of a key, by Fibonacci hashing.
-func SlotOf(number uint64) uint64 {
-	const golden = 0x9e3779b97f4a7c15
-	return number * golden >> 52
+func SlotOf(key uint64) uint64 {
+	const goldenRatio = 0x9e3779b97f4a7c15
+	return key * goldenRatio >> 52
 }
 
 // Find returns the words in the value's slot, and whether they belong to that value. On a miss, the caller fills them
 // in and calls Store, or calls Invalidate if that fails.
-func (m *Cache) Find(number uint64, text []byte) (words []uint64, found bool) {
+func (c *Cache) Find(number uint64, text []byte) (words []uint64, found bool) {
 	slot := SlotOf(number)
-	return m.Words[int(slot)*m.width:][:m.width], m.Keys[slot] == number && m.strings[slot] == string(text)
+	return c.Words[int(slot)*c.width:][:c.width], c.Keys[slot] == number && c.strings[slot] == string(text)
 }
 
 // Store assigns the value's slot to it.
-func (m *Cache) Store(number uint64, text []byte) {
+func (c *Cache) Store(number uint64, text []byte) {
 	slot := SlotOf(number)
-	m.Keys[slot], m.strings[slot] = number, string(text)
+	c.Keys[slot], c.strings[slot] = number, string(text)
 }
 
 // Invalidate empties the slot of a key, after its words were partly overwritten.
-func (m *Cache) Invalidate(number uint64) {
+func (c *Cache) Invalidate(number uint64) {
 	slot := SlotOf(number)
-	m.Keys[slot], m.strings[slot] = 0, ""
+	c.Keys[slot], c.strings[slot] = 0, ""
 	if slot == SlotOf(0) {
-		m.Keys[slot] = 1
+		c.Keys[slot] = 1
 	}
 }
 

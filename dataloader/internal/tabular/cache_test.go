@@ -6,13 +6,13 @@ import "testing"
 func TestCacheHitsOnlyAfterStore(t *testing.T) {
 	for _, key := range []uint64{0, 1, 1 << 63} {
 		c := NewCache(1)
-		words, before := c.Find(key, nil)
+		words, hitBeforeStore := c.Find(key, nil)
 		words[0] = 42
 		c.Store(key, nil)
-		words, stored := c.Find(key, nil)
+		words, hitAfterStore := c.Find(key, nil)
 		c.Invalidate(key)
-		if _, after := c.Find(key, nil); before || !stored || words[0] != 42 || after {
-			t.Errorf("key %d: hit when new %v, when stored %v (words %v), when invalidated %v", key, before, stored, words, after)
+		if _, hitAfterInvalidate := c.Find(key, nil); hitBeforeStore || !hitAfterStore || words[0] != 42 || hitAfterInvalidate {
+			t.Errorf("key %d: hit when new %v, when stored %v (words %v), when invalidated %v", key, hitBeforeStore, hitAfterStore, words, hitAfterInvalidate)
 		}
 	}
 }

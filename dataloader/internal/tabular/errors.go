@@ -67,7 +67,7 @@ type BadRecords struct {
 
 // Skip counts the record with the given index in its file as invalid, and returns nil if the reader may continue
 // without it. Otherwise it returns the error that ends the read. A nil receiver allows no invalid records.
-func (b *BadRecords) Skip(number int64, err error) error {
+func (b *BadRecords) Skip(index int64, err error) error {
 	var record *RecordError
 	var class *ClassError
 	if b == nil || b.Allowed == 0 || !errors.As(err, &record) || errors.As(err, &class) || NeedsDateOrder(err) {
@@ -80,7 +80,7 @@ func (b *BadRecords) Skip(number int64, err error) error {
 		return fmt.Errorf("too many invalid records (bad_records allows %d): %s", b.Allowed, strings.Join(b.Messages, "; "))
 	}
 	b.Count++
-	b.Indexes = append(b.Indexes, number)
+	b.Indexes = append(b.Indexes, index)
 	if b.Report != nil {
 		b.Report(err)
 	}
@@ -109,15 +109,15 @@ func Excerpt(field string) string {
 
 // Suggest returns a suffix for an error about an unknown name: the closest match, if any, and the available names.
 func Suggest(name string, names []string) string {
-	const listed = 8
+	const maxListed = 8
 	best, distance := "", len(name)/2+1
 	for _, n := range names {
 		if d := editDistance(strings.ToLower(name), strings.ToLower(n)); d < distance {
 			best, distance = n, d
 		}
 	}
-	list := strings.Join(names[:min(len(names), listed)], ", ")
-	if len(names) > listed {
+	list := strings.Join(names[:min(len(names), maxListed)], ", ")
+	if len(names) > maxListed {
 		list += fmt.Sprintf(" … %s, %d in total", names[len(names)-1], len(names))
 	}
 	if best == "" {
@@ -137,12 +137,12 @@ func editDistance(a, b string) int {
 		diagonal := row[0]
 		row[0] = i + 1
 		for j := range len(b) {
-			replace := diagonal
+			substitution := diagonal
 			if a[i] != b[j] {
-				replace++
+				substitution++
 			}
 			diagonal = row[j+1]
-			row[j+1] = min(replace, row[j]+1, diagonal+1)
+			row[j+1] = min(substitution, row[j]+1, diagonal+1)
 		}
 	}
 	return row[len(b)]

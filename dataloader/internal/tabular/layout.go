@@ -71,11 +71,11 @@ func NewLayout(name string, columns []string) (Layout, error) {
 	}
 	seen := make(map[string]int, len(columns))
 	for i, column := range columns {
-		first, twice := seen[column]
-		if twice && column == "" {
+		first, isDuplicate := seen[column]
+		if isDuplicate && column == "" {
 			return Layout{}, fmt.Errorf("%s: columns %d and %d have no name; the first line must name every column, with no title line above it", name, first+1, i+1)
 		}
-		if twice {
+		if isDuplicate {
 			return Layout{}, fmt.Errorf("%s: columns %d and %d are both named %q; if the file has no header, add one, or pass the names with --header a,b,c in 'weir init' or 'header: [a, b, c]' in the split step",
 				name, first+1, i+1, column)
 		}
@@ -140,17 +140,17 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 		l.Nominal[i] = anyTerm(categories, column, model.Term.TakesNames)
 		l.Separable[i] = len(l.Categories.Values(i)) == 1 && !anyTerm(categories, column, needsWholeField)
 		if !l.Categories.HasLists() && anyTerm(categories, column, needsParsing) {
-			m := NewCache(len(l.Categories.Values(i)))
-			l.caches[i] = &m
+			cache := NewCache(len(l.Categories.Values(i)))
+			l.caches[i] = &cache
 		}
 	}
 	return nil
 }
 
 // anyTerm reports whether a term that reads the column satisfies a predicate.
-func anyTerm(categories []model.Category, column string, is func(model.Term) bool) bool {
+func anyTerm(categories []model.Category, column string, match func(model.Term) bool) bool {
 	return slices.ContainsFunc(categories, func(c model.Category) bool {
-		return slices.ContainsFunc(c.Terms, func(t model.Term) bool { return t.Column == column && is(t) })
+		return slices.ContainsFunc(c.Terms, func(t model.Term) bool { return t.Column == column && match(t) })
 	})
 }
 
@@ -162,12 +162,12 @@ func needsWholeField(t model.Term) bool { return t.Separator != ListSeparator }
 
 // SetCategoryCached is SetCategory with a cache, for columns that are expensive to parse.
 func (l *Layout) SetCategoryCached(i int, field string) error {
-	m := l.caches[i]
-	if m == nil {
+	cache := l.caches[i]
+	if cache == nil {
 		return l.SetCategory(i, field)
 	}
 	hash, text := xxhash.Sum64String(field), stringBytes(field)
-	found, ok := m.Find(hash, text)
+	found, ok := cache.Find(hash, text)
 	if ok {
 		l.Categories.Restore(i, found)
 		return nil
@@ -176,7 +176,7 @@ func (l *Layout) SetCategoryCached(i int, field string) error {
 		return err
 	}
 	copy(found, l.Categories.Values(i))
-	m.Store(hash, text)
+	cache.Store(hash, text)
 	return nil
 }
 
@@ -298,7 +298,7 @@ func (l *Layout) Class(text string) (string, error) {
 // AddConstants appends to the header the constant columns that the file does not store.
 func (l *Layout) AddConstants(constants []Constant) {
 	for _, c := range constants {
-		if _, stored := l.lookup(c.Name); !stored {
+		if _, isStored := l.lookup(c.Name); !isStored {
 			l.Header, l.Constants = append(slices.Clip(l.Header), c.Name), append(l.Constants, c)
 		}
 	}

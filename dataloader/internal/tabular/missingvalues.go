@@ -16,13 +16,13 @@ type ColumnTraits struct {
 	HasCode, HasEmpty bool // The column contains model.AmbiguousMarker; it contains an empty field.
 }
 
-func (s *ColumnTraits) add(text string, markers *model.Markers) {
-	s.HasCode, s.HasEmpty = s.HasCode || text == model.AmbiguousMarker, s.HasEmpty || text == ""
-	if s.HasWords {
+func (t *ColumnTraits) add(text string, markers *model.Markers) {
+	t.HasCode, t.HasEmpty = t.HasCode || text == model.AmbiguousMarker, t.HasEmpty || text == ""
+	if t.HasWords {
 		return
 	}
 	text = strings.TrimSpace(text)
-	s.HasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
+	t.HasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
 }
 
 // Number is like ParseNumber, but also accepts currency amounts and recognizes missing-value markers.

@@ -14,12 +14,12 @@ type RowReader struct {
 	source  RowSource
 	strings []string
 
-	fixed   FixedSource // source, if all records have the same columns
-	scratch Value       // storage for the last result of Value
+	fixedSource FixedSource // source, if all records have the same columns
+	scratch     Value       // storage for the last result of Value
 
-	named  NamedSource // source, if records name their columns
-	Values []Value     // values of the current record, one per column
-	filled []int       // columns that the current record has named
+	namedSource   NamedSource // source, if records name their columns
+	Values        []Value     // values of the current record, one per column
+	filledColumns []int       // columns that the current record has named
 
 	vectors map[string][]int // column of each element, by vector name
 
@@ -58,14 +58,14 @@ type NamedSource interface {
 // NewFixedReader returns a reader for a source with the given columns. name is used in messages.
 func NewFixedReader(name string, columns []string, source FixedSource) (*RowReader, error) {
 	l, err := NewLayout(name, columns)
-	return &RowReader{Layout: l, source: source, fixed: source}, err
+	return &RowReader{Layout: l, source: source, fixedSource: source}, err
 }
 
 // NewNamedReader returns a reader for a source whose records name their columns. name is used in messages.
 func NewNamedReader(name string, source NamedSource) *RowReader {
 	l, _ := NewLayout(name, nil) // An empty header is always valid.
 	l.OpenEnded = true
-	return &RowReader{Layout: l, source: source, named: source}
+	return &RowReader{Layout: l, source: source, namedSource: source}
 }
 
 // Columns implements RecordReader.
@@ -78,17 +78,17 @@ func (r *RowReader) Errorf(column int, format string, args ...any) error {
 
 // advance moves to the next record, and decodes it if the source is a NamedSource.
 func (r *RowReader) advance() error {
-	if err := r.source.Next(); err != nil || r.named == nil {
+	if err := r.source.Next(); err != nil || r.namedSource == nil {
 		return err
 	}
-	for _, index := range r.filled {
+	for _, index := range r.filledColumns {
 		r.Values[index] = Value{}
 	}
-	r.filled = r.filled[:0]
+	r.filledColumns = r.filledColumns[:0]
 	if missing := len(r.Header) - len(r.Values); missing > 0 { // The caller has added columns.
 		r.Values = append(r.Values, make([]Value, missing)...)
 	}
-	if err := r.named.Decode(r); err != nil {
+	if err := r.namedSource.Decode(r); err != nil {
 		return r.Errorf(0, "%w", err)
 	}
 	return r.fillConstants()
@@ -99,10 +99,10 @@ func (r *RowReader) ReadRecord(dst []float32) (label string, err error) {
 	if err := r.advance(); err != nil {
 		return "", err
 	}
-	for invalid, err := r.numbers(dst, 0); err != nil; invalid, err = r.numbers(dst, invalid+1) {
+	for invalid, err := r.readNumbers(dst, 0); err != nil; invalid, err = r.readNumbers(dst, invalid+1) {
 		column := r.Features[invalid]
-		if f := r.Value(column); f.Kind == String || f.Kind == Decimal {
-			dst[invalid], err = r.Number(f.Str)
+		if v := r.Value(column); v.Kind == String || v.Kind == Decimal {
+			dst[invalid], err = r.Number(v.Str)
 		}
 		if err != nil && !r.IsAllowedMissing(invalid, dst[invalid]) {
 			return "", r.Errorf(column, "column %s: %w", r.Header[column], err)
@@ -114,10 +114,10 @@ func (r *RowReader) ReadRecord(dst []float32) (label string, err error) {
 	}
 	for i := range r.Categories.NumColumns() {
 		column := r.Categories.Place(i)
-		f := r.Value(column)
-		text, err := f.flatText()
+		v := r.Value(column)
+		text, err := v.flatText()
 		if err == nil && r.Nominal[i] {
-			err = f.checkName(r.Edition, text)
+			err = v.checkName(r.Edition, text)
 		}
 		if err == nil {
 			err = r.SetCategoryCached(i, text)
@@ -140,10 +140,11 @@ func (r *RowReader) ReadRecord(dst []float32) (label string, err error) {
 	return label, nil
 }
 
-// numbers stores the features from index first on in dst. It stops at the first invalid value and returns its index.
-func (r *RowReader) numbers(dst []float32, first int) (invalid int, err error) {
-	if r.fixed != nil {
-		invalid, err = r.fixed.Numbers(dst[first:], r.Features[first:])
+// readNumbers stores the features from index first on in dst. It stops at the first invalid value and returns its
+// index.
+func (r *RowReader) readNumbers(dst []float32, first int) (invalid int, err error) {
+	if r.fixedSource != nil {
+		invalid, err = r.fixedSource.Numbers(dst[first:], r.Features[first:])
 		return first + invalid, err
 	}
 	for i := first; i < len(r.Features); i++ {
@@ -162,7 +163,7 @@ func (r *RowReader) ReadStrings() ([]string, error) {
 	}
 	if len(r.caseMismatches) > 0 {
 		for column, requested := range r.Header {
-			if name, is := r.caseMismatches[column]; is && r.Values[column].Kind == Absent {
+			if name, ok := r.caseMismatches[column]; ok && r.Values[column].Kind == Absent {
 				return nil, r.Errorf(column, "unknown column %q (did you mean %q?)", requested, name)
 			}
 		}
@@ -188,8 +189,8 @@ func (r *RowReader) ReadStrings() ([]string, error) {
 // Value returns the current record's value in a column. It is valid until the next call.
 func (r *RowReader) Value(column int) *Value {
 	switch {
-	case r.fixed != nil:
-		r.scratch = r.fixed.Value(column)
+	case r.fixedSource != nil:
+		r.scratch = r.fixedSource.Value(column)
 	case r.Values[column].Kind == Absent && r.Sparse:
 		r.scratch = Value{Kind: Integer}
 	default:
@@ -243,19 +244,19 @@ func (r *RowReader) noteUnknownField(name string) {
 }
 
 // Fill sets the current record's value in a column that Find returned. It ignores the column -1.
-func (r *RowReader) Fill(index int, f Value) error {
+func (r *RowReader) Fill(index int, v Value) error {
 	if index < 0 {
 		return nil
 	}
 	if r.Values[index].Kind != Absent {
 		return fmt.Errorf("duplicate column %s", r.Header[index])
 	}
-	if r.Collect && f.Kind == List {
-		r.noteList(index, f.Str)
+	if r.Collect && v.Kind == List {
+		r.noteList(index, v.Str)
 	}
-	f.exact = r.Edition.Has(edition.EqualValues)
-	r.Values[index] = f
-	r.filled = append(r.filled, index)
+	v.exact = r.Edition.Has(edition.EqualValues)
+	r.Values[index] = v
+	r.filledColumns = append(r.filledColumns, index)
 	return nil
 }
 

@@ -21,7 +21,7 @@ type LineReader struct {
 	in         *bufio.Reader
 	LineNumber int    // 1-based number of the current line
 	Line       string // the current line, trimmed and not empty
-	long       []byte // buffer for a line that does not fit in the buffer of in
+	overflow   []byte // buffer for a line that does not fit in the buffer of in
 }
 
 // NewLineReader returns a reader that is positioned before the first line.
@@ -55,25 +55,25 @@ func (l *LineReader) read() ([]byte, error) {
 	if !errors.Is(err, bufio.ErrBufferFull) {
 		return line, err
 	}
-	l.long = l.long[:0]
+	l.overflow = l.overflow[:0]
 	for errors.Is(err, bufio.ErrBufferFull) {
-		if l.long = append(l.long, line...); len(l.long) > MaxRecordBytes {
+		if l.overflow = append(l.overflow, line...); len(l.overflow) > MaxRecordBytes {
 			return nil, fmt.Errorf("the line is longer than %d MiB; each line must contain one record", MaxRecordBytes>>20)
 		}
 		line, err = l.in.ReadSlice('\n')
 	}
-	l.long = append(l.long, line...)
-	return l.long, err
+	l.overflow = append(l.overflow, line...)
+	return l.overflow, err
 }
 
 // BufferBytes is the initial size of a read buffer. A buffer may grow if a record needs more.
 const BufferBytes = 64 << 10
 
 // CutCompression splits a trailing .gz or .zst from a file name.
-func CutCompression(name string) (bare, compression string) {
+func CutCompression(name string) (base, compression string) {
 	for _, extension := range []string{".gz", ".zst"} {
-		if bare, found := strings.CutSuffix(name, extension); found {
-			return bare, extension
+		if base, found := strings.CutSuffix(name, extension); found {
+			return base, extension
 		}
 	}
 	return name, ""
@@ -87,11 +87,11 @@ type ArrayFile struct {
 }
 
 // ReadError wraps an error from reading the named part of the file. It reports an early EOF as truncation.
-func (a *ArrayFile) ReadError(err error, what string) error {
+func (a *ArrayFile) ReadError(err error, part string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%s is truncated in %s; copy or download the file again", a.Name, what)
+		return fmt.Errorf("%s is truncated in %s; copy or download the file again", a.Name, part)
 	}
-	return fmt.Errorf("%s, in %s: %w", a.Name, what, err)
+	return fmt.Errorf("%s, in %s: %w", a.Name, part, err)
 }
 
 // ReadInto fills dst with the next record, whose index is record. After the last record it returns io.EOF, or an error
@@ -120,33 +120,33 @@ type Transcoder struct {
 }
 
 // Convert converts, in place, the fields of a record that starts on the given line.
-func (f *Transcoder) Convert(fields []string, line int) {
+func (t *Transcoder) Convert(fields []string, line int) {
 	for i, field := range fields {
 		if utf8.ValidString(field) {
 			continue
 		}
-		if fields[i] = model.DecodeText(field); f.FirstLine == 0 {
-			f.FirstLine = line
+		if fields[i] = model.DecodeText(field); t.FirstLine == 0 {
+			t.FirstLine = line
 		}
 	}
 }
 
 // ToUTF8 strips the byte order mark that spreadsheets write, and converts UTF-16, with or without that mark, to UTF-8.
 func ToUTF8(content *bufio.Reader) io.Reader {
-	const mark = "\ufeff"
-	first, _ := content.Peek(4) // The next read returns the error again.
+	const bom = "\ufeff"
+	head, _ := content.Peek(4) // The next read returns the error again.
 	endian, isWide := unicode.LittleEndian, false
 	switch {
-	case bytes.HasPrefix(first, []byte(mark)):
-		_, _ = content.Discard(len(mark)) // The bytes are buffered, so this cannot fail.
-	case bytes.HasPrefix(first, []byte{0xff, 0xfe}):
+	case bytes.HasPrefix(head, []byte(bom)):
+		_, _ = content.Discard(len(bom)) // The bytes are buffered, so this cannot fail.
+	case bytes.HasPrefix(head, []byte{0xff, 0xfe}):
 		isWide = true
-	case bytes.HasPrefix(first, []byte{0xfe, 0xff}):
+	case bytes.HasPrefix(head, []byte{0xfe, 0xff}):
 		endian, isWide = unicode.BigEndian, true
-	case len(first) == 4 && !slices.Contains(first, 0): // the common case: not UTF-16
-	case len(first) == 4 && first[0] != 0 && first[1] == 0 && first[2] != 0 && first[3] == 0:
+	case len(head) == 4 && !slices.Contains(head, 0): // the common case: not UTF-16
+	case len(head) == 4 && head[0] != 0 && head[1] == 0 && head[2] != 0 && head[3] == 0:
 		isWide = true
-	case len(first) == 4 && first[0] == 0 && first[1] != 0 && first[2] == 0 && first[3] != 0:
+	case len(head) == 4 && head[0] == 0 && head[1] != 0 && head[2] == 0 && head[3] != 0:
 		endian, isWide = unicode.BigEndian, true
 	}
 	if isWide {

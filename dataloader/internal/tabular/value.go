@@ -125,13 +125,13 @@ var MissingNumber = float32(math.NaN())
 
 // Finite converts x to a finite float32. Its errors are like those of ParseNumber.
 func Finite(x float64) (float32, error) {
-	switch narrow := float32(x); {
+	switch x32 := float32(x); {
 	case math.IsNaN(x) || math.IsInf(x, 0):
-		return narrow, &ValueError{fmt.Sprintf("%q is not a finite number", strconv.FormatFloat(x, 'g', -1, 64)), ""}
-	case math.IsInf(float64(narrow), 0):
+		return x32, &ValueError{fmt.Sprintf("%q is not a finite number", strconv.FormatFloat(x, 'g', -1, 64)), ""}
+	case math.IsInf(float64(x32), 0):
 		return 0, &ValueError{fmt.Sprintf("%q is out of range for float32", strconv.FormatFloat(x, 'g', -1, 64)), ""}
 	default:
-		return narrow, nil
+		return x32, nil
 	}
 }
 
@@ -192,8 +192,8 @@ func IsJSONNumber(text string) bool {
 		text = text[n:]
 		return n
 	}
-	zero := strings.HasPrefix(text, "0")
-	if n := digits(); n == 0 || zero && n > 1 {
+	hasLeadingZero := strings.HasPrefix(text, "0")
+	if n := digits(); n == 0 || hasLeadingZero && n > 1 {
 		return false
 	}
 	if rest, found := strings.CutPrefix(text, "."); found {

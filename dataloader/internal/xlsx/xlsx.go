@@ -43,18 +43,18 @@ type Sheet struct {
 
 	// The library's row iterator reports neither the type nor the style of a cell, so the sheet is read twice: once for
 	// the stored values, and once with the number formats replaced by markers.
-	values, marked *excelize.Rows
-	date1904       bool
-	first, end     int // range of columns
-	row, cells     int
-	textBytes      int64
-	text           bytes.Buffer
-	err            error
+	values, markedRows     *excelize.Rows
+	date1904               bool
+	firstColumn, endColumn int // range of columns
+	row, cells             int
+	textBytes              int64
+	text                   bytes.Buffer
+	err                    error
 }
 
 // Open opens the named sheet, or the first visible one that has content.
 func Open(in io.ReaderAt, size int64, name string) (s *Sheet, err error) {
-	defer recoverDamage(&err)
+	defer recoverCorruption(&err)
 	if err := verify(in, size); err != nil {
 		return nil, err
 	}
@@ -76,11 +76,11 @@ func Open(in io.ReaderAt, size int64, name string) (s *Sheet, err error) {
 	if s.values, err = book.Rows(s.Name); err != nil {
 		return nil, err
 	}
-	s.marked, err = book.Rows(s.Name)
+	s.markedRows, err = book.Rows(s.Name)
 	return s, err
 }
 
-func recoverDamage(err *error) {
+func recoverCorruption(err *error) {
 	if reason := recover(); reason != nil {
 		*err = fmt.Errorf("the workbook is damaged: %v", reason)
 	}
@@ -106,7 +106,7 @@ func verify(in io.ReaderAt, size int64) error {
 			return tooLarge
 		}
 	}
-	var largest extremes
+	var largest sizeMaxima
 	for _, f := range r.File {
 		if err := largest.verifyPart(f); err != nil {
 			return fmt.Errorf("the workbook is damaged: %s: %w", f.Name, err)
@@ -118,15 +118,15 @@ func verify(in io.ReaderAt, size int64) error {
 	return nil
 }
 
-// extremes holds the maxima that bound the memory for one row. The library copies a shared string for every cell that
+// sizeMaxima holds the maxima that bound the memory for one row. The library copies a shared string for every cell that
 // uses it.
-type extremes struct {
+type sizeMaxima struct {
 	sharedString int64 // bytes
 	row          int64 // cells
 }
 
 // scan reads XML to its end, and returns io.EOF if it is well-formed.
-func (e *extremes) scan(content io.Reader) error {
+func (e *sizeMaxima) scan(content io.Reader) error {
 	decoder := xml.NewDecoder(content)
 	decoder.CharsetReader = func(_ string, text io.Reader) (io.Reader, error) { return text, nil }
 	var stringStart, cells int64
@@ -154,7 +154,7 @@ func (e *extremes) scan(content io.Reader) error {
 	}
 }
 
-func (e *extremes) verifyPart(f *zip.File) error {
+func (e *sizeMaxima) verifyPart(f *zip.File) error {
 	content, err := f.Open()
 	if err != nil {
 		return err
@@ -181,12 +181,12 @@ func (s *Sheet) selectSheet(book *excelize.File, name string) error {
 		if visible, _ := book.GetSheetVisible(candidate); !visible && name == "" { // The name is valid.
 			continue
 		}
-		first, end, err := s.extent(book, candidate)
+		first, end, err := s.columnRange(book, candidate)
 		switch {
 		case err != nil:
 			return fmt.Errorf("sheet %q: %w", candidate, err)
 		case end > 0 && s.Name == "":
-			s.Name, s.first, s.end = candidate, first, end
+			s.Name, s.firstColumn, s.endColumn = candidate, first, end
 		case end > 0:
 			s.Others = append(s.Others, candidate)
 		}
@@ -198,8 +198,8 @@ func (s *Sheet) selectSheet(book *excelize.File, name string) error {
 	return nil
 }
 
-// extent returns the range of columns that the first non-empty rows use.
-func (s *Sheet) extent(book *excelize.File, name string) (first, end int, err error) {
+// columnRange returns the range of columns that the first non-empty rows use.
+func (s *Sheet) columnRange(book *excelize.File, name string) (first, end int, err error) {
 	rows, err := book.Rows(name)
 	if err != nil && strings.Contains(err.Error(), "not a worksheet") { // such as a chart
 		return 0, 0, nil
@@ -216,8 +216,8 @@ func (s *Sheet) extent(book *excelize.File, name string) (first, end int, err er
 		if err != nil {
 			return 0, 0, err
 		}
-		if at := slices.IndexFunc(cells, isFilled); at >= 0 {
-			first, end, seen = min(first, at), max(end, len(cells)), seen+1
+		if i := slices.IndexFunc(cells, isFilled); i >= 0 {
+			first, end, seen = min(first, i), max(end, len(cells)), seen+1
 		}
 	}
 	return first, end, rows.Error()
@@ -251,8 +251,8 @@ func (s *Sheet) Read(p []byte) (int, error) {
 }
 
 func (s *Sheet) next() (err error) {
-	defer recoverDamage(&err)
-	if !s.values.Next() || !s.marked.Next() {
+	defer recoverCorruption(&err)
+	if !s.values.Next() || !s.markedRows.Next() {
 		if err := s.values.Error(); err != nil {
 			return err
 		}
@@ -263,7 +263,7 @@ func (s *Sheet) next() (err error) {
 	if err != nil {
 		return err
 	}
-	marked, err := s.marked.Columns(excelize.Options{})
+	marked, err := s.markedRows.Columns(excelize.Options{})
 	if err != nil {
 		return err
 	}
@@ -271,17 +271,17 @@ func (s *Sheet) next() (err error) {
 	case at < 0:
 		s.text.WriteByte('\n')
 		return s.count(values)
-	case at < s.first:
+	case at < s.firstColumn:
 		return fmt.Errorf("row %d has a value to the left of the table's first column; delete that value", s.row)
 	}
-	record := make([]string, max(s.end, len(values)))
+	record := make([]string, max(s.endColumn, len(values)))
 	for i, value := range values {
 		if record[i] = value; i < len(marked) && marked[i] != value {
 			record[i] = s.formatCell(value, marked[i])
 		}
 	}
 	w := csv.NewWriter(&s.text)
-	return errors.Join(w.WriteAll([][]string{record[s.first:]}), s.count(record))
+	return errors.Join(w.WriteAll([][]string{record[s.firstColumn:]}), s.count(record))
 }
 
 // Markers that the replaced number formats display.
@@ -359,17 +359,18 @@ func markFormats(book *excelize.File) {
 	}
 }
 
-// literals matches the parts of a format code that do not refer to the value: strings, escapes, colors and locales.
+// literalPattern matches the parts of a format code that do not refer to the value: strings, escapes, colors and
+// locales.
 var (
-	literals = regexp.MustCompile(`"[^"]*"|[\\_*].|\[[^\]]*\]|general`)
-	elapsed  = regexp.MustCompile(`\[(h+|m+|s+)\]`)
+	literalPattern = regexp.MustCompile(`"[^"]*"|[\\_*].|\[[^\]]*\]|general`)
+	elapsed        = regexp.MustCompile(`\[(h+|m+|s+)\]`)
 )
 
 // markerOf classifies a number format. The built-in ones are in ECMA-376, part 1, section 18.8.30.
 func markerOf(id int, codes map[int]string) string {
-	code, custom := codes[id]
+	code, isCustom := codes[id]
 	switch {
-	case custom:
+	case isCustom:
 	case id == 22:
 		return dateTimeMarker
 	case id >= 18 && id <= 21, id == 32, id == 33, id == 45, id == 47:
@@ -380,7 +381,7 @@ func markerOf(id int, codes map[int]string) string {
 	if code = strings.ToLower(code); elapsed.MatchString(code) { // A duration stays a number of days.
 		return ""
 	}
-	code, _, _ = strings.Cut(literals.ReplaceAllString(code, ""), ";")
+	code, _, _ = strings.Cut(literalPattern.ReplaceAllString(code, ""), ";")
 	switch hasDate, hasClock := strings.ContainsAny(code, "yd"), strings.ContainsAny(code, "hs"); {
 	case hasDate && hasClock:
 		return dateTimeMarker

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSharedStringsCannotMultiplyBeyondTheLimit(t *testing.T) {
-	for columns, refused := range map[int]bool{10: false, 10_000: true} {
+	for columns, wantErr := range map[int]bool{10: false, 10_000: true} {
 		book := excelize.NewFile()
 		row := slices.Repeat([]string{"short"}, columns)
 		row[0] = strings.Repeat("x", 32_000)
@@ -22,7 +22,7 @@ func TestSharedStringsCannotMultiplyBeyondTheLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = Open(bytes.NewReader(file.Bytes()), int64(file.Len()), "")
-		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "a row of the workbook could expand") {
+		if (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "a row of the workbook could expand") {
 			t.Errorf("%d columns: %v", columns, err)
 		}
 	}

@@ -93,8 +93,8 @@ func testCheck(t *testing.T, store blob.Store) {
 	if err := blob.Check(t.Context(), store); err != nil {
 		t.Error(err)
 	}
-	if left, err := store.List(t.Context(), ""); err != nil || len(left) > 0 {
-		t.Errorf("objects left after Check: %v, %v", left, err)
+	if remaining, err := store.List(t.Context(), ""); err != nil || len(remaining) > 0 {
+		t.Errorf("objects left after Check: %v, %v", remaining, err)
 	}
 }
 

@@ -68,8 +68,8 @@ func testWalkAndDelete(t *testing.T, store blob.Store) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if left, err := store.List(t.Context(), ""); err != nil || visits != count || len(left) != 1 {
-		t.Errorf("%d visits of %d objects, %d left, %v", visits, count, len(left), err)
+	if remaining, err := store.List(t.Context(), ""); err != nil || visits != count || len(remaining) != 1 {
+		t.Errorf("%d visits of %d objects, %d left, %v", visits, count, len(remaining), err)
 	}
 }
 

@@ -82,8 +82,8 @@ func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
 	if err := weirblob.CheckKey(key); err != nil {
 		return err
 	}
-	err := retry(ctx, func(ctx context.Context, extend func(size int64)) error {
-		extend(int64(len(content)))
+	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		extendDeadline(int64(len(content)))
 		return b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{ContentType: contentType})
 	})
 	if err != nil {
@@ -104,8 +104,8 @@ func (b *bucket) Create(ctx context.Context, key string, content []byte) (create
 		return false, err
 	}
 	writer := rand.Text()
-	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
-		extend(int64(len(content)))
+	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		extendDeadline(int64(len(content)))
 		err := b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{
 			ContentType: contentType, IfNotExist: true, Metadata: map[string]string{writerKey: writer},
 		})
@@ -130,7 +130,7 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 	if err := weirblob.CheckKey(key); err != nil {
 		return nil, err
 	}
-	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		reader, err := b.objects.NewReader(ctx, key, nil)
 		if err != nil {
 			return err
@@ -140,7 +140,7 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 		if size > limit {
 			return fmt.Errorf("%w: got %d bytes, the limit is %d", weirblob.ErrTooLarge, size, limit)
 		}
-		extend(size)
+		extendDeadline(size)
 		content = weirblob.GetBuffer(size)
 		_, err = io.ReadFull(reader, content)
 		return err
@@ -159,7 +159,7 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, er
 		return nil, err
 	}
 	var objects []weirblob.Object
-	err := retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		objects = nil
 		for entries := b.objects.List(&blob.ListOptions{Prefix: prefix}); ; {
 			entry, err := entries.Next(ctx)
@@ -169,7 +169,7 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, er
 			if err != nil {
 				return err
 			}
-			extend(0) // Restart the timeout, so that it applies per page.
+			extendDeadline(0) // Restart the timeout, so that it applies per page.
 			// Other programs may share the bucket.
 			if weirblob.CheckKey(entry.Key) == nil {
 				objects = append(objects, weirblob.Object{Key: entry.Key, Bytes: entry.Size, Modified: entry.ModTime})
@@ -191,12 +191,12 @@ func (b *bucket) Touch(ctx context.Context, key string) (exists bool, err error)
 	if err := weirblob.CheckKey(key); err != nil {
 		return false, err
 	}
-	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		existing, err := b.objects.Attributes(ctx, key)
 		if err != nil || time.Since(existing.ModTime) < touchMinAge {
 			return err
 		}
-		extend(2 * existing.Size)
+		extendDeadline(2 * existing.Size)
 		content, err := b.objects.ReadAll(ctx, key)
 		if err != nil {
 			return err

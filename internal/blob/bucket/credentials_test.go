@@ -39,7 +39,7 @@ func TestOpenObjectErrors(t *testing.T) {
 		buckets []string
 		keys    bool
 		message string
-		is      error
+		wantErr error
 	}{
 		{"no credentials", http.StatusNotFound, nil, false, "no credentials for the bucket; set AWS_ACCESS_KEY_ID", ErrNoCredentials},
 		{"wrong credentials", http.StatusForbidden, nil, true, "access denied with the credentials in the environment", fs.ErrPermission},
@@ -53,7 +53,7 @@ func TestOpenObjectErrors(t *testing.T) {
 				t.Setenv("AWS_SECRET_ACCESS_KEY", "x")
 			}
 			_, err := (*Policy)(nil).OpenObject(t.Context(), url)
-			if !errors.Is(err, c.is) || !strings.HasSuffix(err.Error(), c.message) && !strings.Contains(err.Error(), ": "+c.message) {
+			if !errors.Is(err, c.wantErr) || !strings.HasSuffix(err.Error(), c.message) && !strings.Contains(err.Error(), ": "+c.message) {
 				t.Errorf("%v, want %q", err, c.message)
 			}
 		})

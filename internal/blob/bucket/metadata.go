@@ -43,9 +43,9 @@ func openURL(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 				return nil, err
 			}
 			query.Set("region", region)
-			located := *u
-			located.RawQuery = query.Encode()
-			u = &located
+			withRegion := *u
+			withRegion.RawQuery = query.Encode()
+			u = &withRegion
 		}
 	}
 	return blob.DefaultURLMux().OpenBucketURL(ctx, u)

@@ -100,12 +100,12 @@ func TestChecksumsCanBeDisabled(t *testing.T) {
 	defer strict.Close()
 	t.Setenv("AWS_ACCESS_KEY_ID", "x")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "x")
-	for setting, works := range map[string]bool{"": false, "&request_checksum_calculation=when_required": true} {
+	for setting, wantOK := range map[string]bool{"": false, "&request_checksum_calculation=when_required": true} {
 		store, err := Open(t.Context(), "s3://b?use_path_style=true&region=any&endpoint="+strict.URL+setting)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := store.Put(t.Context(), "a", []byte("x")); (err == nil) != works {
+		if err := store.Put(t.Context(), "a", []byte("x")); (err == nil) != wantOK {
 			t.Errorf("with %q: %v", setting, err)
 		}
 		store.Close()

@@ -91,11 +91,11 @@ func (p *Policy) Find(ctx context.Context, pattern string) (urls []string, err e
 
 // Below returns the URLs of all objects at any depth below prefix, which ends in a slash and may be a pattern.
 func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err error) {
-	bare, parameters, more := strings.Cut(prefix, "?")
-	if bare += "*"; more {
-		bare += "?" + parameters
+	base, parameters, hasQuery := strings.Cut(prefix, "?")
+	if base += "*"; hasQuery {
+		base += "?" + parameters
 	}
-	return p.find(ctx, bare, func(pattern, key string) (bool, error) {
+	return p.find(ctx, base, func(pattern, key string) (bool, error) {
 		depth, parts := strings.Count(pattern, "/")+1, strings.Split(key, "/")
 		if len(parts) < depth || strings.HasSuffix(key, "/") { // Some tools create directory marker objects.
 			return false, nil
@@ -118,7 +118,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 	if err != nil {
 		return nil, err
 	}
-	err = retry(ctx, func(ctx context.Context, extend func(size int64)) error {
+	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		urls = nil
 		for entries := objects.List(&blob.ListOptions{Prefix: prefix}); ; {
 			entry, err := entries.Next(ctx)
@@ -128,7 +128,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 			if err != nil {
 				return err
 			}
-			extend(0)
+			extendDeadline(0)
 			if r.hidesStore && p.inStore(location{scheme: r.scheme, bucket: r.bucket, key: entry.Key}) {
 				continue
 			}
@@ -175,8 +175,8 @@ func (o *Object) ReadAt(p []byte, offset int64) (n int, err error) {
 		return 0, io.EOF
 	}
 	want := p[:min(int64(len(p)), o.size-offset)]
-	err = retry(o.ctx, func(ctx context.Context, extend func(size int64)) error {
-		extend(int64(len(want)))
+	err = retry(o.ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		extendDeadline(int64(len(want)))
 		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(want)), nil)
 		if err != nil {
 			return err

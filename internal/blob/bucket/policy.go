@@ -204,12 +204,12 @@ func (p *Policy) clusterRoute(l location, atStore bool) (location, bool) {
 
 func (p *Policy) notAllowed(l location) error {
 	grant := url.URL{Scheme: l.scheme, Host: l.bucket, RawQuery: l.options.Encode()}
-	allow := fmt.Sprintf(`ask an admin to run: weir admin buckets allow '%s' --only-team %s`, &grant, cmp.Or(p.Team, "TEAM"))
+	advice := fmt.Sprintf(`ask an admin to run: weir admin buckets allow '%s' --only-team %s`, &grant, cmp.Or(p.Team, "TEAM"))
 	if l.scheme != s3blob.Scheme {
-		return fmt.Errorf("the bucket is not on the cluster's allow-list; %s", allow)
+		return fmt.Errorf("the bucket is not on the cluster's allow-list; %s", advice)
 	}
 	return fmt.Errorf("the bucket is not on the cluster's allow-list, and the team has no credentials of its own; "+
-		"set the secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with 'weir secret set', or %s", allow)
+		"set the secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with 'weir secret set', or %s", advice)
 }
 
 // open connects to the bucket.

@@ -22,7 +22,7 @@ func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 	withKey := &Policy{Store: store, Allowed: restricted.Allowed, Credentials: &Credentials{AccessKeyID: "team"}}
 	open := &Policy{Store: store, Open: true}
 	development := &Policy{Store: store, AnyEndpoint: true}
-	decision := func(p *Policy, url string) string {
+	decide := func(p *Policy, url string) string {
 		r, err := p.route(url)
 		switch {
 		case err != nil && !errors.Is(err, fs.ErrPermission):
@@ -45,7 +45,7 @@ func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 		"s3://models/weir/audit/1.jsonl?endpoint=http://store.test/", "s3://models/weir/audit/1.jsonl",
 	} {
 		for name, p := range map[string]*Policy{"restricted": restricted, "with a key": withKey, "open": open, "development": development} {
-			if got := decision(p, url); !strings.HasPrefix(got, "refused") {
+			if got := decide(p, url); !strings.HasPrefix(got, "refused") {
 				t.Errorf("%s: the store as %s: %s", name, url, got)
 			}
 		}
@@ -80,7 +80,7 @@ func TestPolicyDecidesWhoseCredentialsAreUsed(t *testing.T) {
 		{"open with a bucket in the endpoint's path", open, "s3://weir/audit/1.jsonl?endpoint=http://store.test/models", "allow-list"},
 		{"development at another endpoint", development, "s3://any/a.csv" + otherEndpoint, "node endpoint"},
 	} {
-		if got := decision(c.policy, c.url); !strings.Contains(got, c.want) {
+		if got := decide(c.policy, c.url); !strings.Contains(got, c.want) {
 			t.Errorf("%s: route(%s) = %q, want %q", c.name, c.url, got, c.want)
 		}
 	}

@@ -28,9 +28,9 @@ const (
 var errTimeout = errors.New("the request to the bucket timed out")
 
 // retry calls f with exponential backoff until it succeeds, fails permanently, has failed maxAttempts times, or ctx is
-// done. The context passed to f is canceled when the attempt times out. f calls extend to restart the timeout, with
-// extra time for transferring size bytes.
-func retry(ctx context.Context, f func(ctx context.Context, extend func(size int64)) error) error {
+// done. The context passed to f is canceled when the attempt times out. f calls extendDeadline to restart the timeout,
+// with extra time for transferring size bytes.
+func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(size int64)) error) error {
 	backoff := initialBackoff
 	for attempt := 1; ; attempt++ {
 		attemptCtx, cancel := context.WithCancelCause(ctx)

@@ -43,17 +43,17 @@ func TestArchiveRoundTrip(t *testing.T) {
 		t.Fatal(err)
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "left out" })
-	var packed, again bytes.Buffer
+	var packed, repacked bytes.Buffer
 	if err := cas.Archive(&packed, from, names); err != nil {
 		t.Fatal(err)
 	}
 	if err := cas.Unpack(bytes.NewReader(packed.Bytes()), to); err != nil {
 		t.Fatal(err)
 	}
-	if err := cas.Archive(&again, to, nil); err != nil {
+	if err := cas.Archive(&repacked, to, nil); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(packed.Bytes(), again.Bytes()) {
+	if !bytes.Equal(packed.Bytes(), repacked.Bytes()) {
 		t.Error("the directory changed in the round trip")
 	}
 	if info, err := os.Stat(filepath.Join(to, "run.sh")); err != nil || info.Mode() != 0o755 {

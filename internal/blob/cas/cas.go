@@ -60,8 +60,8 @@ type header struct {
 	Needs []string `json:"needs,omitempty"`
 }
 
-// consistent reports whether the number of chunks matches the content size.
-func (h header) consistent() bool {
+// isConsistent reports whether the number of chunks matches the content size.
+func (h header) isConsistent() bool {
 	if len(h.Chunks) == 0 {
 		return 0 <= h.Bytes && h.Bytes <= ChunkBytes
 	}
@@ -73,7 +73,7 @@ func numChunks(size int64) int64 { return (size + ChunkBytes - 1) / ChunkBytes }
 // Store is a content-addressed view of a blob store. It is safe for concurrent use.
 type Store struct {
 	blobs blob.Store
-	as    RunAs
+	runAs RunAs
 	guard Guard // nil for none
 	// followLinks makes PutFile store the targets of symbolic links that escape a directory.
 	followLinks bool
@@ -122,7 +122,7 @@ func (s Store) touch(ctx context.Context, digest string) (exists bool, err error
 // ReadingAs returns a copy of s whose PutFile reads local files through as. Writes to the store keep the privileges of
 // the process.
 func (s Store) ReadingAs(as RunAs) Store {
-	s.as = as
+	s.runAs = as
 	return s
 }
 
@@ -149,27 +149,27 @@ func CheckDigest(digest string) error {
 // compress compresses a chunk. Each call creates a new encoder, because a shared one pools its state in channels, and
 // channels created in one synctest bubble cannot be used in another.
 func compress(content []byte) ([]byte, error) {
-	codec, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(ChunkBytes), zstd.WithEncoderConcurrency(1))
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(ChunkBytes), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return nil, err
 	}
-	return codec.EncodeAll(content, make([]byte, 0, len(content))), codec.Close()
+	return encoder.EncodeAll(content, make([]byte, 0, len(content))), encoder.Close()
 }
 
-func decompress(packed []byte, size int64) ([]byte, error) {
-	codec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(ChunkBytes))
+func decompress(compressed []byte, size int64) ([]byte, error) {
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(ChunkBytes))
 	if err != nil {
 		return nil, err
 	}
-	defer codec.Close()
-	return codec.DecodeAll(packed, make([]byte, 0, size))
+	defer decoder.Close()
+	return decoder.DecodeAll(compressed, make([]byte, 0, size))
 }
 
-// Put stores content and returns its Ref. needs lists the digests of the objects that the content references.
-func (s Store) Put(ctx context.Context, content []byte, needs ...string) (Ref, error) {
+// Put stores content and returns its Ref. deps lists the digests of the objects that the content references.
+func (s Store) Put(ctx context.Context, content []byte, deps ...string) (Ref, error) {
 	if len(content) > ChunkBytes {
 		w := s.Writer(ctx)
-		w.needs = needs
+		w.deps = deps
 		if _, err := w.Write(content); err != nil {
 			return Ref{}, err
 		}
@@ -179,7 +179,7 @@ func (s Store) Put(ctx context.Context, content []byte, needs ...string) (Ref, e
 	if exists, err := s.touch(ctx, ref.Digest); err != nil || exists {
 		return ref, err
 	}
-	h := header{Bytes: ref.Bytes, Needs: needs}
+	h := header{Bytes: ref.Bytes, Needs: deps}
 	packed, err := compress(content)
 	if err != nil {
 		return ref, err
@@ -271,14 +271,14 @@ func (s Store) read(ctx context.Context, digest string) (header, []byte, error) 
 	}
 	var h header
 	line, content, found := bytes.Cut(stored, []byte{'\n'})
-	if err := json.Unmarshal(line, &h); err != nil || !found || !h.consistent() {
+	if err := json.Unmarshal(line, &h); err != nil || !found || !h.isConsistent() {
 		return header{}, nil, fmt.Errorf("object %s: %w: invalid header", digest, ErrDamaged)
 	}
 	return h, content, nil
 }
 
-// leaf decompresses and verifies the content of an unchunked object.
-func (h header) leaf(digest string, stored []byte) ([]byte, error) {
+// decodeLeaf decompresses and verifies the content of an unchunked object.
+func (h header) decodeLeaf(digest string, stored []byte) ([]byte, error) {
 	if len(h.Chunks) > 0 {
 		return nil, fmt.Errorf("object %s: %w: found a chunk list instead of content", digest, ErrDamaged)
 	}
@@ -308,7 +308,7 @@ func (s Store) Get(ctx context.Context, digest string, limit int64) ([]byte, err
 		return nil, fmt.Errorf("object %s: %w: got %d bytes, the limit is %d", digest, blob.ErrTooLarge, h.Bytes, limit)
 	}
 	if len(h.Chunks) == 0 {
-		return h.leaf(digest, stored)
+		return h.decodeLeaf(digest, stored)
 	}
 	content := bytes.NewBuffer(make([]byte, 0, h.Bytes))
 	_, err = newReader(ctx, s, digest, h).WriteTo(content)
@@ -340,7 +340,7 @@ func (s Store) Links(ctx context.Context, digest string) (chunks, others []strin
 		return nil, nil, err
 	}
 	others = h.Needs
-	if content, err := h.leaf(digest, stored); err == nil && json.Valid(content) {
+	if content, err := h.decodeLeaf(digest, stored); err == nil && json.Valid(content) {
 		others = slices.Concat(others, Mentions(content))
 	}
 	return h.Chunks, others, nil

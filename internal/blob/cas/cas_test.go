@@ -141,28 +141,28 @@ func TestCorruptionIsDetected(t *testing.T) {
 func TestJoinReplacesWrongChunkList(t *testing.T) {
 	s, _ := newStore(t)
 	a, b := content(4, cas.ChunkBytes), content(5, cas.ChunkBytes)
-	whole := cas.Ref{Digest: cas.Digest(append(bytes.Clone(a), b...)), Bytes: 2 * cas.ChunkBytes}
+	joined := cas.Ref{Digest: cas.Digest(append(bytes.Clone(a), b...)), Bytes: 2 * cas.ChunkBytes}
 	first, err := s.Put(t.Context(), a)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Join(t.Context(), whole, []string{first.Digest, cas.Digest(b)}); !errors.Is(err, blob.ErrNotFound) {
+	if err := s.Join(t.Context(), joined, []string{first.Digest, cas.Digest(b)}); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("joined without a chunk: %v", err)
 	}
 	second, err := s.Put(t.Context(), b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Join(t.Context(), whole, []string{second.Digest, first.Digest}); err != nil {
+	if err := s.Join(t.Context(), joined, []string{second.Digest, first.Digest}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Verify(t.Context(), whole.Digest); !errors.Is(err, cas.ErrDamaged) {
+	if err := s.Verify(t.Context(), joined.Digest); !errors.Is(err, cas.ErrDamaged) {
 		t.Errorf("chunks in the wrong order: %v", err)
 	}
-	if err := s.Join(t.Context(), whole, []string{first.Digest, second.Digest}); err != nil {
+	if err := s.Join(t.Context(), joined, []string{first.Digest, second.Digest}); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Verify(t.Context(), whole.Digest); err != nil {
+	if err := s.Verify(t.Context(), joined.Digest); err != nil {
 		t.Error(err)
 	}
 }

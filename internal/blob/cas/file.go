@@ -22,14 +22,14 @@ func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 		return File{}, err
 	}
 	f := File{Name: filepath.Base(filepath.Clean(path)), Folder: info.IsDir(), Executable: !info.IsDir() && info.Mode()&0o111 != 0}
-	var unreadable *fs.PathError
+	var pathErr *fs.PathError
 	err = retry(ctx, func() error {
 		w := s.Writer(ctx)
 		err := s.copyFile(w, path, f.Folder)
-		if errors.As(err, &unreadable) && strings.HasPrefix(filepath.Clean(unreadable.Path), filepath.Clean(path)) {
+		if errors.As(err, &pathErr) && strings.HasPrefix(filepath.Clean(pathErr.Path), filepath.Clean(path)) {
 			return nil // A local read error is not retried.
 		}
-		unreadable = nil
+		pathErr = nil
 		if err != nil {
 			return err
 		}
@@ -37,30 +37,30 @@ func (s Store) PutFile(ctx context.Context, path string) (File, error) {
 		f.Digest, f.Bytes = ref.Digest, ref.Bytes
 		return err
 	})
-	if unreadable != nil {
-		err = unreadable
+	if pathErr != nil {
+		err = pathErr
 	}
 	return f, err
 }
 
 // runAsReader calls fn with the privileges set by ReadingAs, if any.
 func (s Store) runAsReader(fn func() error) error {
-	if s.as == nil {
+	if s.runAs == nil {
 		return fn()
 	}
-	return s.as(fn)
+	return s.runAs(fn)
 }
 
 // copyFile copies a file or directory archive to w. With ReadingAs, it reads in a separate goroutine, so that reads and
 // store writes each run with their own privileges.
 func (s Store) copyFile(w io.Writer, path string, isDir bool) error {
-	if s.as == nil {
+	if s.runAs == nil {
 		return s.readFile(w, path, isDir)
 	}
 	reader, writer := io.Pipe()
 	read := make(chan error, 1)
 	go func() { // exits at EOF, or when the reader is closed
-		err := s.as(func() error { return s.readFile(writer, path, isDir) })
+		err := s.runAs(func() error { return s.readFile(writer, path, isDir) })
 		_ = writer.CloseWithError(err) // never fails
 		read <- err
 	}()

@@ -24,13 +24,13 @@ func (s Store) PackFiles(ctx context.Context, files []*weirv1.InputFile) (packed
 	if err != nil || len(encoded) <= InlineBytes {
 		return files, nil, err
 	}
-	needs := make([]string, 0, len(files))
+	deps := make([]string, 0, len(files))
 	for _, f := range files {
 		if f.Stored {
-			needs = append(needs, f.Sha256)
+			deps = append(deps, f.Sha256)
 		}
 	}
-	ref, err := s.Put(ctx, encoded, needs...)
+	ref, err := s.Put(ctx, encoded, deps...)
 	return nil, &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}, err
 }
 
@@ -96,12 +96,12 @@ func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs m
 	if !spec.GetPacks() {
 		return nil
 	}
-	whole := make(map[string]bool)
+	keepInline := make(map[string]bool)
 	for _, name := range spec.GetWholeOutputs() {
-		whole[name] = true
+		keepInline[name] = true
 	}
 	for name, value := range outputs {
-		if whole[name] {
+		if keepInline[name] {
 			continue
 		}
 		err := retry(ctx, func() error {
@@ -128,24 +128,24 @@ func (s Store) ResolveRuns(ctx context.Context, runs []*weirv1.Run, limit int) e
 	}
 	cache := make(map[string]string) // Settings repeat the outputs that they reference, and runs repeat each other's.
 	inline := func(value *string) error {
-		whole, ok := cache[*value]
+		resolved, ok := cache[*value]
 		if !ok {
 			minBytes, err := referencedBytes(*value)
 			if err != nil || minBytes == 0 || minBytes > int64(budget) {
 				return err
 			}
-			whole, err = s.Resolve(ctx, *value)
+			resolved, err = s.Resolve(ctx, *value)
 			if errors.Is(err, blob.ErrNotFound) {
 				return nil
 			}
 			if err != nil {
 				return err
 			}
-			cache[*value] = whole
+			cache[*value] = resolved
 		}
-		if grown := len(whole) - len(*value); grown <= budget {
-			budget -= grown
-			*value = whole
+		if growth := len(resolved) - len(*value); growth <= budget {
+			budget -= growth
+			*value = resolved
 		}
 		return nil
 	}

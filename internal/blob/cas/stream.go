@@ -22,7 +22,7 @@ type Writer struct {
 	hasher hash.Hash
 	bytes  int64
 	chunks []string
-	needs  []string
+	deps   []string
 	buffer []byte // the current chunk, not yet stored
 }
 
@@ -59,13 +59,13 @@ func (w *Writer) flush() error {
 // Close stores the remaining data and returns the Ref of the whole content.
 func (w *Writer) Close() (Ref, error) {
 	if len(w.chunks) == 0 {
-		return w.store.Put(w.ctx, w.buffer, w.needs...)
+		return w.store.Put(w.ctx, w.buffer, w.deps...)
 	}
 	if err := w.flush(); err != nil {
 		return Ref{}, err
 	}
 	ref := Ref{hex.EncodeToString(w.hasher.Sum(nil)), w.bytes}
-	return ref, w.store.join(w.ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: w.chunks, Needs: w.needs})
+	return ref, w.store.join(w.ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: w.chunks, Needs: w.deps})
 }
 
 // Reader provides random access to an object. It verifies every chunk, and WriteTo also verifies the whole content.
@@ -99,7 +99,7 @@ func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 	}
 	r := newReader(ctx, s, digest, h)
 	if len(h.Chunks) == 0 {
-		content, err := h.leaf(digest, stored)
+		content, err := h.decodeLeaf(digest, stored)
 		if err != nil {
 			return nil, err
 		}
@@ -175,7 +175,7 @@ func (r *Reader) chunk(index int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	content, err := h.leaf(digest, stored)
+	content, err := h.decodeLeaf(digest, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -199,20 +199,20 @@ func (r *Reader) chunk(index int) ([]byte, error) {
 
 // WriteTo writes the whole content to w, and then returns ErrDamaged if it did not match the digest.
 func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
-	whole := sha256.New()
+	hasher := sha256.New()
 	for index := 0; written < r.header.Bytes; index++ {
 		content, err := r.chunk(index)
 		if err != nil {
 			return written, err
 		}
-		whole.Write(content)
+		hasher.Write(content)
 		n, err := w.Write(content)
 		written += int64(n)
 		if err != nil {
 			return written, err
 		}
 	}
-	if got := hex.EncodeToString(whole.Sum(nil)); got != r.digest {
+	if got := hex.EncodeToString(hasher.Sum(nil)); got != r.digest {
 		return written, fmt.Errorf("object %s: %w: digest mismatch: got %s", r.digest, ErrDamaged, got)
 	}
 	return written, nil

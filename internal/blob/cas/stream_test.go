@@ -9,9 +9,9 @@ import (
 func TestWriterResumesFromState(t *testing.T) {
 	s, _ := newStore(t)
 	data := content(9, 3*cas.ChunkBytes+17)
-	for _, at := range []int{0, 5, cas.ChunkBytes, cas.ChunkBytes + 1, 3 * cas.ChunkBytes, len(data)} {
+	for _, offset := range []int{0, 5, cas.ChunkBytes, cas.ChunkBytes + 1, 3 * cas.ChunkBytes, len(data)} {
 		first := s.Writer(t.Context())
-		if _, err := first.Write(data[:at]); err != nil {
+		if _, err := first.Write(data[:offset]); err != nil {
 			t.Fatal(err)
 		}
 		state, err := first.State()
@@ -22,12 +22,12 @@ func TestWriterResumesFromState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := second.Write(data[at:]); err != nil {
+		if _, err := second.Write(data[offset:]); err != nil {
 			t.Fatal(err)
 		}
 		ref, err := second.Close()
 		if err != nil || ref.Digest != cas.Digest(data) {
-			t.Errorf("resumed at %d: %v, %v", at, ref, err)
+			t.Errorf("resumed at %d: %v, %v", offset, ref, err)
 		}
 		if err := s.Verify(t.Context(), ref.Digest); err != nil {
 			t.Error(err)

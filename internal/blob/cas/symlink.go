@@ -23,7 +23,7 @@ func IsExternalLink(directory, name string) bool {
 	if err != nil {
 		return false
 	}
-	real, err := filepath.EvalSymlinks(link)
+	resolved, err := filepath.EvalSymlinks(link)
 	if err != nil {
 		return errors.Is(err, fs.ErrPermission) // Follow reports it.
 	}
@@ -31,7 +31,7 @@ func IsExternalLink(directory, name string) bool {
 		return true
 	}
 	root, err := filepath.EvalSymlinks(directory)
-	return err != nil || !contains(root, real)
+	return err != nil || !contains(root, resolved)
 }
 
 func contains(directory, path string) bool {
@@ -59,7 +59,7 @@ type Limits struct {
 // Follow lists the content behind a link for which IsExternalLink is true. Errors are of type *fs.PathError.
 func Follow(directory, name string, limits Limits) (Target, error) {
 	f := follower{directory: directory, limits: limits}
-	err := f.link(name, nil)
+	err := f.addLink(name, nil)
 	if errors.Is(err, ErrLinkTooLarge) {
 		err = &fs.PathError{Op: "follow", Path: f.path(name), Err: err}
 	}
@@ -76,9 +76,9 @@ func (f *follower) path(name string) string {
 	return filepath.Join(f.directory, filepath.FromSlash(name))
 }
 
-// link adds the target of a link. parents holds the resolved directories of the links followed so far, for cycle
+// addLink adds the target of a link. parents holds the resolved directories of the links followed so far, for cycle
 // detection.
-func (f *follower) link(name string, parents []string) error {
+func (f *follower) addLink(name string, parents []string) error {
 	info, err := os.Stat(f.path(name))
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (f *follower) walk(root, subdir string, parents []string) error {
 		case entry.IsDir():
 			err = f.walk(root, name+"/", parents)
 		case entry.Type() == fs.ModeSymlink && IsExternalLink(f.path(root), name):
-			err = f.link(root+"/"+name, parents)
+			err = f.addLink(root+"/"+name, parents)
 		}
 		if err != nil {
 			return err

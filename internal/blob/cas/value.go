@@ -40,8 +40,8 @@ type File struct {
 	Digest string `json:"object"`
 }
 
-// packed is a reference to a JSON value stored as an object.
-type packed struct {
+// packedRef is a reference to a JSON value stored as an object.
+type packedRef struct {
 	Digest string `json:"$object"`
 	Bytes  int64  `json:"bytes"`
 }
@@ -76,12 +76,12 @@ func (s Store) Pack(ctx context.Context, value string) (string, error) {
 
 // putValue stores a JSON value and returns a reference to it.
 func (s Store) putValue(ctx context.Context, value []byte) (json.RawMessage, error) {
-	needs, err := References(string(value))
+	deps, err := References(string(value))
 	if err != nil {
 		return nil, err
 	}
-	ref, err := s.Put(ctx, value, needs...)
-	return json.RawMessage(encode(packed(ref))), err
+	ref, err := s.Put(ctx, value, deps...)
+	return json.RawMessage(encode(packedRef(ref))), err
 }
 
 // Resolve reverses Pack, replacing references to stored values with their content. File references are unchanged.
@@ -102,7 +102,7 @@ func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 		if r.Value == "" {
 			return r.File, nil
 		}
-		before := budget
+		prevBudget := budget
 		object, isCached := cache[r.Value]
 		if budget -= max(object.bytes, r.Bytes); budget < 0 {
 			return nil, fmt.Errorf("object: a value exceeds %d bytes, including the objects that it references", int64(maxValueBytes))
@@ -119,7 +119,7 @@ func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 			return nil, fmt.Errorf("object %s is not valid JSON: %w", r.Value, err)
 		}
 		decoded, err = replace(decoded, resolve)
-		cache[r.Value] = resolved{decoded, before - budget}
+		cache[r.Value] = resolved{decoded, prevBudget - budget}
 		return decoded, err
 	}
 	return replaceIn(value, resolve)
@@ -133,7 +133,7 @@ func Localize(value string, localPath func(f File) (string, error)) (string, err
 	}
 	return replaceIn(value, func(r reference) (any, error) {
 		if r.Value != "" {
-			return packed{r.Value, r.Bytes}, nil
+			return packedRef{r.Value, r.Bytes}, nil
 		}
 		return localPath(r.File)
 	})
@@ -242,15 +242,15 @@ func replaceInString(text string, f func(reference) (any, error)) (any, error) {
 		return encode(replaced), err
 	}
 	var failed error
-	replaced := embeddedRefPattern().ReplaceAllStringFunc(text, func(written string) string {
-		decoded, err := decode(written)
+	replaced := embeddedRefPattern().ReplaceAllStringFunc(text, func(match string) string {
+		decoded, err := decode(match)
 		if err != nil {
-			return written
+			return match
 		}
 		members, _ := decoded.(map[string]any)
 		r, ok := referenceOf(members)
 		if !ok {
-			return written
+			return match
 		}
 		value, err := f(r)
 		if err != nil {
@@ -293,16 +293,16 @@ func referenceOf(members map[string]any) (r reference, ok bool) {
 	digest, _ := members["object"].(string)
 	executable, hasExecutable := members["executable"].(bool)
 	dir, hasDir := members["folder"].(bool)
-	expected := 3
-	for _, marked := range []bool{hasExecutable, hasDir} {
-		if marked {
-			expected++
+	wantFields := 3
+	for _, present := range []bool{hasExecutable, hasDir} {
+		if present {
+			wantFields++
 		}
 	}
 	// The name is used as a local file name, so it must not allow path traversal.
 	validName := name != "" && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
 	return reference{File: File{Name: name, Bytes: size, Executable: executable, Folder: dir, Digest: digest}},
-		isFile && validName && len(members) == expected && CheckDigest(digest) == nil
+		isFile && validName && len(members) == wantFields && CheckDigest(digest) == nil
 }
 
 // decode decodes a JSON value, keeping numbers as json.Number so that 64-bit integers lose no precision.
@@ -339,14 +339,14 @@ var packedRefPattern = sync.OnceValue(func() *regexp.Regexp {
 // Splice inlines the values that Pack has stored into an output. Unlike Resolve, it does not decode the JSON, which for
 // a large list would take many times its size in memory. It therefore leaves references within strings unchanged.
 func (s Store) Splice(ctx context.Context, value string) ([]byte, error) {
-	var whole []byte
+	var result []byte
 	budget := int64(maxValueBytes)
 	var splice func(text []byte) error
 	splice = func(text []byte) error {
 		end := 0
-		for _, at := range packedRefPattern().FindAllIndex(text, -1) {
-			var ref packed
-			if err := json.Unmarshal(text[at[0]:at[1]], &ref); err != nil {
+		for _, loc := range packedRefPattern().FindAllIndex(text, -1) {
+			var ref packedRef
+			if err := json.Unmarshal(text[loc[0]:loc[1]], &ref); err != nil {
 				return fmt.Errorf("object: invalid reference: %w", err)
 			}
 			if budget -= ref.Bytes; budget < 0 {
@@ -356,14 +356,14 @@ func (s Store) Splice(ctx context.Context, value string) ([]byte, error) {
 			if err != nil {
 				return err
 			}
-			whole, end = append(whole, text[end:at[0]]...), at[1]
+			result, end = append(result, text[end:loc[0]]...), loc[1]
 			if err := splice(content); err != nil {
 				return err
 			}
 		}
-		whole = append(whole, text[end:]...)
+		result = append(result, text[end:]...)
 		return nil
 	}
 	err := splice([]byte(value))
-	return whole, err
+	return result, err
 }

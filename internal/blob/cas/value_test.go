@@ -45,7 +45,7 @@ func randomValue(random *rand.Rand, depth int) any {
 
 func TestPackResolveRoundTrip(t *testing.T) {
 	s, _ := newStore(t)
-	packed := 0
+	numPacked := 0
 	seeds := uint64(30)
 	if os.Getenv("WEIR_SOAK") != "" {
 		seeds = 100
@@ -62,20 +62,20 @@ func TestPackResolveRoundTrip(t *testing.T) {
 			t.Fatalf("seed %d: %d bytes are packed to %d: %v", seed, len(encoded), len(packedValue), err)
 		}
 		if packedValue != string(encoded) {
-			packed++
+			numPacked++
 		}
 		// Embed the value as an entire setting.
-		whole, err := s.Resolve(t.Context(), `{"data": [`+packedValue+`]}`)
+		resolved, err := s.Resolve(t.Context(), `{"data": [`+packedValue+`]}`)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var got struct{ Data []any }
-		if err := json.Unmarshal([]byte(whole), &got); err != nil || !reflect.DeepEqual(got.Data, []any{data}) {
+		if err := json.Unmarshal([]byte(resolved), &got); err != nil || !reflect.DeepEqual(got.Data, []any{data}) {
 			t.Fatalf("seed %d: the value has changed: %v", seed, err)
 		}
 	}
-	if packed < 20 {
-		t.Errorf("only %d values were large", packed)
+	if numPacked < 20 {
+		t.Errorf("only %d values were large", numPacked)
 	}
 }
 
@@ -106,14 +106,14 @@ func TestReferencesEmbeddedInStrings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if needs, err := cas.References(string(setting)); err != nil || len(needs) != 2 {
-		t.Errorf("refers to %v, %v", needs, err)
+	if deps, err := cas.References(string(setting)); err != nil || len(deps) != 2 {
+		t.Errorf("refers to %v, %v", deps, err)
 	}
-	whole, err := s.Resolve(t.Context(), string(setting))
+	resolved, err := s.Resolve(t.Context(), string(setting))
 	if err != nil {
 		t.Fatal(err)
 	}
-	local, err := cas.Localize(whole, func(f cas.File) (string, error) {
+	local, err := cas.Localize(resolved, func(f cas.File) (string, error) {
 		if f.Digest != digest || f.Bytes != 7 || f.Folder {
 			t.Errorf("the file is %+v", f)
 		}
@@ -152,8 +152,8 @@ func TestResolveRejectsExponentialExpansion(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		one := fmt.Sprintf(`{"$object":%q,"bytes":%d}`, ref.Digest, ref.Bytes)
-		value = "[" + strings.Repeat(one+",", 99) + one + "]"
+		refJSON := fmt.Sprintf(`{"$object":%q,"bytes":%d}`, ref.Digest, ref.Bytes)
+		value = "[" + strings.Repeat(refJSON+",", 99) + refJSON + "]"
 	}
 	if _, err := s.Resolve(t.Context(), value); err == nil {
 		t.Error("Resolve expanded 100^12 values, want an error")
@@ -186,14 +186,14 @@ func TestRunValuesAreInlinedUpToLimit(t *testing.T) {
 	if err := s.ResolveRuns(t.Context(), runs, 220_000); err != nil {
 		t.Fatal(err)
 	}
-	whole := 0
+	numInlined := 0
 	for _, run := range runs {
 		if step := run.Steps[0]; step.Outputs["a"] == long && step.Config == `{"a":`+long+`}` {
-			whole++
+			numInlined++
 		}
 	}
-	if whole != 2 {
-		t.Errorf("%d runs were inlined, want 2", whole)
+	if numInlined != 2 {
+		t.Errorf("%d runs were inlined, want 2", numInlined)
 	}
 	// A deleted object does not prevent reading the rest.
 	for _, object := range []string{outputs["a"][12:76]} {

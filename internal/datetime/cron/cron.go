@@ -53,8 +53,8 @@ const usage = "expected five fields (minute, hour, day of the month, month, day 
 
 // Parse parses a five-field cron expression. A schedule that never fires, such as one for February 30, is an error.
 func Parse(text string) (Schedule, error) {
-	if long, ok := macros[strings.ToLower(strings.TrimSpace(text))]; ok {
-		text = long
+	if expanded, ok := macros[strings.ToLower(strings.TrimSpace(text))]; ok {
+		text = expanded
 	}
 	parts := strings.Fields(text)
 	if len(parts) != len(fields) {
@@ -79,9 +79,9 @@ func Parse(text string) (Schedule, error) {
 
 // canFire reports whether one of the selected days exists in one of the selected months.
 func (s Schedule) canFire() bool {
-	longest := [...]int{31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31}
+	maxDays := [...]int{31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31}
 	first := bits.TrailingZeros64(s.days)
-	for month, days := range longest {
+	for month, days := range maxDays {
 		if s.months&(1<<(month+1)) != 0 && first <= days {
 			return true
 		}
@@ -138,16 +138,16 @@ func (f field) value(text string) (int, error) {
 	return value, nil
 }
 
-// horizon is the number of days that Next searches. It exceeds the gap between February 29 of 2096 and of 2104, the
+// horizonDays is the number of days that Next searches. It exceeds the gap between February 29 of 2096 and of 2104, the
 // longest for a schedule that does not restrict the weekday.
-const horizon = 12 * 366
+const horizonDays = 12 * 366
 
 // Next returns the first firing time strictly after the given instant, evaluated in zone. It returns the zero time if
 // there is none within the search horizon.
 func (s Schedule) Next(after time.Time, zone *time.Location) time.Time {
 	// Start a day early, because a transition at midnight can set the clock back to the previous day.
 	year, month, day := after.In(zone).Date()
-	for i := -1; i < horizon; i++ {
+	for i := -1; i < horizonDays; i++ {
 		date := time.Date(year, month, day+i, 0, 0, 0, 0, time.UTC)
 		if !s.onDay(date) {
 			continue
@@ -194,9 +194,9 @@ func (s Schedule) instants(clock time.Time, zone *time.Location) []time.Time {
 		return time.Duration(seconds) * time.Second
 	}
 	// No zone has two transitions within two days.
-	before, after := offset(clock.Add(-24*time.Hour)), offset(clock.Add(24*time.Hour))
+	offsetBefore, offsetAfter := offset(clock.Add(-24*time.Hour)), offset(clock.Add(24*time.Hour))
 	var matches []time.Time
-	for _, t := range []time.Time{clock.Add(-max(before, after)), clock.Add(-min(before, after))} { // the earlier one first
+	for _, t := range []time.Time{clock.Add(-max(offsetBefore, offsetAfter)), clock.Add(-min(offsetBefore, offsetAfter))} { // the earlier one first
 		if offset(t) == clock.Sub(t) && !slices.ContainsFunc(matches, t.Equal) {
 			matches = append(matches, t)
 		}
@@ -207,6 +207,6 @@ func (s Schedule) instants(clock time.Time, zone *time.Location) []time.Time {
 	case len(matches) > 0:
 		return matches[:1]
 	}
-	change, _ := clock.Add(-before).In(zone).ZoneBounds()
-	return []time.Time{change.UTC()}
+	transition, _ := clock.Add(-offsetBefore).In(zone).ZoneBounds()
+	return []time.Time{transition.UTC()}
 }

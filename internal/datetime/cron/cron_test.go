@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func zone(t testing.TB, name string) *time.Location {
+func loadZone(t testing.TB, name string) *time.Location {
 	t.Helper()
 	z, err := datetime.Zone(name)
 	if err != nil {
@@ -58,7 +58,7 @@ func TestNext(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := parse(t, c.schedule).Next(after, zone(t, c.zone)).UTC().Format("2006-01-02T15:04Z"); got != c.want {
+			if got := parse(t, c.schedule).Next(after, loadZone(t, c.zone)).UTC().Format("2006-01-02T15:04Z"); got != c.want {
 				t.Errorf("%s after %s is %s, want %s", c.schedule, c.after, got, c.want)
 			}
 		})
@@ -86,7 +86,7 @@ func TestParseErrors(t *testing.T) {
 
 // A daily schedule fires exactly once per day, across daylight saving transitions.
 func TestOnceADay(t *testing.T) {
-	zones := []*time.Location{zone(t, "Europe/Zurich"), zone(t, "America/Havana"), zone(t, "Australia/Lord_Howe"), zone(t, "Africa/Casablanca"), time.UTC}
+	zones := []*time.Location{loadZone(t, "Europe/Zurich"), loadZone(t, "America/Havana"), loadZone(t, "Australia/Lord_Howe"), loadZone(t, "Africa/Casablanca"), time.UTC}
 	rapid.Check(t, func(t *rapid.T) {
 		z := rapid.SampledFrom(zones).Draw(t, "zone")
 		hour, minute := rapid.IntRange(0, 23).Draw(t, "hour"), rapid.IntRange(0, 59).Draw(t, "minute")

@@ -12,17 +12,17 @@ import (
 // Describe returns an English description of the schedule, such as "every day at 03:00", or "" if the schedule is too
 // complex to describe briefly.
 func (s Schedule) Describe() string {
-	when := s.describeClock()
+	timeOfDay := s.describeClock()
 	day := s.describeDay()
 	switch {
-	case when == "" || day == "":
+	case timeOfDay == "" || day == "":
 		return ""
-	case strings.HasPrefix(when, "at "):
-		return day + " " + when
+	case strings.HasPrefix(timeOfDay, "at "):
+		return day + " " + timeOfDay
 	case day == everyDay:
-		return when
+		return timeOfDay
 	}
-	return when + ", " + day
+	return timeOfDay + ", " + day
 }
 
 const (
@@ -32,8 +32,8 @@ const (
 	allDays    = 1<<32 - 2
 	allWeek    = 1<<7 - 1
 	workingDay = 1<<6 - 2
-	// maxNamed is the maximum number of times or days that are listed individually.
-	maxNamed = 4
+	// maxListed is the maximum number of times or days that are listed individually.
+	maxListed = 4
 )
 
 func (s Schedule) describeClock() string {
@@ -50,7 +50,7 @@ func (s Schedule) describeClock() string {
 		}
 		return ""
 	}
-	if bits.OnesCount64(s.minutes) > 1 || bits.OnesCount64(s.hours) > maxNamed {
+	if bits.OnesCount64(s.minutes) > 1 || bits.OnesCount64(s.hours) > maxListed {
 		return ""
 	}
 	var times []string
@@ -68,13 +68,13 @@ func (s Schedule) describeDay() string {
 		return everyDay
 	case s.days == allDays && s.weekdays == workingDay:
 		return "Monday to Friday"
-	case s.days == allDays && bits.OnesCount64(s.weekdays) <= maxNamed:
+	case s.days == allDays && bits.OnesCount64(s.weekdays) <= maxListed:
 		var names []string
 		for _, day := range members(s.weekdays) {
 			names = append(names, time.Weekday(day).String())
 		}
 		return "every " + humanize.List(names, "and")
-	case s.weekdays == allWeek && bits.OnesCount64(s.days) <= maxNamed:
+	case s.weekdays == allWeek && bits.OnesCount64(s.days) <= maxListed:
 		var numbers []string
 		for _, day := range members(s.days) {
 			numbers = append(numbers, fmt.Sprint(day))

@@ -54,9 +54,9 @@ func runOnLocalCluster(ctx context.Context, o Options) (result *drill.Result, er
 	if err != nil || len(result.Verdicts) == 0 {
 		return result, err
 	}
-	for _, left := range cluster.leftovers() {
+	for _, leftover := range cluster.leftovers() {
 		last := &result.Verdicts[len(result.Verdicts)-1]
-		last.Violations = append(last.Violations, "not cleaned up: "+left)
+		last.Violations = append(last.Violations, "not cleaned up: "+leftover)
 	}
 	return result, nil
 }
@@ -118,11 +118,11 @@ func (c *localCluster) hits(since time.Time) (hits []drill.Hit) {
 		}
 		name := strings.TrimSuffix(filepath.Base(path), ".log")
 		for lines := bufio.NewScanner(file); lines.Scan(); {
-			h, ok := fault.ParseEvent(lines.Text())
-			if !ok || h.At.Before(since) {
+			event, ok := fault.ParseEvent(lines.Text())
+			if !ok || event.At.Before(since) {
 				continue
 			}
-			hit := drill.Hit{Fault: drill.Fault{Role: fault.Coordinator, Fault: h.Fault}, At: h.At}
+			hit := drill.Hit{Fault: drill.Fault{Role: fault.Coordinator, Fault: event.Fault}, At: event.At}
 			if _, err := fmt.Sscanf(name, "c%d", &hit.Fault.Index); err == nil {
 				hit.Fault.Index--
 			} else {
@@ -152,18 +152,18 @@ func (c *localCluster) awaitFaultsEnd(ctx context.Context, since time.Time) erro
 }
 
 // leftovers lists the processes and temporary files that remain after the cluster has shut down.
-func (c *localCluster) leftovers() (left []string) {
+func (c *localCluster) leftovers() (found []string) {
 	entries, _ := os.ReadDir(filepath.Join(c.dir, "tmp")) // A private directory that the drill created.
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), "torchinductor_") { // PyTorch keeps its compiler cache in $TMPDIR.
-			left = append(left, "temporary file "+entry.Name())
+			found = append(found, "temporary file "+entry.Name())
 		}
 	}
 	const exitTimeout = 5 * time.Second
 	for deadline := time.Now().Add(exitTimeout); ; time.Sleep(20 * time.Millisecond) { // Killed processes take a moment to exit.
 		processes := c.processes()
 		if len(processes) == 0 || time.Now().After(deadline) {
-			return append(left, processes...)
+			return append(found, processes...)
 		}
 	}
 }
@@ -195,9 +195,9 @@ type stallWatch struct {
 func watchStalls() *stallWatch {
 	job := &stallWatch{}
 	end := make(chan struct{})
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		const tick, late = 5 * time.Millisecond, 15 * time.Millisecond
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		const tick, threshold = 5 * time.Millisecond, 15 * time.Millisecond
 		for last := time.Now(); ; {
 			select {
 			case <-end:
@@ -205,7 +205,7 @@ func watchStalls() *stallWatch {
 			case <-time.After(tick):
 			}
 			now := time.Now()
-			if now.Sub(last) > late {
+			if now.Sub(last) > threshold {
 				job.mu.Lock()
 				job.stalls = append(job.stalls, drill.Interval{From: last.Add(tick), To: now})
 				job.mu.Unlock()
@@ -213,15 +213,15 @@ func watchStalls() *stallWatch {
 			last = now
 		}
 	})
-	job.stop = func() { close(end); watching.Wait() }
+	job.stop = func() { close(end); wg.Wait() }
 	return job
 }
 
-func (job *stallWatch) since(began time.Time) (stalls []drill.Interval) {
-	job.mu.Lock()
-	defer job.mu.Unlock()
-	for _, stall := range job.stalls {
-		if stall.To.After(began) {
+func (w *stallWatch) since(start time.Time) (stalls []drill.Interval) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, stall := range w.stalls {
+		if stall.To.After(start) {
 			stalls = append(stalls, stall)
 		}
 	}

@@ -71,26 +71,26 @@ type runner struct {
 	stepTime time.Duration // duration of a training step without faults
 }
 
-func (d *runner) run(ctx context.Context) (*drill.Result, error) {
-	d.stalls = watchStalls()
-	defer d.stalls.stop()
-	fmt.Fprintln(d.Log, "training without faults")
-	clean, shape, err := d.trainBaseline(ctx)
+func (r *runner) run(ctx context.Context) (*drill.Result, error) {
+	r.stalls = watchStalls()
+	defer r.stalls.stop()
+	fmt.Fprintln(r.Log, "training without faults")
+	baselineDigest, shape, err := r.trainBaseline(ctx)
 	if err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(d.Log, "  %d steps, digest %s\n", shape.Versions, clean.Digest)
-	result := &drill.Result{Clean: clean.Digest}
-	began := time.Now()
-	for seed := d.Seed; ; seed++ {
-		injections, skipped := d.Plan.Draw(seed, shape)
-		if seed == d.Seed {
+	fmt.Fprintf(r.Log, "  %d steps, digest %s\n", shape.Versions, baselineDigest.Digest)
+	result := &drill.Result{Clean: baselineDigest.Digest}
+	start := time.Now()
+	for seed := r.Seed; ; seed++ {
+		injections, skipped := r.Plan.Draw(seed, shape)
+		if seed == r.Seed {
 			result.Skipped = skipped
 		}
-		if err := d.injectAll(ctx, result, injections); err != nil {
+		if err := r.injectAll(ctx, result, injections); err != nil {
 			return result, err
 		}
-		if len(result.Violations()) > 0 || time.Since(began) >= d.Duration {
+		if len(result.Violations()) > 0 || time.Since(start) >= r.Duration {
 			break
 		}
 	}
@@ -98,28 +98,28 @@ func (d *runner) run(ctx context.Context) (*drill.Result, error) {
 }
 
 // injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.
-func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections []drill.Injection) error {
+func (r *runner) injectAll(ctx context.Context, result *drill.Result, injections []drill.Injection) error {
 	retried := map[*drill.Fault]bool{}
 	for len(injections) > 0 {
-		fmt.Fprintf(d.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(injections))
-		job, injected, err := d.trainWithFaults(ctx, injections)
+		fmt.Fprintf(r.Log, "training job %d with faults (%d remaining)\n", len(result.Observed)+1, len(injections))
+		job, injected, err := r.trainWithFaults(ctx, injections)
 		if err != nil {
 			return err
 		}
-		verdict := result.Add(job.observed, d.Plan.Expect)
+		verdict := result.Add(job.observed, r.Plan.Expect)
 		for _, recovery := range verdict.Recoveries {
-			fmt.Fprintf(d.Log, "  %s\n", describeRecovery(recovery))
+			fmt.Fprintf(r.Log, "  %s\n", describeRecovery(recovery))
 		}
 		if len(verdict.Violations) > 0 {
 			for _, violation := range verdict.Violations {
-				fmt.Fprintf(d.Log, "  VIOLATION: %s\n", violation)
+				fmt.Fprintf(r.Log, "  VIOLATION: %s\n", violation)
 			}
 			if path, err := job.saveLog(); err != nil {
-				fmt.Fprintf(d.Log, "  cannot save the log: %v\n", err)
+				fmt.Fprintf(r.Log, "  cannot save the log: %v\n", err)
 			} else {
-				fmt.Fprintf(d.Log, "  log saved to %s\n", path)
+				fmt.Fprintf(r.Log, "  log saved to %s\n", path)
 			}
-			return d.shrink(ctx, result.Clean, injected)
+			return r.shrink(ctx, result.Clean, injected)
 		}
 		if len(injected) == 0 {
 			for _, injection := range injections {
@@ -127,12 +127,12 @@ func (d *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			return nil
 		}
-		injections = slices.DeleteFunc(slices.Clone(injections), func(b drill.Injection) bool {
-			name := &b.Faults[0]
+		injections = slices.DeleteFunc(slices.Clone(injections), func(injection drill.Injection) bool {
+			name := &injection.Faults[0]
 			if !slices.ContainsFunc(injected, func(done drill.Injection) bool { return &done.Faults[0] == name }) {
 				return false
 			}
-			missed := job.observed.Missed(b)
+			missed := job.observed.Missed(injection)
 			if len(missed) > 0 && !retried[name] { // The job may have finished first, so retry once.
 				retried[name] = true
 				return false
@@ -158,35 +158,35 @@ func describeRecovery(r drill.Recovery) string {
 }
 
 // shrink searches for the smallest subset of injections that still fails, and prints it in plan syntax.
-func (d *runner) shrink(ctx context.Context, clean string, injections []drill.Injection) error {
-	if d.MaxShrinkAttempts > 0 && len(injections) > 1 {
-		fmt.Fprintf(d.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(injections))
+func (r *runner) shrink(ctx context.Context, baselineDigest string, injections []drill.Injection) error {
+	if r.MaxShrinkAttempts > 0 && len(injections) > 1 {
+		fmt.Fprintf(r.Log, "searching for the smallest subset of the %d faults that reproduces the violation\n", len(injections))
 	}
-	fewest, err := drill.Shrink(injections, d.MaxShrinkAttempts, func(some []drill.Injection) (bool, error) {
-		job, _, err := d.trainWithFaults(ctx, some)
-		failed := err == nil && len(drill.Judge(job.observed, clean, d.Plan.Expect).Violations) > 0
+	minimal, err := drill.Shrink(injections, r.MaxShrinkAttempts, func(subset []drill.Injection) (bool, error) {
+		job, _, err := r.trainWithFaults(ctx, subset)
+		failed := err == nil && len(drill.Judge(job.observed, baselineDigest, r.Plan.Expect).Violations) > 0
 		if err == nil {
-			fmt.Fprintf(d.Log, "  with %d: %s\n", len(some), map[bool]string{true: "still fails", false: "passes"}[failed])
+			fmt.Fprintf(r.Log, "  with %d: %s\n", len(subset), map[bool]string{true: "still fails", false: "passes"}[failed])
 		}
 		return failed, err
 	})
 	if ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	fmt.Fprintln(d.Log, "to reproduce the violation, put these faults in the plan:\nfaults:")
-	for _, injection := range fewest {
+	fmt.Fprintln(r.Log, "to reproduce the violation, put these faults in the plan:\nfaults:")
+	for _, injection := range minimal {
 		for _, f := range injection.Faults {
-			fmt.Fprintf(d.Log, "  - {at: %q, kind: %s", f.Location(), f.Kind)
+			fmt.Fprintf(r.Log, "  - {at: %q, kind: %s", f.Location(), f.Kind)
 			if f.Peer != "" {
-				fmt.Fprintf(d.Log, ", from: %s", f.Peer)
+				fmt.Fprintf(r.Log, ", from: %s", f.Peer)
 			}
 			if f.For > 0 {
-				fmt.Fprintf(d.Log, ", for: %v", f.For)
+				fmt.Fprintf(r.Log, ", for: %v", f.For)
 			}
 			if f.Process > 0 {
-				fmt.Fprintf(d.Log, ", process: %d", f.Process)
+				fmt.Fprintf(r.Log, ", process: %d", f.Process)
 			}
-			fmt.Fprintln(d.Log, "}")
+			fmt.Fprintln(r.Log, "}")
 		}
 	}
 	return nil

@@ -38,28 +38,28 @@ const minReportedGap = 5 * time.Millisecond
 var roles = map[fault.Role]weirv1.Role{fault.Server: weirv1.Role_ROLE_PS, fault.Worker: weirv1.Role_ROLE_WORKER}
 
 // submit starts the plan's training job with the given faults, and enables version tracing on its workers.
-func (d *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Run, string, error) {
-	parameters := make([]string, 0, len(d.Plan.With))
-	for name, value := range d.Plan.With {
+func (r *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Run, string, error) {
+	parameters := make([]string, 0, len(r.Plan.With))
+	for name, value := range r.Plan.With {
 		parameters = append(parameters, name+"="+formatParameter(value))
 	}
 	slices.Sort(parameters)
-	file := d.Plan.Workflow
+	file := r.Plan.Workflow
 	if !filepath.IsAbs(file) {
-		file = filepath.Join(filepath.Dir(d.File), file)
+		file = filepath.Join(filepath.Dir(r.File), file)
 	}
 	submission, err := client.Prepare(ctx, file, parameters)
 	if err != nil {
-		return nil, "", exitcode.Usagef("%s: the plan's 'workflow' or 'with' setting is invalid:\n%w", d.File, err)
+		return nil, "", exitcode.Usagef("%s: the plan's 'workflow' or 'with' setting is invalid:\n%w", r.File, err)
 	}
-	step, err := d.trainingStep(submission.Workflow.Steps())
+	step, err := r.trainingStep(submission.Workflow.Steps())
 	if err != nil {
 		return nil, "", err
 	}
 	request := submission.Request
-	request.Drill, request.Fresh, request.Note = step, true, "fault drill: "+filepath.Base(d.File)
+	request.Drill, request.Fresh, request.Note = step, true, "fault drill: "+filepath.Base(r.File)
 	request.Settings = make(map[string]string)
-	for name, value := range d.Plan.Set {
+	for name, value := range r.Plan.Set {
 		content, err := json.Marshal(value)
 		if err != nil {
 			return nil, "", err
@@ -70,12 +70,12 @@ func (d *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 	for _, f := range request.Faults {
 		f.Step = step
 	}
-	if err := submission.Store(ctx, d.client, d.UploadProgress()); err != nil {
+	if err := submission.Store(ctx, r.client, r.UploadProgress()); err != nil {
 		return nil, "", err
 	}
-	response, err := d.client.SubmitRun(ctx, request)
-	if status.Code(err) == codes.InvalidArgument && len(d.Plan.Set) > 0 {
-		err = exitcode.Usagef("%s: the plan's 'set' overrides make the workflow invalid:\n%s", d.File, status.Convert(err).Message())
+	response, err := r.client.SubmitRun(ctx, request)
+	if status.Code(err) == codes.InvalidArgument && len(r.Plan.Set) > 0 {
+		err = exitcode.Usagef("%s: the plan's 'set' overrides make the workflow invalid:\n%s", r.File, status.Convert(err).Message())
 	}
 	return response.GetRun(), step, err
 }
@@ -90,7 +90,7 @@ func formatParameter(value any) string {
 }
 
 // trainingStep returns the name of the step that the drill targets.
-func (d *runner) trainingStep(steps []*weirv1.Step) (string, error) {
+func (r *runner) trainingStep(steps []*weirv1.Step) (string, error) {
 	var names []string
 	for _, step := range steps {
 		if workflow.TraitsOf(step.GetOperator()).Trains {
@@ -99,17 +99,17 @@ func (d *runner) trainingStep(steps []*weirv1.Step) (string, error) {
 	}
 	switch {
 	case len(names) == 0:
-		return "", exitcode.Usagef("%s: no step trains a model; a drill needs a training job, such as a train or replicate step", d.Plan.Workflow)
-	case d.Plan.Step == "" && len(names) > 1:
-		return "", exitcode.Usagef("%s: the workflow has several training jobs; set 'step' in the plan to one of: %s", d.Plan.Workflow, strings.Join(names, ", "))
-	case d.Plan.Step != "" && !slices.Contains(names, d.Plan.Step):
-		return "", exitcode.Usagef("%s: no training job named %q; use one of: %s", d.Plan.Workflow, d.Plan.Step, strings.Join(names, ", "))
+		return "", exitcode.Usagef("%s: no step trains a model; a drill needs a training job, such as a train or replicate step", r.Plan.Workflow)
+	case r.Plan.Step == "" && len(names) > 1:
+		return "", exitcode.Usagef("%s: the workflow has several training jobs; set 'step' in the plan to one of: %s", r.Plan.Workflow, strings.Join(names, ", "))
+	case r.Plan.Step != "" && !slices.Contains(names, r.Plan.Step):
+		return "", exitcode.Usagef("%s: no training job named %q; use one of: %s", r.Plan.Workflow, r.Plan.Step, strings.Join(names, ", "))
 	}
-	return cmp.Or(d.Plan.Step, names[0]), nil
+	return cmp.Or(r.Plan.Step, names[0]), nil
 }
 
 // trainBaseline trains without faults, with every process tracing the points that it reaches.
-func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape drill.Shape, err error) {
+func (r *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape drill.Shape, err error) {
 	var traces []*weirv1.Fault
 	for _, info := range fault.AllPoints() {
 		for _, role := range info.Roles {
@@ -118,7 +118,7 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 			}
 		}
 	}
-	job, err := d.runJob(ctx, traces, nil)
+	job, err := r.runJob(ctx, traces, nil)
 	if err != nil {
 		return o, shape, err
 	}
@@ -126,13 +126,13 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s", job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
 	}
 	if n := len(job.observed.Traces); n > 0 {
-		d.stepTime = job.observed.Traces[n-1].At.Sub(job.observed.Traces[0].At) / time.Duration(max(job.observed.Versions, 1))
+		r.stepTime = job.observed.Traces[n-1].At.Sub(job.observed.Traces[0].At) / time.Duration(max(job.observed.Versions, 1))
 	}
 	if job.observed.CustomLoop {
-		fmt.Fprintln(d.Log, "  next_step does not apply to faults of workers and agents, because recovery then restarts your script")
+		fmt.Fprintln(r.Log, "  next_step does not apply to faults of workers and agents, because recovery then restarts your script")
 	}
 	shape = drill.Shape{
-		Versions: job.observed.Versions, Copies: job.copies(), OwnsCluster: d.cluster != nil, Nodes: d.Plan.Nodes,
+		Versions: job.observed.Versions, Copies: job.copies(), OwnsCluster: r.cluster != nil, Nodes: r.Plan.Nodes,
 		Reached: map[fault.Role]map[fault.Point]uint64{
 			fault.Server: {}, fault.Worker: {fault.Published: 0}, fault.Agent: {}, fault.Coordinator: {},
 		},
@@ -155,16 +155,16 @@ func (d *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 
 // trainWithFaults runs one job and applies as many injections as fit into it. It returns the job and the injections
 // that were sent.
-func (d *runner) trainWithFaults(ctx context.Context, injections []drill.Injection) (*trainingJob, []drill.Injection, error) {
+func (r *runner) trainWithFaults(ctx context.Context, injections []drill.Injection) (*trainingJob, []drill.Injection, error) {
 	var injected []drill.Injection
-	var first []*weirv1.Fault
-	if i := slices.IndexFunc(injections, func(b drill.Injection) bool { return b.AtStart }); i >= 0 {
+	var startFaults []*weirv1.Fault
+	if i := slices.IndexFunc(injections, func(injection drill.Injection) bool { return injection.AtStart }); i >= 0 {
 		for _, f := range injections[i].Faults {
-			first = append(first, faultProto(f, 1))
+			startFaults = append(startFaults, faultProto(f, 1))
 		}
 		injected = append(injected, injections[i])
 	}
-	job, err := d.runJob(ctx, first, slices.DeleteFunc(slices.Clone(injections), func(b drill.Injection) bool { return b.AtStart }))
+	job, err := r.runJob(ctx, startFaults, slices.DeleteFunc(slices.Clone(injections), func(injection drill.Injection) bool { return injection.AtStart }))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -187,10 +187,10 @@ type trainingJob struct {
 	observed drill.Observation
 	injected []drill.Injection
 	pending  []drill.Injection
-	// since is when the job reached the version of the last injection; zero until then.
-	since   time.Time
-	due     time.Time       // earliest time of the next injection
-	victims map[string]bool // tasks that the last injection kills
+	// reachedAt is when the job reached the version of the last injection; zero until then.
+	reachedAt       time.Time
+	nextInjectionAt time.Time       // earliest time of the next injection
+	victims         map[string]bool // tasks that the last injection kills
 	// assignment is the latest one observed.
 	assignment *weirv1.Assignment
 	fullCopies int // highest replication that all partitions have reached
@@ -237,24 +237,24 @@ type reachedPoint struct {
 }
 
 // runJob runs a training job to completion, applying each injection once the job has recovered from the previous one.
-func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Injection) (*trainingJob, error) {
-	run, step, err := d.submit(ctx, faults)
+func (r *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Injection) (*trainingJob, error) {
+	run, step, err := r.submit(ctx, faults)
 	if err != nil {
 		return nil, err
 	}
-	job := &trainingJob{runner: d, run: run, step: step, pending: injections, progressedAt: time.Now(), due: time.Now().Add(d.Plan.Every() / 2)}
+	job := &trainingJob{runner: r, run: run, step: step, pending: injections, progressedAt: time.Now(), nextInjectionAt: time.Now().Add(r.Plan.Every() / 2)}
 	defer func() {
 		if job.run.GetEndedAt() == nil { // Cancel an abandoned run.
-			ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
+			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
 			defer cancel()
-			_, _ = d.client.CancelRun(ending, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.GetId()})
+			_, _ = r.client.CancelRun(cancelCtx, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.GetId()})
 		}
 	}()
-	began := time.Now()
-	receiving, stop := context.WithCancel(ctx)
+	start := time.Now()
+	watchCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
-	go func() { done <- runview.Watch(receiving, d.client, run.GetId(), updates) }()
+	go func() { done <- runview.Watch(watchCtx, r.client, run.GetId(), updates) }()
 	ticks := time.Tick(time.Second)
 	for err == nil && job.run.GetEndedAt() == nil && !job.isStalled() {
 		select {
@@ -272,22 +272,22 @@ func (d *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 		return nil, err
 	}
 	job.recordOutcome()
-	if d.cluster != nil {
-		if err := d.cluster.awaitFaultsEnd(ctx, began); err != nil {
+	if r.cluster != nil {
+		if err := r.cluster.awaitFaultsEnd(ctx, start); err != nil {
 			return nil, err
 		}
 	}
 	if err := job.readLogs(ctx); err != nil {
 		return nil, err
 	}
-	if d.cluster != nil {
-		for _, hit := range d.cluster.hits(began) {
+	if r.cluster != nil {
+		for _, hit := range r.cluster.hits(start) {
 			hit.Fault.Version = job.observed.VersionAt(hit.At) // Agents and coordinators do not track the version.
 			job.observed.Hits = append(job.observed.Hits, hit)
 		}
 	}
 	slices.SortStableFunc(job.observed.Hits, func(a, b drill.Hit) int { return a.At.Compare(b.At) })
-	job.observed.Stalls, job.observed.StepTime = d.stalls.since(began), d.stepTime
+	job.observed.Stalls, job.observed.StepTime = r.stalls.since(start), r.stepTime
 	return job, nil
 }
 
@@ -344,15 +344,15 @@ func assignedAt(run *weirv1.Run, a *weirv1.Assignment) time.Time {
 
 // copies returns the smallest number of copies that any partition has.
 func (job *trainingJob) copies() int {
-	least := 0
+	minCopies := 0
 	if len(job.observed.Gangs) > 0 {
 		for i, tasks := range job.observed.Gangs[len(job.observed.Gangs)-1].Copies {
-			if i == 0 || len(tasks) < least {
-				least = len(tasks)
+			if i == 0 || len(tasks) < minCopies {
+				minCopies = len(tasks)
 			}
 		}
 	}
-	return least
+	return minCopies
 }
 
 // isHealthy reports whether every task is running and assigned, and every partition is fully replicated.
@@ -367,7 +367,7 @@ func (job *trainingJob) isHealthy() bool {
 		assigned[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
 	}
 	for _, task := range step.GetTasks() {
-		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.since) < missedAfter {
+		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.reachedAt) < missedAfter {
 			return false
 		}
 	}
@@ -386,13 +386,13 @@ const missedAfter = 90 * time.Second
 
 // isReady reports whether the job has recovered from the last injection and the next one is due.
 func (job *trainingJob) isReady() bool {
-	if len(job.injected) > 0 && job.since.IsZero() {
+	if len(job.injected) > 0 && job.reachedAt.IsZero() {
 		last := job.injected[len(job.injected)-1]
 		if job.version < last.Version() {
 			return false
 		}
-		job.since = time.Now()
-		job.due = job.since.Add(max(last.MinDuration(), job.Plan.Every()))
+		job.reachedAt = time.Now()
+		job.nextInjectionAt = job.reachedAt.Add(max(last.MinDuration(), job.Plan.Every()))
 	}
 	if !job.isHealthy() {
 		job.healthyAt = 0
@@ -400,7 +400,7 @@ func (job *trainingJob) isReady() bool {
 	}
 	job.healthyAt = cmp.Or(job.healthyAt, job.version)
 	progressed := len(job.injected) == 0 || job.version > job.healthyAt // Recovery is complete once new versions appear.
-	return progressed && !time.Now().Before(job.due) && (job.pending[0].OnTasks() || job.version >= job.pending[0].Version())
+	return progressed && !time.Now().Before(job.nextInjectionAt) && (job.pending[0].OnTasks() || job.version >= job.pending[0].Version())
 }
 
 // injectNext sends the next injection if the job is ready for it.
@@ -443,7 +443,7 @@ func (job *trainingJob) injectNext(ctx context.Context) error {
 		}
 	}
 	job.pending, job.injected = job.pending[1:], append(job.injected, injection)
-	job.since, job.victims, job.healthyAt = time.Time{}, victims, 0
+	job.reachedAt, job.victims, job.healthyAt = time.Time{}, victims, 0
 	return nil
 }
 
@@ -510,19 +510,19 @@ func (job *trainingJob) readLogs(ctx context.Context) error {
 		if count, ok := fault.ParseCount(line.GetText()); ok {
 			job.observed.Count = count
 		}
-		h, ok := fault.ParseEvent(line.GetText())
+		event, ok := fault.ParseEvent(line.GetText())
 		if !ok {
 			continue
 		}
 		role, index := parseTaskID(line.GetTaskId())
 		switch {
-		case h.Fault.Kind != fault.Trace:
-			h.Fault.Version = h.Version // Record the actual version, so that users can reproduce the fault.
-			job.observed.Hits = append(job.observed.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: h.Fault}, At: h.At, Task: line.GetTaskId()})
-		case h.Fault.For == 0:
-			job.reached = append(job.reached, reachedPoint{role, h.Fault.Point, h.Version})
+		case event.Fault.Kind != fault.Trace:
+			event.Fault.Version = event.Version // Record the actual version, so that users can reproduce the fault.
+			job.observed.Hits = append(job.observed.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: event.Fault}, At: event.At, Task: line.GetTaskId()})
+		case event.Fault.For == 0:
+			job.reached = append(job.reached, reachedPoint{role, event.Fault.Point, event.Version})
 		default:
-			job.observed.Traces = append(job.observed.Traces, drill.Trace{Task: line.GetTaskId(), Event: h})
+			job.observed.Traces = append(job.observed.Traces, drill.Trace{Task: line.GetTaskId(), Event: event})
 		}
 	}
 	slices.SortStableFunc(job.observed.Traces, func(a, b drill.Trace) int { return a.At.Compare(b.At) })

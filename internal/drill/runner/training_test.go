@@ -20,7 +20,7 @@ func TestDrillWaitsForPendingKill(t *testing.T) {
 		step.Tasks = append(step.Tasks, &weirv1.Task{Id: id, State: weirv1.TaskState_TASK_STATE_RUNNING})
 		step.Assignment.Servers = append(step.Assignment.Servers, &weirv1.Member{TaskId: id})
 	}
-	job := &trainingJob{run: &weirv1.Run{Steps: []*weirv1.Step{step}}, step: "train", version: 1, fullCopies: 2, since: time.Now().Add(-time.Minute)}
+	job := &trainingJob{run: &weirv1.Run{Steps: []*weirv1.Step{step}}, step: "train", version: 1, fullCopies: 2, reachedAt: time.Now().Add(-time.Minute)}
 	if !job.isHealthy() {
 		t.Fatal("a job without faults is not healthy")
 	}
@@ -32,29 +32,29 @@ func TestDrillWaitsForPendingKill(t *testing.T) {
 	}
 }
 
-// dyingLeaders fakes a series of leaders. Each streams one log line and then returns the next error in ends.
-type dyingLeaders struct {
+// flakyLogClient fakes a series of leaders. Each streams one log line and then returns the next error in streamErrs.
+type flakyLogClient struct {
 	weirv1.ControlClient
 	weirv1.Control_ReadLogsClient
-	ends []error
-	sent bool
+	streamErrs []error
+	sent       bool
 }
 
-func (l *dyingLeaders) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...grpc.CallOption) (weirv1.Control_ReadLogsClient, error) {
+func (l *flakyLogClient) ReadLogs(context.Context, *weirv1.ReadLogsRequest, ...grpc.CallOption) (weirv1.Control_ReadLogsClient, error) {
 	return l, nil
 }
 
-func (l *dyingLeaders) Recv() (*weirv1.ReadLogsResponse, error) {
+func (l *flakyLogClient) Recv() (*weirv1.ReadLogsResponse, error) {
 	if l.sent = !l.sent; l.sent {
 		return &weirv1.ReadLogsResponse{Lines: []*weirv1.LogLine{{Text: "a line"}}}, nil
 	}
-	end := l.ends[0]
-	l.ends = l.ends[1:]
+	end := l.streamErrs[0]
+	l.streamErrs = l.streamErrs[1:]
 	return nil, end
 }
 
 func TestFetchLogsRetriesAfterLeaderFailure(t *testing.T) {
-	job := &trainingJob{runner: &runner{client: &dyingLeaders{ends: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
+	job := &trainingJob{runner: &runner{client: &flakyLogClient{streamErrs: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
 	if lines, err := job.fetchLogs(t.Context()); err != nil || len(lines) != 1 {
 		t.Errorf("got %d lines, want 1: %v", len(lines), err)
 	}

@@ -22,10 +22,10 @@ const (
 
 // Subjects of findings.
 const (
-	aboutCoordinators = "coordinators"
-	aboutNodes        = "nodes"
-	aboutStore        = "store"
-	aboutWork         = "work"
+	topicCoordinators = "coordinators"
+	topicNodes        = "nodes"
+	topicStore        = "store"
+	topicWork         = "work"
 )
 
 // Check returns one finding for each part of a cluster, worst first. nodes must list all nodes.
@@ -39,17 +39,17 @@ func Check(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.T
 // Summarize describes the cluster briefly: its worst finding if that is an error, and otherwise its load.
 func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting int) string {
 	if worst := findings[0]; worst.State == Error {
-		return sentence(worst.Text)
+		return toSentence(worst.Text)
 	}
 	ready := 0
-	var used, has uint64
+	var used, capacity uint64
 	for _, n := range nodes {
 		if n.GetConnected() {
 			ready++
-			used, has = used+uint64(n.GetUsed().GetCpuMillis()), has+uint64(n.GetCapacity().GetCpuMillis())
+			used, capacity = used+uint64(n.GetUsed().GetCpuMillis()), capacity+uint64(n.GetCapacity().GetCpuMillis())
 		}
 	}
-	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(has, 1)), formatCPUs(has))
+	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(capacity, 1)), formatCPUs(capacity))
 	switch {
 	case runs == 0 && waiting == 0:
 		text += "No runs are active"
@@ -68,14 +68,14 @@ func formatCPUs(millis uint64) string {
 	return fmt.Sprintf("%.3g CPUs", float64(millis)/1000)
 }
 
-func sentence(text string) string {
+func toSentence(text string) string {
 	return strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".") + "."
 }
 
 // checkCoordinators reports unresponsive coordinators, and warns if one more failure would lose the quorum.
 func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
-	leader, voters, silentVoters := "none", 0, 0
-	var silent []string
+	leader, voters, unresponsiveVoters := "none", 0, 0
+	var unresponsive []string
 	for _, c := range cluster.GetCoordinators() {
 		if c.GetLeader() {
 			leader = c.GetId()
@@ -84,22 +84,22 @@ func checkCoordinators(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
 			voters++
 		}
 		if c.GetSilent() {
-			silent = append(silent, c.GetId())
+			unresponsive = append(unresponsive, c.GetId())
 			if c.GetVoter() {
-				silentVoters++
+				unresponsiveVoters++
 			}
 		}
 	}
-	f := &weirv1.Finding{About: aboutCoordinators, State: OK, Text: fmt.Sprintf("%s, leader %s, version %s",
+	f := &weirv1.Finding{About: topicCoordinators, State: OK, Text: fmt.Sprintf("%s, leader %s, version %s",
 		humanize.Plural(len(cluster.GetCoordinators()), "coordinator", "coordinators"), leader, cmp.Or(cluster.GetVersion(), "unknown"))}
 	if cluster.GetTakesClear() {
 		f.State, f.Command = Warning, "weir admin require-tls"
 		f.Text += ". Unencrypted calls from other machines are accepted, so tokens can be intercepted; enforce TLS with 'weir admin require-tls'"
 	}
-	if len(silent) > 0 {
-		f.State, f.Command = Warning, "weir coordinator remove "+silent[0]
-		f.Text = strings.Join(silent, " and ") + ": not responding; restart, or remove with 'weir coordinator remove'"
-		if (voters-1)/2 <= silentVoters {
+	if len(unresponsive) > 0 {
+		f.State, f.Command = Warning, "weir coordinator remove "+unresponsive[0]
+		f.Text = strings.Join(unresponsive, " and ") + ": not responding; restart, or remove with 'weir coordinator remove'"
+		if (voters-1)/2 <= unresponsiveVoters {
 			f.Text += ". The cluster loses quorum if one more coordinator fails"
 		}
 	}
@@ -159,7 +159,7 @@ func checkNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 			ready++
 		}
 	}
-	f := &weirv1.Finding{About: aboutNodes, State: OK, Text: humanize.Plural(ready, "node is", "nodes are") + " ready"}
+	f := &weirv1.Finding{About: topicNodes, State: OK, Text: humanize.Plural(ready, "node is", "nodes are") + " ready"}
 	if len(problems) > 0 {
 		f.State, f.Text = Warning, f.Text+"; "+joinTruncated(problems, "; ")
 	}
@@ -177,7 +177,7 @@ func checkNodes(nodes []*weirv1.Node, now time.Time) *weirv1.Finding {
 const lowSpace = 5 << 30
 
 func checkStore(s *weirv1.StoreStatus) *weirv1.Finding {
-	f := &weirv1.Finding{About: aboutStore, State: OK, Text: "the blob store is writable"}
+	f := &weirv1.Finding{About: topicStore, State: OK, Text: "the blob store is writable"}
 	free := fmt.Sprintf("%.3g GiB", float64(s.GetFreeBytes())/(1<<30))
 	switch {
 	case s.GetProblem() != "":
@@ -195,15 +195,15 @@ func checkStore(s *weirv1.StoreStatus) *weirv1.Finding {
 
 // checkQueue reports waiting work.
 func checkQueue(cluster *weirv1.ShowClusterResponse) *weirv1.Finding {
-	f := &weirv1.Finding{About: aboutWork, State: OK, Text: "no runs are queued"}
+	f := &weirv1.Finding{About: topicWork, State: OK, Text: "no runs are queued"}
 	var stuck []string
 	for _, w := range cluster.GetQueue() {
 		stuck = append(stuck, w.GetName()+" is waiting: "+w.GetReason())
 	}
 	if len(stuck) > 0 {
 		f.State, f.Text = Warning, joinTruncated(stuck, "\n")
-		if more := int(cluster.GetTotalWaiting()) - len(cluster.GetQueue()); more > 0 {
-			f.Text += fmt.Sprintf("\nand %d more", more)
+		if omitted := int(cluster.GetTotalWaiting()) - len(cluster.GetQueue()); omitted > 0 {
+			f.Text += fmt.Sprintf("\nand %d more", omitted)
 		}
 	}
 	return f

@@ -24,16 +24,16 @@ func findingAbout(part string, cluster *weirv1.ShowClusterResponse, nodes ...*we
 
 func TestUnhealthyNodesAreReported(t *testing.T) {
 	ready := &weirv1.Node{Name: "n1", Connected: true}
-	silent := &weirv1.Node{Name: "n2", Tasks: 3, AwaySince: timestamppb.New(now.Add(-12 * time.Second))}
+	unresponsive := &weirv1.Node{Name: "n2", Tasks: 3, AwaySince: timestamppb.New(now.Add(-12 * time.Second))}
 	stopped := &weirv1.Node{Name: "n3", Stopped: true, AwaySince: timestamppb.New(now)}
 	for _, test := range []struct {
 		nodes       []*weirv1.Node
 		state, want string
 	}{
 		{[]*weirv1.Node{ready}, "ok", "1 node is ready"},
-		{[]*weirv1.Node{ready, silent, stopped}, "warning", "n2 has been unreachable for 12s and has 3 tasks"},
-		{[]*weirv1.Node{ready, silent, stopped}, "warning", "n3 is stopped"},
-		{[]*weirv1.Node{silent}, "error", "no work can start"},
+		{[]*weirv1.Node{ready, unresponsive, stopped}, "warning", "n2 has been unreachable for 12s and has 3 tasks"},
+		{[]*weirv1.Node{ready, unresponsive, stopped}, "warning", "n3 is stopped"},
+		{[]*weirv1.Node{unresponsive}, "error", "no work can start"},
 		{nil, "error", "weir agent"},
 	} {
 		if f := findingAbout("nodes", &weirv1.ShowClusterResponse{}, test.nodes...); f.State != test.state || !strings.Contains(f.Text, test.want) {
@@ -43,8 +43,8 @@ func TestUnhealthyNodesAreReported(t *testing.T) {
 }
 
 func TestUnresponsiveCoordinatorsAreReported(t *testing.T) {
-	c := func(id string, leads bool) *weirv1.Coordinator {
-		return &weirv1.Coordinator{Id: id, Leader: leads, Voter: true}
+	c := func(id string, isLeader bool) *weirv1.Coordinator {
+		return &weirv1.Coordinator{Id: id, Leader: isLeader, Voter: true}
 	}
 	cluster := &weirv1.ShowClusterResponse{Coordinators: []*weirv1.Coordinator{c("c1", false), c("c2", true), c("c3", false)}}
 	if f := findingAbout("coordinators", cluster); f.State != "ok" || !strings.HasPrefix(f.Text, "3 coordinators, leader c2") {

@@ -33,13 +33,13 @@ const (
 // Of builds a run's timeline from its events. A run keeps only its last thousand events, so missing start times are
 // taken from its steps.
 func Of(run *weirv1.Run, now time.Time) *weirv1.ShowTimesResponse {
-	r := builder{steps: make(map[string]*weirv1.StepTimes), preempted: make(map[string]bool)}
+	tb := builder{steps: make(map[string]*weirv1.StepTimes), preempted: make(map[string]bool)}
 	for _, event := range run.GetEvents() {
-		r.add(event)
+		tb.add(event)
 	}
-	times := &weirv1.ShowTimesResponse{Rests: r.rests, End: run.GetEndedAt()}
+	times := &weirv1.ShowTimesResponse{Rests: tb.idleSpans, End: run.GetEndedAt()}
 	for _, step := range run.GetSteps() {
-		stepTimes := r.steps[step.GetName()]
+		stepTimes := tb.steps[step.GetName()]
 		if stepTimes == nil {
 			stepTimes = &weirv1.StepTimes{Step: step.GetName()}
 		}
@@ -63,31 +63,31 @@ func compare(a, b *timestamppb.Timestamp) int { return a.AsTime().Compare(b.AsTi
 
 // builder converts chronologically ordered events to spans.
 type builder struct {
-	steps   map[string]*weirv1.StepTimes
-	rests   []*weirv1.Span
-	endedAt *timestamppb.Timestamp // when the run ended, unless it has resumed since
+	steps     map[string]*weirv1.StepTimes
+	idleSpans []*weirv1.Span
+	endedAt   *timestamppb.Timestamp // when the run ended, unless it has resumed since
 	// preempted marks the steps that are being preempted. When they are requeued, their attempt continues.
 	preempted map[string]bool
 }
 
-func (r *builder) add(event *weirv1.Event) {
+func (b *builder) add(event *weirv1.Event) {
 	if event.GetStep() == "" {
 		if event.GetKind() != weirv1.EventKind_EVENT_KIND_RUN {
 			return
 		}
-		if r.endedAt != nil {
-			r.rests = append(r.rests, &weirv1.Span{What: Rested, Begin: r.endedAt, End: event.GetTime()})
+		if b.endedAt != nil {
+			b.idleSpans = append(b.idleSpans, &weirv1.Span{What: Rested, Begin: b.endedAt, End: event.GetTime()})
 		}
-		r.endedAt = nil
+		b.endedAt = nil
 		if !strings.HasSuffix(event.GetMessage(), " is running") {
-			r.endedAt = event.GetTime()
+			b.endedAt = event.GetTime()
 		}
 		return
 	}
-	step := r.steps[event.GetStep()]
+	step := b.steps[event.GetStep()]
 	if step == nil {
 		step = &weirv1.StepTimes{Step: event.GetStep()}
-		r.steps[step.Step] = step
+		b.steps[step.Step] = step
 	}
 	switch event.GetKind() {
 	case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
@@ -99,11 +99,11 @@ func (r *builder) add(event *weirv1.Event) {
 	case weirv1.EventKind_EVENT_KIND_CHECKPOINT:
 		step.Marks = append(step.Marks, &weirv1.Mark{Time: event.Time, What: Checkpoint, Text: event.Message, Version: event.Version})
 	case weirv1.EventKind_EVENT_KIND_PREEMPTED:
-		r.preempted[step.Step] = r.preempted[step.Step] || event.GetTaskId() == ""
+		b.preempted[step.Step] = b.preempted[step.Step] || event.GetTaskId() == ""
 	case weirv1.EventKind_EVENT_KIND_STEP:
 		if state, reason, ok := state.ParseStepEvent(event); ok {
-			advance(step, state, reason, event.Time, r.preempted[step.Step])
-			delete(r.preempted, step.Step)
+			advance(step, state, reason, event.Time, b.preempted[step.Step])
+			delete(b.preempted, step.Step)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func summarize(times *weirv1.ShowTimesResponse) string {
 	var worked, wasted, waited []interval
 	longest, name := time.Duration(0), ""
 	for _, step := range times.Steps {
-		took := time.Duration(0)
+		elapsed := time.Duration(0)
 		for i, span := range step.Spans {
 			part := interval{span.Begin.AsTime(), times.End.AsTime()}
 			if span.End != nil {
@@ -184,10 +184,10 @@ func summarize(times *weirv1.ShowTimesResponse) string {
 			default:
 				worked = append(worked, part)
 			}
-			took += part.end.Sub(part.begin)
+			elapsed += part.end.Sub(part.begin)
 		}
-		if took > longest {
-			longest, name = took, step.Step
+		if elapsed > longest {
+			longest, name = elapsed, step.Step
 		}
 	}
 	useful := unionLength(worked)
@@ -205,11 +205,11 @@ func summarize(times *weirv1.ShowTimesResponse) string {
 		text += fmt.Sprintf(", of which %s took %s", name, humanize.Duration(longest))
 	}
 	for _, part := range []struct {
-		took time.Duration
-		text string
+		duration time.Duration
+		text     string
 	}{{repeated, "in failed attempts"}, {idle, "waiting"}} {
-		if part.took*20 >= total && part.took >= time.Second { // Omit negligible parts.
-			text += fmt.Sprintf("; %s %s", humanize.Duration(part.took), part.text)
+		if part.duration*20 >= total && part.duration >= time.Second { // Omit negligible parts.
+			text += fmt.Sprintf("; %s %s", humanize.Duration(part.duration), part.text)
 		}
 	}
 	return text
@@ -220,13 +220,13 @@ type interval struct{ begin, end time.Time }
 // unionLength returns the total length of the union of intervals.
 func unionLength(intervals []interval) (sum time.Duration) {
 	slices.SortFunc(intervals, func(a, b interval) int { return cmp.Or(a.begin.Compare(b.begin), a.end.Compare(b.end)) })
-	var until time.Time
+	var coveredUntil time.Time
 	for _, i := range intervals {
-		if i.begin.Before(until) {
-			i.begin = until
+		if i.begin.Before(coveredUntil) {
+			i.begin = coveredUntil
 		}
 		if i.end.After(i.begin) {
-			sum, until = sum+i.end.Sub(i.begin), i.end
+			sum, coveredUntil = sum+i.end.Sub(i.begin), i.end
 		}
 	}
 	return sum

@@ -85,14 +85,14 @@ func hasMemoryLimit() bool {
 // exhaustMemory allocates and touches memory until the process is killed.
 func exhaustMemory() {
 	debug.SetMemoryLimit(1 << 62)
-	var kept [][]byte
+	var ballast [][]byte
 	for {
 		chunk := make([]byte, 16<<20)
 		for i := 0; i < len(chunk); i += 4096 {
 			chunk[i] = 1
 		}
-		kept = append(kept, chunk)
-		if len(kept) > 8<<10 {
+		ballast = append(ballast, chunk)
+		if len(ballast) > 8<<10 {
 			panic("inject: the memory limit is not enforced")
 		}
 	}

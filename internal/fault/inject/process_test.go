@@ -43,16 +43,16 @@ func TestKill(t *testing.T) {
 	if string(out) != "alive at 71\n" {
 		t.Errorf("stdout = %q, want only the line for version 71", out)
 	}
-	if h, ok := fault.ParseEvent(stderr.String()); !ok || h.Version != 72 || time.Since(h.At) > time.Minute {
+	if event, ok := fault.ParseEvent(stderr.String()); !ok || event.Version != 72 || time.Since(event.At) > time.Minute {
 		t.Errorf("stderr = %q, want an event for version 72", &stderr)
 	}
 }
 
 // TestStop checks that the process is frozen for the fault's duration and then resumes.
 func TestStop(t *testing.T) {
-	began := time.Now()
+	start := time.Now()
 	newPlan(t, "stop=100ms@held:1").At(fault.Held, 1)
-	if took := time.Since(began); took < 100*time.Millisecond {
-		t.Errorf("resumed after %v, want at least 100ms", took)
+	if elapsed := time.Since(start); elapsed < 100*time.Millisecond {
+		t.Errorf("resumed after %v, want at least 100ms", elapsed)
 	}
 }

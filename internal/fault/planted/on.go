@@ -22,4 +22,4 @@ func Restless() bool { return restless.Load() }
 
 // SetRestless enables unnecessary partition moves. This is not a bug, since the protocol must tolerate any move. It
 // exercises moves away and back, which a process may miss and which are otherwise too rare.
-func SetRestless(is bool) { restless.Store(is) }
+func SetRestless(enabled bool) { restless.Store(enabled) }

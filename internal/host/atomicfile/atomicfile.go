@@ -40,17 +40,17 @@ func SyncDir(path string) error {
 // Unlike [Replace], Write may be called concurrently for one path, because each call has its own temporary file. It
 // does not sync the directory, so a power failure may leave the old content in place.
 func Write(path string, perm os.FileMode, write func(io.Writer) error) error {
-	temporary := path + "." + rand.Text()[:8] + ".new"
-	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	tempPath := path + "." + rand.Text()[:8] + ".new"
+	file, err := os.OpenFile(tempPath, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(temporary) // It no longer exists after a successful rename.
+	defer os.Remove(tempPath) // It no longer exists after a successful rename.
 	if err = write(file); err == nil {
 		err = file.Sync()
 	}
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
-	return os.Rename(temporary, path)
+	return os.Rename(tempPath, path)
 }

@@ -55,10 +55,10 @@ func (r Range) Validate() error {
 // that share a range rarely collide.
 func (r Range) Listen(host string, listen func(address string) (net.Listener, error)) (net.Listener, error) {
 	count := r.Last - r.First + 1
-	for i, begin := 0, rand.IntN(count); ; i++ {
+	for i, start := 0, rand.IntN(count); ; i++ {
 		port := 0
 		if r != (Range{}) {
-			port = r.First + (begin+i)%count
+			port = r.First + (start+i)%count
 		}
 		listener, err := listen(net.JoinHostPort(host, strconv.Itoa(port)))
 		if !errors.Is(err, syscall.EADDRINUSE) {

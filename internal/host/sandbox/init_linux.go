@@ -43,8 +43,8 @@ func init() {
 	os.Exit(0)
 }
 
-// mountAll sets up the new mount namespace. See New for backing.
-func mountAll(backing string) error {
+// mountAll sets up the new mount namespace. See New for backingDir.
+func mountAll(backingDir string) error {
 	// Later mounts of the host, such as automounts, propagate into the sandbox. Nothing propagates out.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return fmt.Errorf("stop mount propagation to the host: %w", err)
@@ -52,8 +52,8 @@ func mountAll(backing string) error {
 	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
-	if backing != "" { // It may be below a directory that is about to be covered.
-		if err := os.Chdir(backing); err != nil {
+	if backingDir != "" { // It may be below a directory that is about to be covered.
+		if err := os.Chdir(backingDir); err != nil {
 			return err
 		}
 	}
@@ -61,16 +61,16 @@ func mountAll(backing string) error {
 		if dir == "" {
 			continue
 		}
-		if err := cover(dir, i, backing != "" && i < len(privateDirs)-1); err != nil {
+		if err := mountPrivateDir(dir, i, backingDir != "" && i < len(privateDirs)-1); err != nil {
 			return fmt.Errorf("mount a private %s: %w", dir, err)
 		}
 	}
 	return os.Chdir("/")
 }
 
-// cover mounts an empty directory over private directory i. If onDisk is set, it is a new subdirectory of the working
-// directory. Otherwise it is a tmpfs, with the size of the host's tmpfs if there is one.
-func cover(dir string, i int, onDisk bool) error {
+// mountPrivateDir mounts an empty directory over private directory i. If onDisk is set, it is a new subdirectory of the
+// working directory. Otherwise it is a tmpfs, with the size of the host's tmpfs if there is one.
+func mountPrivateDir(dir string, i int, onDisk bool) error {
 	host, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err

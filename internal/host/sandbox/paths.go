@@ -41,24 +41,24 @@ func entriesOn(dirs, paths []string) []entry {
 	var entries []entry
 	seen := make(map[entry]bool)
 	for _, path := range paths {
-		at, rest, links := "/", strings.Split(path, "/"), 0
+		dir, rest, links := "/", strings.Split(path, "/"), 0
 		for len(rest) > 0 && links <= maxLinks {
 			name := rest[0]
 			rest = rest[1:]
-			next := filepath.Join(at, name)
+			next := filepath.Join(dir, name)
 			if name == "" || name == "." || name == ".." {
-				at = next
+				dir = next
 				continue
 			}
 			info, err := os.Lstat(next)
 			if err != nil {
 				break
 			}
-			if e := (entry{slices.Index(dirs, at), name}); e.dir >= 0 && !seen[e] {
+			if e := (entry{slices.Index(dirs, dir), name}); e.dir >= 0 && !seen[e] {
 				entries, seen[e] = append(entries, e), true
 			}
 			if info.Mode()&os.ModeSymlink == 0 {
-				at = next
+				dir = next
 				continue
 			}
 			target, err := os.Readlink(next)
@@ -66,7 +66,7 @@ func entriesOn(dirs, paths []string) []entry {
 				break
 			}
 			if filepath.IsAbs(target) {
-				at = "/"
+				dir = "/"
 			}
 			rest, links = append(strings.Split(target, "/"), rest...), links+1
 		}

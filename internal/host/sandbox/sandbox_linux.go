@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// New creates a sandbox. Its /tmp and /var/tmp are stored in backing, an absolute path that only root may enter and
-// that the caller removes after Close. If backing is empty they are in memory, as /dev/shm always is.
-func New(backing string) (*Sandbox, error) {
+// New creates a sandbox. Its /tmp and /var/tmp are stored in backingDir, an absolute path that only root may enter and
+// that the caller removes after Close. If backingDir is empty they are in memory, as /dev/shm always is.
+func New(backingDir string) (*Sandbox, error) {
 	command := &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{initName, backing}, Env: []string{"GOMAXPROCS=1"}, Dir: "/",
+		Path: "/proc/self/exe", Args: []string{initName, backingDir}, Env: []string{"GOMAXPROCS=1"}, Dir: "/",
 		SysProcAttr: &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID, Setsid: true},
 	}
 	lifeline, err := command.StdinPipe()

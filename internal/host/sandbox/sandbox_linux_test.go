@@ -66,22 +66,22 @@ func hostDir(t *testing.T, mode os.FileMode) (dir, file string) {
 }
 
 func TestTemporaryDirectoriesArePrivate(t *testing.T) {
-	one, other := open(t), open(t)
+	first, second := open(t), open(t)
 	for _, dir := range privateDirs {
 		path := fmt.Sprintf("%s/weir-sandbox-test-%d", dir, os.Getpid())
-		if output, ok := run(t, one, "ls -A "+dir+"; echo mine >"+path); !ok || output != "" {
+		if output, ok := run(t, first, "ls -A "+dir+"; echo mine >"+path); !ok || output != "" {
 			t.Errorf("%s is not empty and writable: %s", dir, output)
 		}
-		if output, _ := run(t, one, "cat "+path); output != "mine" {
+		if output, _ := run(t, first, "cat "+path); output != "mine" {
 			t.Errorf("a second process of the sandbox reads %q", output)
 		}
-		if _, ok := run(t, other, "cat "+path); ok {
+		if _, ok := run(t, second, "cat "+path); ok {
 			t.Errorf("another sandbox reads %s", path)
 		}
 		if err := os.Remove(path); err == nil {
 			t.Errorf("the host has %s", path)
 		}
-		if err := one.Do(func() error { _, err := os.Stat(path); return err }); err != nil {
+		if err := first.Do(func() error { _, err := os.Stat(path); return err }); err != nil {
 			t.Errorf("Do does not see the file: %v", err)
 		}
 	}
@@ -174,9 +174,9 @@ func TestProcessesDieWithTheCreator(t *testing.T) {
 
 func BenchmarkNew(b *testing.B) {
 	open(b)
-	backing := b.TempDir()
+	backingDir := b.TempDir()
 	for b.Loop() {
-		s, err := New(backing)
+		s, err := New(backingDir)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -63,7 +63,7 @@ func Load(ctx context.Context, objects cas.Store, digest string) (r Record, err 
 	return r, err
 }
 
-var separators = regexp.MustCompile(`[-_.]+`)
+var separatorPattern = regexp.MustCompile(`[-_.]+`)
 
 // Parse reads the output of Script. It ignores other lines, such as those of a sitecustomize module.
 func Parse(output string) (Record, error) {
@@ -76,7 +76,7 @@ func Parse(output string) (Record, error) {
 			r.Python = strings.NewReplacer("cpython", "CPython", "pypy", "PyPy").Replace(fields[2]) + " " + fields[3]
 			r.Executable = fields[4]
 		case fields[1] == "package" && len(fields) == 5:
-			name := separators.ReplaceAllString(strings.ToLower(fields[2]), "-")
+			name := separatorPattern.ReplaceAllString(strings.ToLower(fields[2]), "-")
 			if _, shadowed := r.Packages[name]; name != "" && !shadowed { // Python imports the first one on its path.
 				r.Packages[name] = fields[3] + origin(fields[4])
 			}

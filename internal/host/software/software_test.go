@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-const listed = "a line of sitecustomize\n" +
+const listingOutput = "a line of sitecustomize\n" +
 	"weir-software\tpython\tcpython\t3.12.1\t/env/bin/python\n" +
 	"weir-software\tpackage\tScikit_Learn\t1.5\t\n" +
 	"weir-software\tpackage\tscikit.learn\t0.9\t\n" +
@@ -15,10 +15,10 @@ const listed = "a line of sitecustomize\n" +
 	"weir-software\tpackage\t\t\t\n"
 
 func TestParse(t *testing.T) {
-	if _, err := Parse(listed); err == nil {
+	if _, err := Parse(listingOutput); err == nil {
 		t.Error("a truncated list is accepted")
 	}
-	r, err := Parse(listed + "weir-software\tend\n")
+	r, err := Parse(listingOutput + "weir-software\tend\n")
 	want := map[string]string{"scikit-learn": "1.5", "mine": "0.1" + Editable, "fork": "2.0 (commit 0123456789ab)"}
 	if err != nil || r.Python != "CPython 3.12.1" || !maps.Equal(r.Packages, want) {
 		t.Errorf("%+v, %v", r, err)
@@ -30,7 +30,7 @@ func TestParse(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(listed + "weir-software\tend\n")
+	f.Add(listingOutput + "weir-software\tend\n")
 	f.Fuzz(func(t *testing.T, output string) {
 		if r, err := Parse(output); err == nil && len(r.Encode()) == 0 {
 			t.Error("a record cannot be stored")

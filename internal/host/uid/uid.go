@@ -1,7 +1,7 @@
 // Package uid runs user programs under separate user ids, which isolates them from each other and from Weir.
 //
 // An agent that runs as root has a Range of user ids and allocates one to each run. Commands start as that user. Weir's
-// own task processes keep their privileges, and start user programs as the user in Variable.
+// own task processes keep their privileges, and start user programs as the user in EnvVar.
 //
 // Files that a program leaves behind are accessed with that program's privileges, through User.Do, so a symbolic link
 // to another user's file cannot be followed. On a nil User, methods act as the current process.
@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
-// Variable is the environment variable that specifies, as "ID:HOME", the user under which Weir's task processes start
+// EnvVar is the environment variable that specifies, as "ID:HOME", the user under which Weir's task processes start
 // programs. If it is unset, programs run as the task's own user.
 const Variable = "WEIR_USER"
 
@@ -51,7 +51,7 @@ func (u *User) Sandbox() *sandbox.Sandbox {
 	return u.sandbox
 }
 
-// Current returns the user specified by Variable, or nil if there is none.
+// FromEnv returns the user specified by EnvVar, or nil if there is none.
 func Current() *User {
 	id, home, found := strings.Cut(os.Getenv(Variable), ":")
 	number, err := strconv.ParseUint(id, 10, 32)
@@ -61,7 +61,7 @@ func Current() *User {
 	return &User{ID: uint32(number), Home: home}
 }
 
-// String formats the user as a value for Variable.
+// String formats the user as a value for EnvVar.
 func (u *User) String() string { return fmt.Sprintf("%d:%s", u.ID, u.Home) }
 
 // UID returns u.ID, or 0 if u is nil.
@@ -80,12 +80,12 @@ func (u *User) Environment(environment []string) []string {
 	if u == nil {
 		return environment
 	}
-	kept := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
+	filtered := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(userVariables, name)
 	})
 	// Libraries need a user name, and /etc/passwd has no entry for this id.
-	return append(kept, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+filepath.Join(u.Home, "tmp"))
+	return append(filtered, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+filepath.Join(u.Home, "tmp"))
 }
 
 // LookPath returns the first program with this name on the PATH that the user can reach, as the user's shell would.
@@ -180,7 +180,7 @@ func InUse() bool {
 	return err == nil || errors.Is(err, os.ErrPermission)
 }
 
-// IsRun reports whether id is a user id that agents on this machine allocate to runs.
+// IsRunUser reports whether id is a user id that agents on this machine allocate to runs.
 func IsRun(id uint32) bool {
 	_, err := os.Stat(filepath.Join(LockDir, strconv.FormatUint(uint64(id), 10)))
 	return err == nil || DefaultRange.First <= id && id <= DefaultRange.Last

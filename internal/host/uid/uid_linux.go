@@ -114,8 +114,8 @@ func (u *User) ownsProcess(dir string) bool {
 		return false
 	}
 	_, rest, found := bytes.Cut(status, []byte("\nUid:\t"))
-	real, _, _ := bytes.Cut(rest, []byte("\t"))
-	return found && string(real) == strconv.FormatUint(uint64(u.ID), 10)
+	realUID, _, _ := bytes.Cut(rest, []byte("\t"))
+	return found && string(realUID) == strconv.FormatUint(uint64(u.ID), 10)
 }
 
 // tempDirs are the world-writable directories.

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// handshakeTimeout limits the TLS handshake with the coordinators of an invitation. enterTimeout limits the wait
+	// handshakeTimeout limits the TLS handshake with the coordinators of an invitation. admissionTimeout limits the wait
 	// for a leader to be elected and admit the machine.
 	handshakeTimeout = 5 * time.Second
-	enterTimeout     = 20 * time.Second
+	admissionTimeout = 20 * time.Second
 	// nameReleaseTimeout is how long to wait for a previous agent with the same name to disconnect.
 	nameReleaseTimeout = 5 * time.Second
 )
@@ -56,7 +56,7 @@ func checkReachable(ctx context.Context, addresses []string, keys *pki.Keyring) 
 }
 
 func explainHandshakeError(address string, err error) error {
-	var operation *net.OpError
+	var opErr *net.OpError
 	var name *net.DNSError
 	switch {
 	case err == nil:
@@ -65,15 +65,15 @@ func explainHandshakeError(address string, err error) error {
 		return fmt.Errorf("the server at %s does not belong to the cluster that issued this token; check the address, or get a new join command from 'weir node token' (%w)", address, err)
 	case errors.As(err, &name):
 		return fmt.Errorf("cannot resolve the host name in %s: %w", address, name)
-	case errors.As(err, &operation) && operation.Op == "dial", errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.As(err, &opErr) && opErr.Op == "dial", errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		_, port, _ := net.SplitHostPort(address)
 		return fmt.Errorf("cannot reach a coordinator at %s: %w; check that 'weir coordinator' is running there and that port %s is open to this machine", address, explainDialError(err), port)
 	}
 	return fmt.Errorf("the server at %s is not a coordinator, or runs a release without certificates: %w", address, err)
 }
 
-// enter asks the leader to admit this machine, and gives up after timeout.
-func enter(ctx context.Context, timeout time.Duration, cfg control.Config, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
+// requestAdmission asks the leader to admit this machine, and gives up after timeout.
+func requestAdmission(ctx context.Context, timeout time.Duration, cfg control.Config, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
 	client, err := control.New(cfg)
 	if err != nil {
 		return nil, err
@@ -132,11 +132,11 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	if err != nil {
 		return nil, err
 	}
-	public, err := x509.MarshalPKIXPublicKey(key.Public())
+	publicKey, err := x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
 		return nil, err
 	}
-	request := &weirv1.EnterRequest{Role: string(pki.Coordinator), PublicKey: public, Ports: fmt.Sprintf("%d and %d", cfg.Ports[0], cfg.Ports[1]), Format: cfg.Format}
+	request := &weirv1.EnterRequest{Role: string(pki.Coordinator), PublicKey: publicKey, Ports: fmt.Sprintf("%d and %d", cfg.Ports[0], cfg.Ports[1]), Format: cfg.Format}
 	if cfg.Host != "" {
 		request.Hosts = []string{cfg.Host}
 	} else if hosts, err := CandidateHosts(cfg.Invitation.Addresses); err != nil {
@@ -148,8 +148,8 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	for _, port := range cfg.Ports {
 		listener, err := net.Listen("tcp", net.JoinHostPort(cfg.Host, fmt.Sprint(port)))
 		if err != nil {
-			for _, opened := range listeners {
-				_ = opened.Close()
+			for _, listener := range listeners {
+				_ = listener.Close()
 			}
 			return nil, ExplainListen(err, cfg.Host)
 		}
@@ -158,7 +158,7 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	server := StartProbeServer(listeners...)
 	defer server.Close()
 	request.Doors, request.Number = server.Ports(), server.Nonce
-	response, err := enter(ctx, enterTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
+	response, err := requestAdmission(ctx, admissionTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
 	if err != nil {
 		return nil, rejectionError(err)
 	}
@@ -174,14 +174,14 @@ func ExplainListen(err error, host string) error {
 		return err
 	}
 	addresses, _ := net.InterfaceAddrs()
-	var own []string
+	var localAddresses []string
 	for _, address := range addresses {
 		if network, ok := address.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
-			own = append(own, network.IP.String())
+			localAddresses = append(localAddresses, network.IP.String())
 		}
 	}
 	return fmt.Errorf("--host %s is not an address of this machine, which has %s; use the address that the other machines of the cluster can reach (%w)",
-		host, strings.Join(own, ", "), err)
+		host, strings.Join(localAddresses, ", "), err)
 }
 
 // isRetryable reports whether err means that no coordinator could respond yet.

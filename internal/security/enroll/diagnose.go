@@ -62,9 +62,9 @@ func (m Machine) Diagnose(ctx context.Context, clock, received time.Time) []*wei
 	return findings
 }
 
-// CheckClock reports the skew of a machine's clock, ours, relative to the leader's clock, theirs.
-func CheckClock(theirs, ours time.Time) *weirv1.Examined {
-	skew := ours.Sub(theirs).Round(time.Second)
+// CheckClock reports the skew of a machine's clock, local, relative to the leader's clock, remote.
+func CheckClock(remote, local time.Time) *weirv1.Examined {
+	skew := local.Sub(remote).Round(time.Second)
 	if skew.Abs() <= warnSkew {
 		return &weirv1.Examined{Check: "clock", State: OK, Text: "in sync with the leader"}
 	}

@@ -59,8 +59,8 @@ func TestIdentityIsPersisted(t *testing.T) {
 	if found, err := readIdentity(dir); found != nil || err != nil {
 		t.Errorf("identity before joining: got %v, %v; want nil", found, err)
 	}
-	before := &identity{Name: "host1", Key: encoded, Certificates: chain, Authorities: pki.Pins{authority.Digest()}, Coordinators: []string{"10.0.0.1:7070"}}
-	if err := before.save(dir); err != nil {
+	original := &identity{Name: "host1", Key: encoded, Certificates: chain, Authorities: pki.Pins{authority.Digest()}, Coordinators: []string{"10.0.0.1:7070"}}
+	if err := original.save(dir); err != nil {
 		t.Fatal(err)
 	}
 	if info, err := os.Stat(filepath.Join(dir, identityFile)); err != nil || info.Mode().Perm() != 0o600 {

@@ -66,11 +66,11 @@ func (i *identity) privateKey() (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, ok := key.(*ecdsa.PrivateKey)
+	ecdsaKey, ok := key.(*ecdsa.PrivateKey)
 	if !ok {
 		return nil, fmt.Errorf("unexpected key type %T", key)
 	}
-	return own, nil
+	return ecdsaKey, nil
 }
 
 // certificate returns the node's TLS certificate.

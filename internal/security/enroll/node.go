@@ -90,7 +90,7 @@ func joinWithToken(ctx context.Context, cfg NodeConfig) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, identity: &identity{Name: cfg.Name, Key: encoded}}
-	err = n.enter(ctx, enterTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: token, Keys: keys})
+	err = n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: token, Keys: keys})
 	if err != nil {
 		return nil, rejectionError(err)
 	}
@@ -107,7 +107,7 @@ func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error
 	n := &Node{cfg: cfg, identity: stored}
 	keys := pki.NewKeyring(stored.Authorities, certificate)
 	for {
-		err := n.enter(ctx, enterTimeout, control.Config{Addresses: stored.Coordinators, Keys: keys})
+		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: stored.Coordinators, Keys: keys})
 		switch {
 		case err == nil:
 			return n, nil
@@ -122,19 +122,19 @@ func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error
 	}
 }
 
-// enter requests admission and a certificate from the leader, and stores the result.
-func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Config) error {
+// requestCertificate requests admission and a certificate from the leader, and stores the result.
+func (n *Node) requestCertificate(ctx context.Context, timeout time.Duration, cfg control.Config) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	key, err := n.identity.privateKey()
 	if err != nil {
 		return err
 	}
-	public, err := x509.MarshalPKIXPublicKey(key.Public())
+	publicKey, err := x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
 		return err
 	}
-	request := &weirv1.EnterRequest{Role: string(pki.Node), Name: n.identity.Name, PublicKey: public, Ports: n.cfg.Ports.String()}
+	request := &weirv1.EnterRequest{Role: string(pki.Node), Name: n.identity.Name, PublicKey: publicKey, Ports: n.cfg.Ports.String()}
 	if n.Host != "" {
 		request.Hosts = []string{n.Host} // Tasks already use this address.
 	} else {
@@ -152,7 +152,7 @@ func (n *Node) enter(ctx context.Context, timeout time.Duration, cfg control.Con
 		defer server.Close()
 		request.Doors, request.Number = server.Ports(), server.Nonce
 	}
-	response, err := enter(ctx, timeout, cfg, request)
+	response, err := requestAdmission(ctx, timeout, cfg, request)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (n *Node) Renew(ctx context.Context) {
 				continue
 			}
 		}
-		err := n.enter(ctx, enterTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
+		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
 		if err != nil && ctx.Err() == nil {
 			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Certificate().Leaf.NotAfter, "error", err)
 		}
@@ -222,13 +222,13 @@ func CandidateHosts(coordinators []string) (hosts []string, err error) {
 	loopback := ""
 	for _, address := range coordinators {
 		// Connecting a UDP socket only selects a route.
-		connection, err := net.Dial("udp", address)
+		conn, err := net.Dial("udp", address)
 		if err != nil {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		local := connection.LocalAddr().(*net.UDPAddr).IP
-		connection.Close()
+		local := conn.LocalAddr().(*net.UDPAddr).IP
+		conn.Close()
 		if local.IsLoopback() { // Use loopback only if all coordinators are local.
 			loopback = local.String()
 		} else if !slices.Contains(hosts, local.String()) {

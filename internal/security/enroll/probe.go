@@ -20,7 +20,7 @@ type ProbeServer struct {
 	// Nonce is the value written to each connection.
 	Nonce     uint64
 	listeners []net.Listener
-	serving   sync.WaitGroup
+	wg        sync.WaitGroup
 }
 
 // probeTimeout limits each phase of a connectivity probe.
@@ -28,9 +28,9 @@ const probeTimeout = 1500 * time.Millisecond
 
 // StartProbeServer serves on the listeners until Close is called.
 func StartProbeServer(listeners ...net.Listener) *ProbeServer {
-	d := &ProbeServer{Nonce: rand.Uint64() | 1, listeners: listeners} // nonzero, because 0 means no nonce
+	s := &ProbeServer{Nonce: rand.Uint64() | 1, listeners: listeners} // nonzero, because 0 means no nonce
 	for _, listener := range listeners {
-		d.serving.Go(func() {
+		s.wg.Go(func() {
 			for {
 				conn, err := listener.Accept()
 				if err != nil {
@@ -38,12 +38,12 @@ func StartProbeServer(listeners ...net.Listener) *ProbeServer {
 				}
 				// A write this short does not block.
 				_ = conn.SetDeadline(time.Now().Add(probeTimeout))
-				_, _ = fmt.Fprintf(conn, "%016x\n", d.Nonce)
+				_, _ = fmt.Fprintf(conn, "%016x\n", s.Nonce)
 				_ = conn.Close()
 			}
 		})
 	}
-	return d
+	return s
 }
 
 // Ports returns the ports that the server listens on.
@@ -60,7 +60,7 @@ func (d *ProbeServer) Close() {
 	for _, listener := range d.listeners {
 		_ = listener.Close()
 	}
-	d.serving.Wait()
+	d.wg.Wait()
 }
 
 // Probe connects to the ProbeServer at address (host:port) and returns its nonce.

@@ -20,8 +20,8 @@ func signIn(t *testing.T, token, userinfo claims) (oidc.Identity, error) {
 	issuer := oidctest.New(t)
 	issuer.Claims, issuer.UserInfo = token, userinfo
 	p := newProvider(t, issuer, "")
-	attempt, response := begin(t, issuer, p)
-	return p.Finish(t.Context(), redirect, attempt, response)
+	attempt, response := beginSignIn(t, issuer, p)
+	return p.Finish(t.Context(), redirectURL, attempt, response)
 }
 
 func TestEmailVerification(t *testing.T) {

@@ -92,8 +92,8 @@ type Authority struct {
 
 var (
 	authoritiesLock sync.Mutex
-	// authorities caches NewAuthority by secret, because key derivation is slow.
-	authorities = make(map[string]*Authority)
+	// authorityCache caches NewAuthority by secret, because key derivation is slow.
+	authorityCache = make(map[string]*Authority)
 )
 
 // NewAuthority derives the CA from a cluster secret. A user may have chosen the secret, and the public key is visible
@@ -101,7 +101,7 @@ var (
 func NewAuthority(secret string) (*Authority, error) {
 	authoritiesLock.Lock()
 	defer authoritiesLock.Unlock()
-	if a := authorities[secret]; a != nil {
+	if a := authorityCache[secret]; a != nil {
 		return a, nil
 	}
 	const passes, kibibytes, threads = 2, 19 << 10, 1 // RFC 9106 and OWASP's advice for one thread
@@ -125,7 +125,7 @@ func NewAuthority(secret string) (*Authority, error) {
 		return nil, fmt.Errorf("pki: %w", err)
 	}
 	a := &Authority{stretched, key, certificate}
-	authorities[secret] = a
+	authorityCache[secret] = a
 	return a, nil
 }
 
@@ -185,10 +185,10 @@ func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string
 
 // CrossSign extends a chain issued by a with a cross-certificate from each earlier CA, so that clients that still pin
 // an earlier CA accept the chain.
-func (a *Authority) CrossSign(chain [][]byte, earlier []*Authority) ([][]byte, error) {
+func (a *Authority) CrossSign(chain [][]byte, previous []*Authority) ([][]byte, error) {
 	extended := [][]byte{chain[0]}
 	var roots [][]byte
-	for _, e := range earlier {
+	for _, e := range previous {
 		if e.Digest() == a.Digest() {
 			continue
 		}

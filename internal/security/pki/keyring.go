@@ -15,7 +15,7 @@ import (
 type Keyring struct {
 	mu   sync.Mutex // guards the fields below
 	pins Pins
-	own  *tls.Certificate
+	cert *tls.Certificate
 	// secret is the cluster secret. Deriving pins from it is slow, so it is done lazily.
 	secret string
 	// alwaysTLS is set if the pins came from a token.
@@ -24,16 +24,16 @@ type Keyring struct {
 	outdated chan struct{}
 }
 
-// NewKeyring returns a keyring that trusts pins. own is nil for users and tasks, which authenticate with tokens.
-func NewKeyring(pins Pins, own *tls.Certificate) *Keyring {
-	return &Keyring{pins: pins, own: own, outdated: make(chan struct{}, 1)}
+// NewKeyring returns a keyring that trusts pins. cert is nil for users and tasks, which authenticate with tokens.
+func NewKeyring(pins Pins, cert *tls.Certificate) *Keyring {
+	return &Keyring{pins: pins, cert: cert, outdated: make(chan struct{}, 1)}
 }
 
 // ObserveAuthority records the newest CA as reported by a leader, and signals Outdated if it is not pinned.
-func (k *Keyring) ObserveAuthority(newest Digest) {
+func (k *Keyring) ObserveAuthority(latest Digest) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.own == nil || newest == "" || slices.Contains(k.pins, newest) {
+	if k.cert == nil || latest == "" || slices.Contains(k.pins, latest) {
 		return
 	}
 	wait.Notify(k.outdated)
@@ -53,10 +53,10 @@ func KeyringOf(token string) *Keyring {
 }
 
 // Set replaces the pins and the certificate.
-func (k *Keyring) Set(pins Pins, own *tls.Certificate) {
+func (k *Keyring) Set(pins Pins, cert *tls.Certificate) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.pins, k.own, k.secret = pins, own, ""
+	k.pins, k.cert, k.secret = pins, cert, ""
 }
 
 // Pins returns the CAs that this process trusts.
@@ -91,7 +91,7 @@ func (k *Keyring) Authority() string {
 func (k *Keyring) Certificate() *tls.Certificate {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.own
+	return k.cert
 }
 
 // requiresTLS reports whether local connections need TLS too, either to present a client certificate or to protect a
@@ -99,7 +99,7 @@ func (k *Keyring) Certificate() *tls.Certificate {
 func (k *Keyring) requiresTLS() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.alwaysTLS || k.own != nil
+	return k.alwaysTLS || k.cert != nil
 }
 
 // String formats the pins for ParsePins.

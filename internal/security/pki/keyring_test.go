@@ -8,7 +8,7 @@ import (
 )
 
 func TestKeyringPinsFromToken(t *testing.T) {
-	ours := authority(t, "ours").Digest()
+	ours := newAuthority(t, "ours").Digest()
 	for name, token := range map[string]string{"user token": pki.NewToken(ours).String(), "cluster secret": "ours"} {
 		if pins, err := pki.KeyringOf(token).Pins(); err != nil || !slices.Equal(pins, pki.Pins{ours}) {
 			t.Errorf("%s: %v, %v", name, pins, err)
@@ -17,7 +17,7 @@ func TestKeyringPinsFromToken(t *testing.T) {
 	if pins, err := pki.KeyringOf("").Pins(); err == nil {
 		t.Errorf("pins without a token: got %v, want an error", pins)
 	}
-	pins := pki.Pins{ours, authority(t, "theirs").Digest()}
+	pins := pki.Pins{ours, newAuthority(t, "theirs").Digest()}
 	if read, err := pki.ParsePins(pins.String()); err != nil || !slices.Equal(read, pins) {
 		t.Errorf("%s was read as %v, %v", pins, read, err)
 	}

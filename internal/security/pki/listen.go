@@ -60,7 +60,7 @@ type Conn struct {
 	listener *Listener
 	sniffed  bool
 	state    *tls.ConnectionState
-	opened   net.Conn // nil if the connection was rejected
+	inner    net.Conn // nil if the connection was rejected
 }
 
 // State returns the TLS state, or nil for a plaintext connection. It is valid after the first Read.
@@ -69,14 +69,14 @@ func (c *Conn) State() *tls.ConnectionState { return c.state }
 func (c *Conn) Read(b []byte) (int, error) {
 	if !c.sniffed {
 		c.sniffed = true
-		if opened, err := c.open(); err == nil {
-			c.opened = opened
+		if inner, err := c.open(); err == nil {
+			c.inner = inner
 		}
 	}
-	if c.opened == nil {
+	if c.inner == nil {
 		return 0, io.EOF
 	}
-	return c.opened.Read(b)
+	return c.inner.Read(b)
 }
 
 func (c *Conn) open() (opened net.Conn, err error) {
@@ -85,11 +85,11 @@ func (c *Conn) open() (opened net.Conn, err error) {
 	}
 	peeked := NewPeeked(c.Conn)
 	opened = peeked
-	first, err := peeked.Peek(1)
+	head, err := peeked.Peek(1)
 	if err != nil {
 		return nil, err
 	}
-	if first[0] == HandshakeRecordType {
+	if head[0] == HandshakeRecordType {
 		tlsConn := tls.Server(peeked, c.listener.TLS)
 		if err := tlsConn.Handshake(); err != nil {
 			return nil, err
@@ -104,8 +104,8 @@ func (c *Conn) open() (opened net.Conn, err error) {
 }
 
 func (c *Conn) Write(b []byte) (int, error) {
-	if c.opened == nil {
+	if c.inner == nil {
 		return 0, net.ErrClosed
 	}
-	return c.opened.Write(b)
+	return c.inner.Write(b)
 }

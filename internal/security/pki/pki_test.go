@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
-func authority(t *testing.T, secret string) *pki.Authority {
+func newAuthority(t *testing.T, secret string) *pki.Authority {
 	t.Helper()
 	a, err := pki.NewAuthority(secret)
 	if err != nil {
@@ -30,10 +30,10 @@ func issueCert(t *testing.T, a *pki.Authority, role pki.Role, name string, at ti
 
 func TestAuthorityIsDerivedFromSecret(t *testing.T) {
 	// The digest is part of stored tokens, so it must never change for a given secret.
-	if got, want := authority(t, "correct horse").Digest(), pki.Digest("3u77le4epzp6ui25lxqjmpj6tnjlrlpb"); got != want {
+	if got, want := newAuthority(t, "correct horse").Digest(), pki.Digest("3u77le4epzp6ui25lxqjmpj6tnjlrlpb"); got != want {
 		t.Errorf("got digest %s, want %s", got, want)
 	}
-	if authority(t, "another").Digest() == authority(t, "correct horse").Digest() {
+	if newAuthority(t, "another").Digest() == newAuthority(t, "correct horse").Digest() {
 		t.Error("two secrets have the same authority")
 	}
 }
@@ -45,19 +45,19 @@ func handshake(t *testing.T, server *tls.Config, client *tls.Config, pins pki.Pi
 	local, remote := net.Pipe()
 	defer local.Close()
 	defer remote.Close()
-	ended := make(chan error, 1)
-	go func() { ended <- tls.Client(local, client).Handshake(); local.Close() }()
+	done := make(chan error, 1)
+	go func() { done <- tls.Client(local, client).Handshake(); local.Close() }()
 	conn := tls.Server(remote, server)
 	if err := conn.Handshake(); err == nil {
 		caller, callerErr = pins.Identify(conn.ConnectionState(), time.Now())
 	}
 	remote.Close()
-	return caller, callerErr, <-ended
+	return caller, callerErr, <-done
 }
 
 func TestIdentities(t *testing.T) {
 	now := time.Now()
-	ours, theirs := authority(t, "ours"), authority(t, "theirs")
+	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
 	pins := pki.Pins{ours.Digest()}
 	as := func(c *tls.Certificate) *tls.Config {
 		return pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c, nil }, nil)
@@ -65,19 +65,19 @@ func TestIdentities(t *testing.T) {
 	leader := as(issueCert(t, ours, pki.Coordinator, "c1", now))
 	for name, test := range map[string]struct {
 		server              *tls.Config
-		own                 *tls.Certificate
+		cert                *tls.Certificate
 		want                pki.Identity
 		untrusted, rejected bool // the server does not trust the client; the client rejects the server
 	}{
-		"a node":                        {server: leader, own: issueCert(t, ours, pki.Node, "host1", now), want: pki.Identity{Role: pki.Node, Name: "host1"}},
-		"an expired certificate":        {server: leader, own: issueCert(t, ours, pki.Node, "host1", now.Add(-pki.Lifetime-time.Hour)), want: pki.Identity{Role: pki.Node, Name: "host1", Expired: true}},
+		"a node":                        {server: leader, cert: issueCert(t, ours, pki.Node, "host1", now), want: pki.Identity{Role: pki.Node, Name: "host1"}},
+		"an expired certificate":        {server: leader, cert: issueCert(t, ours, pki.Node, "host1", now.Add(-pki.Lifetime-time.Hour)), want: pki.Identity{Role: pki.Node, Name: "host1", Expired: true}},
 		"no client certificate":         {server: leader, untrusted: true},
-		"a node of another cluster":     {server: leader, own: issueCert(t, theirs, pki.Node, "host1", now), untrusted: true},
+		"a node of another cluster":     {server: leader, cert: issueCert(t, theirs, pki.Node, "host1", now), untrusted: true},
 		"a node in place of the leader": {server: as(issueCert(t, ours, pki.Node, "host1", now)), rejected: true},
 		"a leader of another cluster":   {server: as(issueCert(t, theirs, pki.Coordinator, "c1", now)), rejected: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			identity, err, clientErr := handshake(t, test.server, pins.Client(test.own, nil, pki.Coordinator), pins)
+			identity, err, clientErr := handshake(t, test.server, pins.Client(test.cert, nil, pki.Coordinator), pins)
 			if test.rejected {
 				if !errors.Is(clientErr, pki.ErrUntrusted) {
 					t.Errorf("client error: got %v, want ErrUntrusted", clientErr)
@@ -93,7 +93,7 @@ func TestIdentities(t *testing.T) {
 }
 
 func TestTokens(t *testing.T) {
-	token := pki.NewToken(authority(t, "ours").Digest())
+	token := pki.NewToken(newAuthority(t, "ours").Digest())
 	if read, err := pki.ParseToken(token.String() + "\n"); err != nil || read != token {
 		t.Errorf("%s was read as %v, %v", token, read, err)
 	}
@@ -104,11 +104,11 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// crossSignedCert returns a node certificate issued after the CA was rotated from before to after.
-func crossSignedCert(t *testing.T, before, after *pki.Authority) *tls.Certificate {
+// crossSignedCert returns a node certificate issued after the CA was rotated from oldCA to newCA.
+func crossSignedCert(t *testing.T, oldCA, newCA *pki.Authority) *tls.Certificate {
 	t.Helper()
-	c := issueCert(t, after, pki.Node, "host1", time.Now())
-	chain, err := after.CrossSign(c.Certificate, []*pki.Authority{after, before})
+	c := issueCert(t, newCA, pki.Node, "host1", time.Now())
+	chain, err := newCA.CrossSign(c.Certificate, []*pki.Authority{newCA, oldCA})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,13 +117,13 @@ func crossSignedCert(t *testing.T, before, after *pki.Authority) *tls.Certificat
 }
 
 func TestCrossSignedChainIsTrustedByEarlierAuthority(t *testing.T) {
-	before, after := authority(t, "before"), authority(t, "after")
+	before, after := newAuthority(t, "before"), newAuthority(t, "after")
 	certificate := crossSignedCert(t, before, after)
 	server := pki.Server(func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate, nil }, nil)
 	for _, test := range []struct {
 		trusted *pki.Authority
 		known   bool
-	}{{before, true}, {after, true}, {authority(t, "another"), false}} {
+	}{{before, true}, {after, true}, {newAuthority(t, "another"), false}} {
 		pins := pki.Pins{test.trusted.Digest()}
 		if _, _, err := handshake(t, server, pins.Client(nil, nil, pki.Node), pins); (err == nil) != test.known {
 			t.Errorf("trusted: got %v, want %v: %v", err == nil, test.known, err)

@@ -14,7 +14,7 @@ import (
 
 // The Python client verifies a cluster from the token alone, using only the standard library.
 func TestPythonVerifiesClusterByToken(t *testing.T) {
-	ours, theirs := authority(t, "ours"), authority(t, "theirs")
+	ours, theirs := newAuthority(t, "ours"), newAuthority(t, "theirs")
 	address := func(certificate *tls.Certificate) string {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

@@ -20,9 +20,9 @@ type Pins []Digest
 // ErrUntrusted is returned for a peer without a certificate from a trusted CA.
 var ErrUntrusted = errors.New("the peer has no certificate from this cluster")
 
-// Client returns a client configuration that accepts only servers with one of the roles. own may be nil, since users
+// Client returns a client configuration that accepts only servers with one of the roles. cert may be nil, since users
 // authenticate with tokens.
-func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *tls.Config {
+func (p Pins) Client(cert *tls.Certificate, protocols []string, roles ...Role) *tls.Config {
 	if len(protocols) > 0 {
 		protocols = append(slices.Clone(protocols), pinsALPNPrefix+p.String())
 	}
@@ -42,8 +42,8 @@ func (p Pins) Client(own *tls.Certificate, protocols []string, roles ...Role) *t
 			return nil
 		},
 	}
-	if own != nil {
-		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own, nil }
+	if cert != nil {
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
 	return config
 }
@@ -76,7 +76,7 @@ func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), pr
 	browserConfig := config.Clone()
 	browserConfig.ClientAuth = tls.NoClientCert
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if _, ours := ClientPins(hello); ours {
+		if _, isClusterClient := ClientPins(hello); isClusterClient {
 			return nil, nil
 		}
 		return browserConfig, nil

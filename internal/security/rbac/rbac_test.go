@@ -12,9 +12,9 @@ func TestRoles(t *testing.T) {
 	root := rbac.Caller{ClusterRole: rbac.Admin}
 	for _, test := range []struct {
 		caller rbac.Caller
-		right  rbac.Role
+		role   rbac.Role
 		team   string
-		may    bool
+		want   bool
 	}{
 		{anna, rbac.Submitter, "vision", true},
 		{anna, rbac.Operator, "vision", false},
@@ -25,8 +25,8 @@ func TestRoles(t *testing.T) {
 		{root, rbac.Admin, "speech", true},
 		{rbac.Caller{}, rbac.Viewer, "", false},
 	} {
-		if got := test.caller.HasRole(test.right, test.team); got != test.may {
-			t.Errorf("%q with role %d in team %q: got %v", test.caller.Name, test.right, test.team, got)
+		if got := test.caller.HasRole(test.role, test.team); got != test.want {
+			t.Errorf("%q with role %d in team %q: got %v", test.caller.Name, test.role, test.team, got)
 		}
 	}
 	if anna.HasClusterRole(rbac.Viewer) || !root.HasClusterRole(rbac.Admin) {
@@ -69,40 +69,40 @@ func TestTeamSelection(t *testing.T) {
 func TestTokenScopeNeverExceedsUserRoles(t *testing.T) {
 	anna := rbac.Caller{Name: "anna", ClusterRole: rbac.Viewer, Roles: map[string]rbac.Role{"vision": rbac.Admin}}
 	for _, test := range []struct {
-		atMost         rbac.Role
+		maxRole        rbac.Role
 		team           string
 		vision, speech rbac.Role
-		everywhere     rbac.Role
+		clusterRole    rbac.Role
 	}{
 		{rbac.None, "", rbac.Admin, rbac.Viewer, rbac.Viewer},
 		{rbac.Submitter, "", rbac.Submitter, rbac.Viewer, rbac.Viewer},
 		{rbac.Submitter, "vision", rbac.Submitter, rbac.None, rbac.None},
 		{rbac.Admin, "speech", rbac.None, rbac.Viewer, rbac.None},
 	} {
-		c := anna.Limited(test.atMost, test.team)
-		if c.RoleIn("vision") != test.vision || c.RoleIn("speech") != test.speech || c.ClusterRole != test.everywhere {
-			t.Errorf("at most %s in team %q: %+v", test.atMost, test.team, c)
+		c := anna.Limited(test.maxRole, test.team)
+		if c.RoleIn("vision") != test.vision || c.RoleIn("speech") != test.speech || c.ClusterRole != test.clusterRole {
+			t.Errorf("at most %s in team %q: %+v", test.maxRole, test.team, c)
 		}
 	}
 }
 
 func TestVisibleTeams(t *testing.T) {
 	anna := rbac.Caller{Name: "anna", Roles: map[string]rbac.Role{"vision": rbac.Submitter, rbac.DefaultTeam: rbac.Viewer, "left": rbac.None}}
-	named := func(c rbac.Caller, team string) rbac.Caller { c.Team, c.TeamSelected = team, true; return c }
+	withTeam := func(c rbac.Caller, team string) rbac.Caller { c.Team, c.TeamSelected = team, true; return c }
 	root := rbac.Caller{ClusterRole: rbac.Admin}
 	for name, test := range map[string]struct {
 		caller rbac.Caller
-		seen   rbac.Teams
+		want   rbac.Teams
 	}{
 		"all teams of a user":                {anna, rbac.Teams{rbac.DefaultTeam, "vision"}},
-		"a selected team":                    {named(anna, "vision"), rbac.Teams{"vision"}},
-		"a selected team without membership": {named(anna, "speech"), rbac.Teams{}},
+		"a selected team":                    {withTeam(anna, "vision"), rbac.Teams{"vision"}},
+		"a selected team without membership": {withTeam(anna, "speech"), rbac.Teams{}},
 		"a user without teams":               {rbac.Caller{Name: "otto"}, rbac.Teams{}},
 		"an admin":                           {root, nil},
-		"an admin with a selected team":      {named(root, "speech"), rbac.Teams{"speech"}},
+		"an admin with a selected team":      {withTeam(root, "speech"), rbac.Teams{"speech"}},
 	} {
-		if visible := test.caller.VisibleTeams(); !slices.Equal(visible, test.seen) || (visible == nil) != (test.seen == nil) {
-			t.Errorf("%s: got %v, want %v", name, visible, test.seen)
+		if visible := test.caller.VisibleTeams(); !slices.Equal(visible, test.want) || (visible == nil) != (test.want == nil) {
+			t.Errorf("%s: got %v, want %v", name, visible, test.want)
 		}
 	}
 	if !(rbac.Teams{rbac.DefaultTeam}).Has("") || (rbac.Teams{}).Has("") || !rbac.Teams(nil).Has("speech") {

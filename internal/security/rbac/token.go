@@ -12,28 +12,28 @@ type TokenScope struct {
 	Team    string
 }
 
-// NewTokenScope returns the scope of a token that the caller creates for user. wanted is the requested scope, and held
-// is the scope of the token used for the call. It prevents privilege escalation, both through the caller's own tokens
-// and through a token for a user who has, or later gains, more privileges than the caller.
-func (c Caller) NewTokenScope(user string, wanted, held TokenScope) (TokenScope, error) {
+// NewTokenScope returns the scope of a token that the caller creates for user. requested is the desired scope, and
+// callerScope is the scope of the token used for the call. It prevents privilege escalation, both through the caller's
+// own tokens and through a token for a user who has, or later gains, more privileges than the caller.
+func (c Caller) NewTokenScope(user string, requested, callerScope TokenScope) (TokenScope, error) {
 	if c.Name == user && c.Name != "" {
-		if held.Team != "" && wanted.Team != "" && wanted.Team != held.Team {
-			return TokenScope{}, fmt.Errorf("this token is limited to team %s and cannot create tokens for other teams", held.Team)
+		if callerScope.Team != "" && requested.Team != "" && requested.Team != callerScope.Team {
+			return TokenScope{}, fmt.Errorf("this token is limited to team %s and cannot create tokens for other teams", callerScope.Team)
 		}
-		wanted.Team = cmp.Or(held.Team, wanted.Team)
-		if held.MaxRole != None && (wanted.MaxRole == None || wanted.MaxRole > held.MaxRole) {
-			wanted.MaxRole = held.MaxRole
+		requested.Team = cmp.Or(callerScope.Team, requested.Team)
+		if callerScope.MaxRole != None && (requested.MaxRole == None || requested.MaxRole > callerScope.MaxRole) {
+			requested.MaxRole = callerScope.MaxRole
 		}
-		return wanted, nil
+		return requested, nil
 	}
 	if c.HasClusterRole(Admin) {
-		return wanted, nil
+		return requested, nil
 	}
-	wanted.Team = cmp.Or(wanted.Team, c.Team)
-	if !c.HasRole(Admin, wanted.Team) || wanted.Team == Cluster {
+	requested.Team = cmp.Or(requested.Team, c.Team)
+	if !c.HasRole(Admin, requested.Team) || requested.Team == Cluster {
 		return TokenScope{}, errors.New("only an admin of a user's team can create a token for that user")
 	}
-	return wanted, nil
+	return requested, nil
 }
 
 // CanRevoke reports whether the caller may revoke a token of user that has the given scope.

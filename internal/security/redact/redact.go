@@ -49,8 +49,8 @@ type state struct {
 func New(secrets ...[]byte) *Redactor {
 	r := &Redactor{states: make([]state, 1)}
 	for _, secret := range secrets {
-		for _, form := range encodingsOf(string(secret)) {
-			r.add(form)
+		for _, encoding := range encodingsOf(string(secret)) {
+			r.add(encoding)
 		}
 	}
 	if len(r.states) == 1 {
@@ -67,34 +67,34 @@ func encodingsOf(secret string) []string {
 		return nil
 	}
 	quoted, _ := json.Marshal(secret) // Strings always marshal.
-	forms := []string{
+	encodings := []string{
 		secret, strings.Trim(string(quoted), `"`), url.QueryEscape(secret), url.PathEscape(secret),
 		hex.EncodeToString([]byte(secret)), strings.ToUpper(hex.EncodeToString([]byte(secret))),
 	}
 	if lines := strings.FieldsFunc(secret, isLineEnd); len(lines) > 1 {
 		for _, line := range lines {
 			if len(line) >= minLineLength {
-				forms = append(forms, line)
+				encodings = append(encodings, line)
 			}
 		}
 	}
 	// The base64 encoding of a secret depends on its offset modulo 3. Digits that also encode neighboring bytes are
 	// omitted.
-	for before := range 3 {
-		whole := make([]byte, before, before+len(secret))
-		whole = append(whole, secret...)
-		first, last := (before*8+5)/6, len(whole)*8/6
+	for padding := range 3 {
+		padded := make([]byte, padding, padding+len(secret))
+		padded = append(padded, secret...)
+		first, last := (padding*8+5)/6, len(padded)*8/6
 		if last-first < 2*MinLength {
 			continue
 		}
 		for _, encoding := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {
-			forms = append(forms, encoding.EncodeToString(whole)[first:last])
+			encodings = append(encodings, encoding.EncodeToString(padded)[first:last])
 		}
 	}
-	for i, form := range forms {
-		forms[i] = strings.Join(strings.FieldsFunc(form, isLineEnd), "")
+	for i, form := range encodings {
+		encodings[i] = strings.Join(strings.FieldsFunc(form, isLineEnd), "")
 	}
-	return forms
+	return encodings
 }
 
 func isLineEnd(r rune) bool { return r == '\n' || r == '\r' }
@@ -104,20 +104,20 @@ func (r *Redactor) add(pattern string) {
 		return
 	}
 	r.firstBytes[pattern[0]] = true
-	at := int32(0)
+	current := int32(0)
 	for i := range len(pattern) {
-		next, ok := r.states[at].next[pattern[i]]
+		next, ok := r.states[current].next[pattern[i]]
 		if !ok {
 			next = int32(len(r.states))
-			if r.states[at].next == nil {
-				r.states[at].next = make(map[byte]int32, 1)
+			if r.states[current].next == nil {
+				r.states[current].next = make(map[byte]int32, 1)
 			}
-			r.states[at].next[pattern[i]] = next
-			r.states = append(r.states, state{depth: r.states[at].depth + 1})
+			r.states[current].next[pattern[i]] = next
+			r.states = append(r.states, state{depth: r.states[current].depth + 1})
 		}
-		at = next
+		current = next
 	}
-	r.states[at].matchLen = r.states[at].depth
+	r.states[current].matchLen = r.states[current].depth
 }
 
 // buildFailLinks computes the failure links in breadth-first order.
@@ -167,11 +167,11 @@ func (r *Redactor) Outputs(values map[string]string) {
 		return
 	}
 	for name, value := range values {
-		hidden := r.Text(value)
-		if !json.Valid([]byte(hidden)) { // The secret was part of a number.
-			hidden = `"` + Mark + `"`
+		redacted := r.Text(value)
+		if !json.Valid([]byte(redacted)) { // The secret was part of a number.
+			redacted = `"` + Mark + `"`
 		}
-		values[name] = hidden
+		values[name] = redacted
 	}
 }
 
@@ -192,29 +192,29 @@ func (nopCloser) Close() error { return nil }
 type writer struct {
 	redactor *Redactor
 	next     io.Writer
-	at       int32
-	// held buffers bytes that may belong to a secret, and hidden marks those that do. hiding is set if the last
-	// released byte was hidden.
-	held   []byte
-	hidden []bool
-	hiding bool
-	out    []byte
+	state    int32
+	// pending buffers bytes that may belong to a secret, and isSecret marks those that do. inSecret is set if the last
+	// released byte was redacted.
+	pending  []byte
+	isSecret []bool
+	inSecret bool
+	out      []byte
 }
 
 func (w *writer) Write(p []byte) (int, error) {
 	w.out = w.out[:0]
 	for i := 0; i < len(p); i++ {
-		if w.at == 0 && !w.redactor.firstBytes[p[i]] { // the common case
-			w.release(len(w.held))
-			w.out, w.hiding = append(w.out, p[i]), false
+		if w.state == 0 && !w.redactor.firstBytes[p[i]] { // the common case
+			w.release(len(w.pending))
+			w.out, w.inSecret = append(w.out, p[i]), false
 			continue
 		}
 		w.consume(p[i])
 	}
 	// The last depth bytes, not counting line breaks, may be the start of a secret.
-	keep, depth := len(w.held), w.redactor.states[w.at].depth
+	keep, depth := len(w.pending), w.redactor.states[w.state].depth
 	for ; depth > 0; keep-- {
-		if !isLineEnd(rune(w.held[keep-1])) {
+		if !isLineEnd(rune(w.pending[keep-1])) {
 			depth--
 		}
 	}
@@ -232,18 +232,18 @@ func (w *writer) flush() error {
 }
 
 func (w *writer) consume(b byte) {
-	w.held, w.hidden = append(w.held, b), append(w.hidden, false)
+	w.pending, w.isSecret = append(w.pending, b), append(w.isSecret, false)
 	if isLineEnd(rune(b)) {
-		if w.redactor.states[w.at].depth < minPrefixBeforeBreak {
-			w.at = 0
+		if w.redactor.states[w.state].depth < minPrefixBeforeBreak {
+			w.state = 0
 		}
 		return
 	}
-	w.at = w.redactor.step(w.at, b)
-	for i, left := len(w.held)-1, w.redactor.states[w.at].matchLen; left > 0; i-- {
-		if !isLineEnd(rune(w.held[i])) {
-			w.hidden[i] = true
-			left--
+	w.state = w.redactor.step(w.state, b)
+	for i, remaining := len(w.pending)-1, w.redactor.states[w.state].matchLen; remaining > 0; i-- {
+		if !isLineEnd(rune(w.pending[i])) {
+			w.isSecret[i] = true
+			remaining--
 		}
 	}
 }
@@ -253,20 +253,20 @@ func (w *writer) release(count int) {
 	if count == 0 {
 		return
 	}
-	for i, b := range w.held[:count] {
-		if w.hidden[i] && !w.hiding {
+	for i, b := range w.pending[:count] {
+		if w.isSecret[i] && !w.inSecret {
 			w.out = append(w.out, Mark...)
 		}
-		if w.hiding = w.hidden[i]; !w.hiding {
+		if w.inSecret = w.isSecret[i]; !w.inSecret {
 			w.out = append(w.out, b)
 		}
 	}
-	w.held, w.hidden = append(w.held[:0], w.held[count:]...), append(w.hidden[:0], w.hidden[count:]...)
+	w.pending, w.isSecret = append(w.pending[:0], w.pending[count:]...), append(w.isSecret[:0], w.isSecret[count:]...)
 }
 
 // Close flushes the buffered bytes.
 func (w *writer) Close() error {
-	w.at = 0
-	w.release(len(w.held))
+	w.state = 0
+	w.release(len(w.pending))
 	return w.flush()
 }

@@ -18,7 +18,7 @@ const token = "hf_AbCdEfGhIjKlMnOp+/=q"
 
 func TestSecretIsRedactedInAllEncodings(t *testing.T) {
 	r := redact.New([]byte(token), []byte("first line of a key\nsecond line of a key\n"))
-	for name, test := range map[string]struct{ written, want string }{
+	for name, test := range map[string]struct{ input, want string }{
 		"verbatim":                        {"token=" + token + ".", "token=***."},
 		"twice":                           {token + token, "***"},
 		"over two lines":                  {"x " + token[:9] + "\n" + token[9:] + " y\n", "x ***\n*** y\n"},
@@ -33,8 +33,8 @@ func TestSecretIsRedactedInAllEncodings(t *testing.T) {
 		"a short prefix before a newline": {"hf_\nAbCd", "hf_\nAbCd"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := r.Text(test.written); got != test.want {
-				t.Errorf("%q became %q, want %q", test.written, got, test.want)
+			if got := r.Text(test.input); got != test.want {
+				t.Errorf("%q became %q, want %q", test.input, got, test.want)
 			}
 		})
 	}
@@ -60,8 +60,8 @@ func TestWritesOfAnySize(t *testing.T) {
 		}
 		secret, text := strings.ReplaceAll(letters(4+rng.IntN(5)), "\n", "a"), letters(rng.IntN(60))
 		r := redact.New([]byte(secret))
-		var pieces bytes.Buffer
-		w := r.Writer(&pieces)
+		var chunked bytes.Buffer
+		w := r.Writer(&chunked)
 		for rest := text; rest != ""; {
 			n := 1 + rng.IntN(len(rest))
 			fmt.Fprint(w, rest[:n])
@@ -70,14 +70,14 @@ func TestWritesOfAnySize(t *testing.T) {
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if pieces.String() != r.Text(text) {
-			t.Fatalf("seed %d: redacting %q with secret %q: got %q in pieces and %q in one write", seed, text, secret, pieces.String(), r.Text(text))
+		if chunked.String() != r.Text(text) {
+			t.Fatalf("seed %d: redacting %q with secret %q: got %q in pieces and %q in one write", seed, text, secret, chunked.String(), r.Text(text))
 		}
-		if !strings.Contains(strings.ReplaceAll(text, "\n", ""), secret) && pieces.String() != text {
-			t.Fatalf("seed %d: %q has no %q and became %q", seed, text, secret, pieces.String())
+		if !strings.Contains(strings.ReplaceAll(text, "\n", ""), secret) && chunked.String() != text {
+			t.Fatalf("seed %d: %q has no %q and became %q", seed, text, secret, chunked.String())
 		}
-		if strings.Contains(pieces.String(), secret) {
-			t.Fatalf("seed %d: %q still has %q: %q", seed, text, secret, pieces.String())
+		if strings.Contains(chunked.String(), secret) {
+			t.Fatalf("seed %d: %q still has %q: %q", seed, text, secret, chunked.String())
 		}
 	}
 }

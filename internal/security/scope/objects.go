@@ -61,10 +61,11 @@ func (s *Store) owners(ctx context.Context, digest string) ([]string, error) {
 	return owners, err
 }
 
-// owns reports whether a team owns an object. If unowned is set, objects without a recorded owner count as owned.
-func (s *Store) owns(ctx context.Context, team, digest string, unowned bool) (bool, error) {
+// owns reports whether a team owns an object. If includeUnowned is set, objects without a recorded owner count as
+// owned.
+func (s *Store) owns(ctx context.Context, team, digest string, includeUnowned bool) (bool, error) {
 	isOwner := func(owners []string) bool {
-		return slices.Contains(owners, team) || (unowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned))
+		return slices.Contains(owners, team) || (includeUnowned || team == DefaultTeam) && (len(owners) == 0 || slices.Contains(owners, Unowned))
 	}
 	owners, err := s.owners(ctx, digest)
 	if err != nil || isOwner(owners) || !slices.Contains(owners, OwnedByChunks) {
@@ -106,11 +107,11 @@ func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, dige
 		}
 		if next := queue[0]; !seen[next] {
 			seen[next] = true
-			_, needs, err := cas.New(s.blobs).Needs(ctx, next)
+			_, deps, err := cas.New(s.blobs).Needs(ctx, next)
 			if ignoreUnreadable(err) != nil {
 				return false, err
 			}
-			queue = append(queue, needs...)
+			queue = append(queue, deps...)
 		}
 	}
 	return s.owns(ctx, shared.Team, digest, false)

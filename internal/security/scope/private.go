@@ -39,7 +39,7 @@ func (p Private) Contains(path string) bool {
 	if len(private) == 0 {
 		return false
 	}
-	for path = resolve(path); ; path = filepath.Dir(path) {
+	for path = resolveExistingPrefix(path); ; path = filepath.Dir(path) {
 		info, err := os.Stat(path)
 		if err == nil && slices.ContainsFunc(private, func(other os.FileInfo) bool { return os.SameFile(info, other) }) {
 			return true
@@ -50,9 +50,9 @@ func (p Private) Contains(path string) bool {
 	}
 }
 
-// resolve returns the longest existing prefix of a path, without symbolic links. It does not clean the path first, because
-// ".." after a link refers to the parent of the link's target.
-func resolve(path string) string {
+// resolveExistingPrefix returns the longest existing prefix of a path, without symbolic links. It does not clean the
+// path first, because ".." after a link refers to the parent of the link's target.
+func resolveExistingPrefix(path string) string {
 	if !filepath.IsAbs(path) {
 		directory, _ := os.Getwd() // If this fails, no relative path can be opened either.
 		path = directory + "/" + path
@@ -71,7 +71,7 @@ func (p Private) Allows(path string, opened os.FileInfo) bool {
 	if len(p) == 0 {
 		return true
 	}
-	resolved := resolve(path)
+	resolved := resolveExistingPrefix(path)
 	info, err := os.Lstat(resolved)
 	return err == nil && os.SameFile(info, opened) && !p.Contains(resolved)
 }

@@ -53,8 +53,8 @@ func TestKeysOutsideTheScopeDoNotExist(t *testing.T) {
 func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 	ctx, blobs := t.Context(), newStore(t)
 	team := func(name string) *weirv1.TaskScope { return &weirv1.TaskScope{Team: name} }
-	put := func(s *weirv1.TaskScope, content []byte, needs ...string) string {
-		ref, err := cas.New(scope.New(blobs, s)).Put(ctx, content, needs...)
+	put := func(s *weirv1.TaskScope, content []byte, deps ...string) string {
+		ref, err := cas.New(scope.New(blobs, s)).Put(ctx, content, deps...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +63,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 	large := bytes.Repeat([]byte("a"), cas.ChunkBytes+1)
 	ofA, ofC, chunked := put(team("a"), []byte("of a")), put(team("c"), []byte("of c")), put(team("a"), large)
 	wrapper := put(team("a"), []byte("wrapper"), ofA, ofC)
-	both := put(team("a"), []byte("equal"))
+	coOwned := put(team("a"), []byte("equal"))
 	put(team("b"), []byte("equal"))
 	old, adopted := put(nil, []byte("old")), put(nil, []byte("adopted"))
 	put(team("b"), []byte("adopted"))
@@ -93,7 +93,7 @@ func TestObjectsBelongToTheTeamsThatSuppliedThem(t *testing.T) {
 		{"a chunk of another team's", team(scope.DefaultTeam), cas.Digest([]byte("a")), false},
 		{"uploaded in chunks", team("b"), uploaded.Digest, true},
 		{"uploaded in chunks, of which one is owned", team("a"), uploaded.Digest, false},
-		{"supplied by two teams", team("b"), both, true},
+		{"supplied by two teams", team("b"), coOwned, true},
 		{"shared", borrower, wrapper, true},
 		{"referenced by a shared object", borrower, ofA, true},
 		{"referenced by a shared object, but a third team's", borrower, ofC, false},

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 )
 
-func authority(t *testing.T, secret string) *pki.Authority {
+func newAuthority(t *testing.T, secret string) *pki.Authority {
 	t.Helper()
 	a, err := pki.NewAuthority(secret)
 	if err != nil {
@@ -19,7 +19,7 @@ func authority(t *testing.T, secret string) *pki.Authority {
 }
 
 func TestSealedValueIsBoundToTeamAndName(t *testing.T) {
-	v := vault.New(authority(t, "old"))
+	v := vault.New(newAuthority(t, "old"))
 	sealed := v.Seal("team", "TOKEN", []byte("value"))
 	if bytes.Contains(sealed, []byte("value")) {
 		t.Error("the sealed value contains the plaintext")
@@ -39,14 +39,14 @@ func TestSealedValueIsBoundToTeamAndName(t *testing.T) {
 }
 
 func TestClusterSecretRotation(t *testing.T) {
-	before, after := authority(t, "old"), authority(t, "new")
-	sealed := vault.New(before).Seal("team", "TOKEN", []byte("value"))
-	both := vault.New(after, before)
-	if value, err := both.Open("team", "TOKEN", sealed); string(value) != "value" || both.UsesNewestKey(sealed) {
+	oldCA, newCA := newAuthority(t, "old"), newAuthority(t, "new")
+	sealed := vault.New(oldCA).Seal("team", "TOKEN", []byte("value"))
+	rotating := vault.New(newCA, oldCA)
+	if value, err := rotating.Open("team", "TOKEN", sealed); string(value) != "value" || rotating.UsesNewestKey(sealed) {
 		t.Errorf("Open during rotation = %q, %v", value, err)
 	}
-	resealed := both.Seal("team", "TOKEN", []byte("value"))
-	newOnly := vault.New(after)
+	resealed := rotating.Seal("team", "TOKEN", []byte("value"))
+	newOnly := vault.New(newCA)
 	if value, err := newOnly.Open("team", "TOKEN", resealed); string(value) != "value" || !newOnly.UsesNewestKey(resealed) {
 		t.Errorf("Open after resealing = %q, %v", value, err)
 	}

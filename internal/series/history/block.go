@@ -33,35 +33,35 @@ type block struct {
 	time    int64
 }
 
-func (b *block) add(t Sample) {
+func (b *block) add(sample Sample) {
 	if b.indexes == nil {
 		b.indexes, b.content = make(map[Key]int), []byte(magic)
 	}
-	index, known := b.indexes[t.Key]
+	index, known := b.indexes[sample.Key]
 	if !known {
 		index = len(b.steps)
-		b.indexes[t.Key], b.steps = index, append(b.steps, 0)
+		b.indexes[sample.Key], b.steps = index, append(b.steps, 0)
 	}
 	b.content = binary.AppendUvarint(b.content, uint64(index))
 	if !known {
-		for _, name := range []string{t.Metric, t.Model, t.Data, t.Digest} {
+		for _, name := range []string{sample.Metric, sample.Model, sample.Data, sample.Digest} {
 			b.content = append(binary.AppendUvarint(b.content, uint64(len(name))), name...)
 		}
 	}
 	// The deltas may overflow; decoding wraps around in the same way.
-	b.content = binary.AppendVarint(b.content, t.Step-b.steps[index])
-	b.content = binary.AppendVarint(b.content, t.Time-b.time)
-	b.content = binary.LittleEndian.AppendUint64(b.content, math.Float64bits(t.Value.Value))
-	b.steps[index], b.time = t.Step, t.Time
+	b.content = binary.AppendVarint(b.content, sample.Step-b.steps[index])
+	b.content = binary.AppendVarint(b.content, sample.Time-b.time)
+	b.content = binary.LittleEndian.AppendUint64(b.content, math.Float64bits(sample.Value.Value))
+	b.steps[index], b.time = sample.Step, sample.Time
 	b.values++
 }
 
-var errDamaged = errors.New("the metric history block is damaged")
+var errCorrupt = errors.New("the metric history block is damaged")
 
 // decodeBlock calls f for each value of a block.
 func decodeBlock(content []byte, f func(Sample)) error {
 	if len(content) < len(magic) || string(content[:len(magic)]) != magic {
-		return fmt.Errorf("%w or was written by a newer release", errDamaged)
+		return fmt.Errorf("%w or was written by a newer release", errCorrupt)
 	}
 	content = content[len(magic):]
 	var keys []Key
@@ -89,14 +89,14 @@ func decodeBlock(content []byte, f func(Sample)) error {
 	for len(content) > 0 {
 		index := uvarint()
 		if index > uint64(len(keys)) {
-			return errDamaged
+			return errCorrupt
 		}
 		if index == uint64(len(keys)) {
 			var key Key
 			for _, name := range []*string{&key.Metric, &key.Model, &key.Data, &key.Digest} {
 				length := uvarint()
 				if !ok || length > maxNameBytes || length > uint64(len(content)) {
-					return errDamaged
+					return errCorrupt
 				}
 				*name, content = string(content[:length]), content[length:]
 			}
@@ -105,7 +105,7 @@ func decodeBlock(content []byte, f func(Sample)) error {
 		steps[index] += varint()
 		time += varint()
 		if !ok || len(content) < 8 {
-			return errDamaged
+			return errCorrupt
 		}
 		f(Sample{keys[index], Value{steps[index], time, math.Float64frombits(binary.LittleEndian.Uint64(content))}})
 		content = content[8:]

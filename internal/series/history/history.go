@@ -54,36 +54,36 @@ type column struct {
 // Len returns the number of values, which may include duplicates.
 func (h *History) Len() int { return h.size }
 
-func (h *History) add(t Sample) {
+func (h *History) add(sample Sample) {
 	if h.columns == nil {
 		h.columns = make(map[Key]*column)
 	}
-	c := h.columns[t.Key]
+	c := h.columns[sample.Key]
 	if c == nil {
-		c = &column{sorted: true, last: t.Value}
-		h.columns[t.Key] = c
+		c = &column{sorted: true, last: sample.Value}
+		h.columns[sample.Key] = c
 	}
 	if n := len(c.values); n > 0 && c.sorted {
-		order := compare(c.values[n-1], t.Value)
+		order := compare(c.values[n-1], sample.Value)
 		if order == 0 {
 			return
 		}
 		c.sorted = order < 0
 	}
-	c.values = append(c.values, t.Value)
+	c.values = append(c.values, sample.Value)
 	h.size++
 	// The last value is the one with the highest step, then the latest time, then the greatest value.
-	if cmp.Or(cmp.Compare(c.last.Step, t.Step), cmp.Compare(c.last.Time, t.Time), cmp.Compare(c.last.Value, t.Value.Value)) < 0 {
-		c.last = t.Value
+	if cmp.Or(cmp.Compare(c.last.Step, sample.Step), cmp.Compare(c.last.Time, sample.Time), cmp.Compare(c.last.Value, sample.Value.Value)) < 0 {
+		c.last = sample.Value
 	}
 }
 
 func (h *History) sort(c *column) {
 	if !c.sorted {
-		before := len(c.values)
+		prevLen := len(c.values)
 		slices.SortFunc(c.values, compare)
 		c.values = slices.CompactFunc(c.values, func(a, b Value) bool { return compare(a, b) == 0 })
-		c.sorted, h.size = true, h.size-before+len(c.values)
+		c.sorted, h.size = true, h.size-prevLen+len(c.values)
 	}
 }
 
@@ -112,7 +112,7 @@ func (h *History) Last() map[string]Value {
 	last := make(map[string]Value)
 	for _, key := range h.Keys() {
 		value := h.columns[key].last
-		if before, has := last[key.Metric]; !has || cmp.Or(cmp.Compare(before.Step, value.Step), cmp.Compare(before.Time, value.Time)) < 0 {
+		if prev, ok := last[key.Metric]; !ok || cmp.Or(cmp.Compare(prev.Step, value.Step), cmp.Compare(prev.Time, value.Time)) < 0 {
 			last[key.Metric] = value
 		}
 	}

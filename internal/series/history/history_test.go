@@ -198,12 +198,12 @@ func FuzzRead(f *testing.F) {
 	b.add(sample("auc", math.MaxInt64, 0, 1))
 	f.Add(b.content)
 	f.Fuzz(func(t *testing.T, content []byte) {
-		var again block
+		var reencoded block
 		var first, second []string
-		if decodeBlock(content, func(v Sample) { first = append(first, fmt.Sprint(v)); again.add(v) }) != nil || len(first) == 0 {
+		if decodeBlock(content, func(v Sample) { first = append(first, fmt.Sprint(v)); reencoded.add(v) }) != nil || len(first) == 0 {
 			return
 		}
-		if err := decodeBlock(again.content, func(v Sample) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
+		if err := decodeBlock(reencoded.content, func(v Sample) { second = append(second, fmt.Sprint(v)) }); err != nil || !slices.Equal(first, second) {
 			t.Errorf("%v was written and read as %v, %v", first, second, err)
 		}
 	})

@@ -46,20 +46,20 @@ func NewStore(store blob.Store, bytes int) *Store {
 
 // entry is the cached history and the write state of one run.
 type entry struct {
-	prefix string
-	used   uint64 // clock value of the last use; this, refs and values are guarded by Store.mu
-	refs   int
-	values int
+	prefix   string
+	lastUsed uint64 // clock value of the last use; this, refs and values are guarded by Store.mu
+	refs     int
+	values   int
 
-	waitingMu sync.Mutex // guards waiting
-	waiting   *batch     // the batch to write next
+	batchMu   sync.Mutex // guards nextBatch
+	nextBatch *batch     // the batch to write next
 
-	// writing is a one-slot semaphore, held while accessing the blob store. It guards the fields up to known.
-	writing chan struct{}
-	writer  string // random prefix of the block names written through this entry
-	blocks  int
-	open    block
-	known   map[string]bool // keys of the blocks already in history
+	// writeSem is a one-slot semaphore, held while accessing the blob store. It guards the fields up to known.
+	writeSem  chan struct{}
+	writer    string // random prefix of the block names written through this entry
+	numBlocks int
+	open      block
+	known     map[string]bool // keys of the blocks already in history
 
 	mu      sync.Mutex // guards the fields below; never held during blob store calls
 	history *History
@@ -76,64 +76,64 @@ type batch struct {
 // Write adds samples to the history of a run, and returns when they are durable. Samples that arrive during another
 // write are batched into the next one.
 func (s *Store) Write(ctx context.Context, run string, samples []Sample) error {
-	b := s.acquire(run)
-	defer s.release(b)
-	b.waitingMu.Lock()
-	if b.waiting == nil {
-		b.waiting = &batch{done: make(chan struct{})}
+	e := s.acquire(run)
+	defer s.release(e)
+	e.batchMu.Lock()
+	if e.nextBatch == nil {
+		e.nextBatch = &batch{done: make(chan struct{})}
 	}
-	pending := b.waiting
+	pending := e.nextBatch
 	pending.samples = append(pending.samples, samples...)
-	b.waitingMu.Unlock()
+	e.batchMu.Unlock()
 	select {
 	case <-pending.done:
 		return pending.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case b.writing <- struct{}{}:
+	case e.writeSem <- struct{}{}:
 	}
-	defer func() { <-b.writing }()
+	defer func() { <-e.writeSem }()
 	if wait.IsClosed(pending.done) {
 		return pending.err
 	}
-	b.waitingMu.Lock()
-	b.waiting = nil
-	b.waitingMu.Unlock()
+	e.batchMu.Lock()
+	e.nextBatch = nil
+	e.batchMu.Unlock()
 	writeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout) // Other callers wait for this write, so ctx must not cancel it.
 	defer cancel()
-	pending.err = b.write(writeCtx, s.store, pending.samples)
+	pending.err = e.write(writeCtx, s.store, pending.samples)
 	close(pending.done)
 	return pending.err
 }
 
-// write appends samples to the open block and stores it. The caller holds b.writing.
-func (b *entry) write(ctx context.Context, store blob.Store, samples []Sample) error {
-	if b.writer == "" {
-		b.writer = rand.Text()[:16]
+// write appends samples to the open block and stores it. The caller holds e.writeSem.
+func (e *entry) write(ctx context.Context, store blob.Store, samples []Sample) error {
+	if e.writer == "" {
+		e.writer = rand.Text()[:16]
 	}
-	before := b.open
-	for _, t := range samples {
-		b.open.add(t)
+	prevOpen := e.open
+	for _, sample := range samples {
+		e.open.add(sample)
 	}
-	key := fmt.Sprintf("%s%s-%06d", b.prefix, b.writer, b.blocks)
-	if err := store.Put(ctx, key, b.open.content); err != nil {
+	key := fmt.Sprintf("%s%s-%06d", e.prefix, e.writer, e.numBlocks)
+	if err := store.Put(ctx, key, e.open.content); err != nil {
 		// The write may or may not have succeeded. Start a new block; readers deduplicate any values stored twice.
-		if b.blocks++; before.values > 0 {
-			b.known[key] = true
+		if e.numBlocks++; prevOpen.values > 0 {
+			e.known[key] = true
 		}
-		b.open = block{}
+		e.open = block{}
 		return fmt.Errorf("store the logged metrics: %w", err)
 	}
-	b.known[key] = true
-	b.mu.Lock()
-	for _, t := range samples {
-		b.history.add(t)
+	e.known[key] = true
+	e.mu.Lock()
+	for _, sample := range samples {
+		e.history.add(sample)
 	}
-	b.series = nil
-	total := b.history.Len()
-	b.mu.Unlock()
-	if b.open.values >= min(max(minBlockValues, total/8), maxBlockValues) {
-		b.open, b.blocks = block{}, b.blocks+1
+	e.series = nil
+	total := e.history.Len()
+	e.mu.Unlock()
+	if e.open.values >= min(max(minBlockValues, total/8), maxBlockValues) {
+		e.open, e.numBlocks = block{}, e.numBlocks+1
 	}
 	return nil
 }
@@ -165,19 +165,19 @@ func (s *Store) read(ctx context.Context, run string, f func(b *entry) error) er
 }
 
 // refresh loads the blocks written by other writers.
-func (b *entry) refresh(ctx context.Context, store blob.Store) error {
+func (e *entry) refresh(ctx context.Context, store blob.Store) error {
 	select {
-	case b.writing <- struct{}{}:
+	case e.writeSem <- struct{}{}:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	defer func() { <-b.writing }()
-	objects, err := store.List(ctx, b.prefix)
+	defer func() { <-e.writeSem }()
+	objects, err := store.List(ctx, e.prefix)
 	if err != nil {
 		return err
 	}
 	for _, object := range objects {
-		if b.known[object.Key] {
+		if e.known[object.Key] {
 			continue
 		}
 		content, err := store.Get(ctx, object.Key, maxBlockBytes)
@@ -187,14 +187,14 @@ func (b *entry) refresh(ctx context.Context, store blob.Store) error {
 		if err != nil {
 			return err
 		}
-		b.mu.Lock()
-		err = decodeBlock(content, b.history.add)
-		b.series = nil
-		b.mu.Unlock()
+		e.mu.Lock()
+		err = decodeBlock(content, e.history.add)
+		e.series = nil
+		e.mu.Unlock()
 		if err != nil {
 			return fmt.Errorf("history: read %s: %w", object.Key, err)
 		}
-		b.known[object.Key] = true
+		e.known[object.Key] = true
 	}
 	return nil
 }
@@ -205,10 +205,10 @@ func (s *Store) acquire(run string) *entry {
 	s.clock++
 	b := s.entries[run]
 	if b == nil {
-		b = &entry{prefix: Prefix(run), writing: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
+		b = &entry{prefix: Prefix(run), writeSem: make(chan struct{}, 1), known: make(map[string]bool), history: new(History)}
 		s.entries[run] = b
 	}
-	b.used = s.clock
+	b.lastUsed = s.clock
 	b.refs++
 	return b
 }
@@ -230,7 +230,7 @@ func (s *Store) release(b *entry) {
 	for total > s.values {
 		oldest := ""
 		for run, b := range s.entries {
-			if b.refs == 0 && (oldest == "" || b.used < s.entries[oldest].used) {
+			if b.refs == 0 && (oldest == "" || b.lastUsed < s.entries[oldest].lastUsed) {
 				oldest = run
 			}
 		}

@@ -61,12 +61,12 @@ func TestOptionsBecomeASpec(t *testing.T) {
 		"-N 4 -n 2":                          `nodes:2 tasks:2`,
 	} {
 		request, err := read(strings.Split(lines, ";")...)
-		wanted := new(weirv1.JobSpec)
-		if err := errors.Join(err, prototext.Unmarshal([]byte(want), wanted)); err != nil {
+		wantSpec := new(weirv1.JobSpec)
+		if err := errors.Join(err, prototext.Unmarshal([]byte(want), wantSpec)); err != nil {
 			t.Fatalf("%s: %v", lines, err)
 		}
-		if !proto.Equal(request.Spec, wanted) {
-			t.Errorf("%s: got %v, want %v", lines, request.Spec, wanted)
+		if !proto.Equal(request.Spec, wantSpec) {
+			t.Errorf("%s: got %v, want %v", lines, request.Spec, wantSpec)
 		}
 	}
 }
@@ -157,15 +157,15 @@ func TestDependenciesAreBounded(t *testing.T) {
 	if list, _, err := batch.ParseDependency(strings.Repeat("singleton,aftercorr:17:17,", 100) + "aftercorr:17_0"); err != nil || len(list) != 3 {
 		t.Errorf("three repeated dependencies: got %d, %v", len(list), err)
 	}
-	for kind, most := range map[string]int{batch.AfterOK: batch.MaxDependencies, batch.AfterCorr: batch.MaxAfterCorr} {
-		ids := make([]string, most)
+	for kind, limit := range map[string]int{batch.AfterOK: batch.MaxDependencies, batch.AfterCorr: batch.MaxAfterCorr} {
+		ids := make([]string, limit)
 		for i := range ids {
 			ids[i] = fmt.Sprint(i + 1)
 		}
 		text := kind + ":" + strings.Join(ids, ":")
 		_, _, atLimit := batch.ParseDependency(text)
-		if _, _, beyond := batch.ParseDependency(text + ":99999"); atLimit != nil || beyond == nil {
-			t.Errorf("%d of %s: %v; one more: %v", most, kind, atLimit, beyond)
+		if _, _, overLimit := batch.ParseDependency(text + ":99999"); atLimit != nil || overLimit == nil {
+			t.Errorf("%d of %s: %v; one more: %v", limit, kind, atLimit, overLimit)
 		}
 	}
 }
@@ -338,12 +338,12 @@ func FuzzScript(f *testing.F) {
 		if shape.Nodes < 1 || shape.Nodes > 3 || shape.Each.CpuMillis < 1000 || shape.Each.CpuMillis > node.CpuMillis || shape.Each.MemoryBytes > node.MemoryBytes {
 			t.Fatalf("%d nodes with %v", shape.Nodes, shape.Each)
 		}
-		laid := uint32(0)
+		placed := uint32(0)
 		for _, tasks := range batch.Layout(spec, make([]string, shape.Nodes), slices.Repeat([]*weirv1.Resources{shape.Each}, int(shape.Nodes))).Tasks {
-			laid += tasks
+			placed += tasks
 		}
-		if laid != batch.Tasks(spec, shape.Nodes) {
-			t.Errorf("%d of %d tasks have a node", laid, batch.Tasks(spec, shape.Nodes))
+		if placed != batch.Tasks(spec, shape.Nodes) {
+			t.Errorf("%d of %d tasks have a node", placed, batch.Tasks(spec, shape.Nodes))
 		}
 	})
 }
@@ -356,10 +356,10 @@ func FuzzDependency(f *testing.F) {
 		if err != nil {
 			return
 		}
-		written := batch.FormatDependency(list, anyOf)
-		again, other, err := batch.ParseDependency(strings.ReplaceAll(written, "(unfulfilled)", ""))
-		if err != nil || batch.FormatDependency(again, other) != written {
-			t.Errorf("%q is written as %q, which is read as %v, %v", text, written, again, err)
+		formatted := batch.FormatDependency(list, anyOf)
+		parsed, other, err := batch.ParseDependency(strings.ReplaceAll(formatted, "(unfulfilled)", ""))
+		if err != nil || batch.FormatDependency(parsed, other) != formatted {
+			t.Errorf("%q is written as %q, which is read as %v, %v", text, formatted, parsed, err)
 		}
 	})
 }

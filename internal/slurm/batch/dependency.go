@@ -39,16 +39,16 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err
 			return nil, false, reject(BadDependency, `a dependency list cannot mix "," (all) and "?" (any)`)
 		}
 	}
-	found := dependencySet{has: make(map[string]bool)}
+	found := dependencySet{seen: make(map[string]bool)}
 	for part := range strings.SplitSeq(text, separator) {
-		kind, ids, named := strings.Cut(part, ":")
+		kind, ids, hasIDs := strings.Cut(part, ":")
 		switch kind = strings.ToLower(kind); {
-		case kind == Singleton && !named:
+		case kind == Singleton && !hasIDs:
 			if err := found.add(&weirv1.JobDependency{Kind: Singleton}); err != nil {
 				return nil, false, err
 			}
 			continue
-		case !named:
+		case !hasIDs:
 			kind, ids = AfterAny, part
 		case kind != After && kind != AfterOK && kind != AfterNotOK && kind != AfterAny && kind != AfterCorr:
 			return nil, false, reject(BadDependency, "unknown dependency type %.40q; use after, afterok, afternotok, afterany, aftercorr or singleton", kind)
@@ -69,16 +69,16 @@ func ParseDependency(text string) (list []*weirv1.JobDependency, anyOf bool, err
 // dependencySet collects distinct dependencies and enforces the limits.
 type dependencySet struct {
 	list      []*weirv1.JobDependency
-	has       map[string]bool
+	seen      map[string]bool
 	afterCorr int
 }
 
 func (s *dependencySet) add(d *weirv1.JobDependency) error {
 	key := FormatDependency([]*weirv1.JobDependency{d}, false)
-	if s.has[key] {
+	if s.seen[key] {
 		return nil
 	}
-	if s.list, s.has[key] = append(s.list, d), true; d.Kind == AfterCorr {
+	if s.list, s.seen[key] = append(s.list, d), true; d.Kind == AfterCorr {
 		s.afterCorr++
 	}
 	switch {
@@ -92,7 +92,7 @@ func (s *dependencySet) add(d *weirv1.JobDependency) error {
 
 // parseTarget parses ID[_INDEX][+MINUTES]. It returns nil if text is invalid.
 func parseTarget(kind, text string) *weirv1.JobDependency {
-	text, delay, delayed := strings.Cut(text, "+")
+	text, delay, hasDelay := strings.Cut(text, "+")
 	text, task, ofTask := strings.Cut(text, "_")
 	job, err := strconv.ParseUint(text, 10, 63)
 	if err != nil || job == 0 {
@@ -106,7 +106,7 @@ func parseTarget(kind, text string) *weirv1.JobDependency {
 		}
 		d.Index = proto.Uint32(uint32(index))
 	}
-	if delayed {
+	if hasDelay {
 		minutes, err := strconv.ParseUint(delay, 10, 24)
 		if err != nil || kind != After {
 			return nil

@@ -37,10 +37,10 @@ var deviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompil
 
 // devicesOf parses --gres, --gpus and --gpus-per-task.
 func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {
-	read := func(text string, bare bool) (count uint32) { // parses [MODEL:]COUNT or, if bare is set, also MODEL
-		model, number, both := strings.Cut(text, ":")
-		if !both {
-			if model, number = "", text; bare && (text == "" || text[0] > '9') {
+	read := func(text string, allowBareModel bool) (count uint32) { // parses [MODEL:]COUNT or, if allowBareModel is set, also MODEL
+		model, number, hasModel := strings.Cut(text, ":")
+		if !hasModel {
+			if model, number = "", text; allowBareModel && (text == "" || text[0] > '9') {
 				model, number = text, "1"
 			}
 		}
@@ -88,40 +88,40 @@ func Fit(spec *weirv1.JobSpec, capacities []*weirv1.Resources) (Shape, error) {
 	if err != nil {
 		return Shape{}, err
 	}
-	least, most, err := nodeRange(spec, d)
+	lo, hi, err := nodeRange(spec, d)
 	if err != nil {
 		return Shape{}, err
 	}
-	first := Shape{least, perNodeResources(spec, d, least, capacities)}
+	smallest := Shape{lo, perNodeResources(spec, d, lo, capacities)}
 	if len(capacities) == 0 {
-		return first, nil
+		return smallest, nil
 	}
-	for nodes := least; nodes <= min(most, uint32(len(capacities))); nodes++ {
-		if each := perNodeResources(spec, d, nodes, capacities); countFitting(capacities, each) >= int(nodes) {
-			return Shape{nodes, each}, nil
+	for nodes := lo; nodes <= min(hi, uint32(len(capacities))); nodes++ {
+		if perNode := perNodeResources(spec, d, nodes, capacities); countFitting(capacities, perNode) >= int(nodes) {
+			return Shape{nodes, perNode}, nil
 		}
 	}
-	nodes := max(least, min(most, uint32(len(capacities))))
+	nodes := max(lo, min(hi, uint32(len(capacities))))
 	return Shape{}, fitError(Shape{nodes, perNodeResources(spec, d, nodes, capacities)}, capacities)
 }
 
 // nodeRange returns the minimum and maximum node count of a job.
-func nodeRange(spec *weirv1.JobSpec, d devices) (least, most uint32, err error) {
-	named := uint32(len(spec.GetRequiredNodes()))
-	switch least = cmp.Or(spec.GetNodes(), named); {
-	case named > 0 && least > named:
-		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; list every node for the job, or select nodes by label with --constraint", named, least)
-	case least == 0 && spec.GetTasksPerNode() > 0:
-		least = ceilDiv(max(spec.GetTasks(), 1), spec.TasksPerNode)
-	case least == 0:
+func nodeRange(spec *weirv1.JobSpec, d devices) (lo, hi uint32, err error) {
+	numRequired := uint32(len(spec.GetRequiredNodes()))
+	switch lo = cmp.Or(spec.GetNodes(), numRequired); {
+	case numRequired > 0 && lo > numRequired:
+		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; list every node for the job, or select nodes by label with --constraint", numRequired, lo)
+	case lo == 0 && spec.GetTasksPerNode() > 0:
+		lo = ceilDiv(max(spec.GetTasks(), 1), spec.TasksPerNode)
+	case lo == 0:
 		return 1, min(max(cmp.Or(spec.GetTasks(), d.perJob), 1), maxNodes), nil
-	case spec.GetTasksPerNode() > 0 && ceilDiv(spec.GetTasks(), least) > spec.TasksPerNode:
-		return 0, 0, reject(NotAvailable, "%d tasks do not fit on %d nodes with %d tasks per node", spec.Tasks, least, spec.TasksPerNode)
+	case spec.GetTasksPerNode() > 0 && ceilDiv(spec.GetTasks(), lo) > spec.TasksPerNode:
+		return 0, 0, reject(NotAvailable, "%d tasks do not fit on %d nodes with %d tasks per node", spec.Tasks, lo, spec.TasksPerNode)
 	}
-	if least > maxNodes {
+	if lo > maxNodes {
 		return 0, 0, reject(BadNodeCount, "a job can have at most %d nodes", maxNodes)
 	}
-	return least, least, nil
+	return lo, lo, nil
 }
 
 // ceilDiv returns total/parts, rounded up.
@@ -157,43 +157,43 @@ func perNodeResources(spec *weirv1.JobSpec, d devices, nodes uint32, capacities 
 		tasks = 1
 	}
 	cpus := max(saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs), saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
-	each := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
-	each.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
-	if each.MemoryBytes == 0 {
-		each.MemoryBytes = defaultMemory(each, spec.GetAllMemory() || spec.GetExclusive(), capacities)
+	perNode := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
+	perNode.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
+	if perNode.MemoryBytes == 0 {
+		perNode.MemoryBytes = defaultMemory(perNode, spec.GetAllMemory() || spec.GetExclusive(), capacities)
 	}
-	each.MemoryBytes = max(each.MemoryBytes, minMemory)
-	return each
+	perNode.MemoryBytes = max(perNode.MemoryBytes, minMemory)
+	return perNode
 }
 
 // defaultMemory returns a node's memory in proportion to the job's CPUs, or all of it if all is set. It uses the
 // minimum over the suitable nodes, so that the job fits on each of them.
-func defaultMemory(each *weirv1.Resources, all bool, capacities []*weirv1.Resources) (bytes uint64) {
+func defaultMemory(perNode *weirv1.Resources, all bool, capacities []*weirv1.Resources) (bytes uint64) {
 	for _, capacity := range capacities {
-		if !fits(capacity, each) {
+		if !fits(capacity, perNode) {
 			continue
 		}
-		own := capacity.GetMemoryBytes()
+		nodeBytes := capacity.GetMemoryBytes()
 		if !all {
-			own = uint64(float64(own) * float64(each.CpuMillis) / float64(capacity.CpuMillis))
+			nodeBytes = uint64(float64(nodeBytes) * float64(perNode.CpuMillis) / float64(capacity.CpuMillis))
 		}
-		bytes = min(cmp.Or(bytes, own), own)
+		bytes = min(cmp.Or(bytes, nodeBytes), nodeBytes)
 	}
-	return cmp.Or(bytes/mebibyte*mebibyte, uint64(each.CpuMillis/1000)*fallbackMemoryPerCPU)
+	return cmp.Or(bytes/mebibyte*mebibyte, uint64(perNode.CpuMillis/1000)*fallbackMemoryPerCPU)
 }
 
-func fits(capacity, each *weirv1.Resources) bool {
-	for kind, n := range each.Devices {
+func fits(capacity, perNode *weirv1.Resources) bool {
+	for kind, n := range perNode.Devices {
 		if capacity.GetDevices()[kind] < n {
 			return false
 		}
 	}
-	return capacity.GetCpuMillis() >= each.CpuMillis && capacity.GetMemoryBytes() >= each.MemoryBytes && capacity.GetGpus() >= each.Gpus
+	return capacity.GetCpuMillis() >= perNode.CpuMillis && capacity.GetMemoryBytes() >= perNode.MemoryBytes && capacity.GetGpus() >= perNode.Gpus
 }
 
-func countFitting(capacities []*weirv1.Resources, each *weirv1.Resources) (n int) {
+func countFitting(capacities []*weirv1.Resources, perNode *weirv1.Resources) (n int) {
 	for _, capacity := range capacities {
-		if fits(capacity, each) {
+		if fits(capacity, perNode) {
 			n++
 		}
 	}
@@ -202,27 +202,27 @@ func countFitting(capacities []*weirv1.Resources, each *weirv1.Resources) (n int
 
 // fitError returns a rejection that names the resource that the nodes lack.
 func fitError(shape Shape, capacities []*weirv1.Resources) error {
-	most := func(of func(*weirv1.Resources) uint64) uint64 {
-		return of(slices.MaxFunc(capacities, func(a, b *weirv1.Resources) int { return cmp.Compare(of(a), of(b)) }))
+	maxOf := func(get func(*weirv1.Resources) uint64) uint64 {
+		return get(slices.MaxFunc(capacities, func(a, b *weirv1.Resources) int { return cmp.Compare(get(a), get(b)) }))
 	}
-	each := shape.Each
-	if cpus := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetCpuMillis()) }); uint64(each.CpuMillis) > cpus {
-		return reject(NotAvailable, "CPU count per node can not be satisfied\nthe job needs %d CPUs on a node, and the largest has %g", each.CpuMillis/1000, float64(cpus)/1000)
+	perNode := shape.Each
+	if cpus := maxOf(func(r *weirv1.Resources) uint64 { return uint64(r.GetCpuMillis()) }); uint64(perNode.CpuMillis) > cpus {
+		return reject(NotAvailable, "CPU count per node can not be satisfied\nthe job needs %d CPUs on a node, and the largest has %g", perNode.CpuMillis/1000, float64(cpus)/1000)
 	}
-	if gpus := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetGpus()) }); uint64(each.Gpus) > gpus {
-		return reject(NotAvailable, "the job needs %d GPUs per node, but no node has more than %d", each.Gpus, gpus)
+	if gpus := maxOf(func(r *weirv1.Resources) uint64 { return uint64(r.GetGpus()) }); uint64(perNode.Gpus) > gpus {
+		return reject(NotAvailable, "the job needs %d GPUs per node, but no node has more than %d", perNode.Gpus, gpus)
 	}
-	for _, kind := range sortedKeys(each.Devices) {
-		if n := most(func(r *weirv1.Resources) uint64 { return uint64(r.GetDevices()[kind]) }); uint64(each.Devices[kind]) > n {
-			return reject(BadGres, "the job needs %d %s device(s) per node, but no node has more than %d", each.Devices[kind], kind, n)
+	for _, kind := range sortedKeys(perNode.Devices) {
+		if n := maxOf(func(r *weirv1.Resources) uint64 { return uint64(r.GetDevices()[kind]) }); uint64(perNode.Devices[kind]) > n {
+			return reject(BadGres, "the job needs %d %s device(s) per node, but no node has more than %d", perNode.Devices[kind], kind, n)
 		}
 	}
-	if memory := most((*weirv1.Resources).GetMemoryBytes); each.MemoryBytes > memory {
+	if memory := maxOf((*weirv1.Resources).GetMemoryBytes); perNode.MemoryBytes > memory {
 		return reject(NotAvailable, "Memory specification can not be satisfied\nthe job needs %s on a node, and the largest has %s",
-			slurm.FormatSize(each.MemoryBytes), slurm.FormatSize(memory))
+			slurm.FormatSize(perNode.MemoryBytes), slurm.FormatSize(memory))
 	}
-	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)", shape.Nodes, each.CpuMillis/1000,
-		slurm.FormatSize(each.MemoryBytes), countFitting(capacities, each))
+	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)", shape.Nodes, perNode.CpuMillis/1000,
+		slurm.FormatSize(perNode.MemoryBytes), countFitting(capacities, perNode))
 }
 
 // Layout distributes a job's tasks over its nodes. allocated holds the resources on each node. A node with one task
@@ -232,14 +232,14 @@ func Layout(spec *weirv1.JobSpec, nodes []string, allocated []*weirv1.Resources)
 	count := uint32(len(nodes))
 	tasks, perTask := Tasks(spec, count), max(spec.GetCpusPerTask(), 1)
 	for i := range count {
-		own, cpus := tasks/count, max(allocated[i].GetCpuMillis()/1000, 1)
+		nodeTasks, cpus := tasks/count, max(allocated[i].GetCpuMillis()/1000, 1)
 		if i < tasks%count {
-			own++
+			nodeTasks++
 		}
 		if !spec.GetExclusive() && cpus == ceilDiv(tasks, count)*perTask {
-			cpus = own * perTask
+			cpus = nodeTasks * perTask
 		}
-		layout.Tasks, layout.Cpus = append(layout.Tasks, own), append(layout.Cpus, cpus)
+		layout.Tasks, layout.Cpus = append(layout.Tasks, nodeTasks), append(layout.Cpus, cpus)
 		if i == 0 || allocated[i].GetGpus() < layout.GpusPerNode {
 			layout.GpusPerNode = allocated[i].GetGpus()
 		}

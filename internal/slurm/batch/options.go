@@ -57,8 +57,8 @@ var ioOptions = slurm.Options{
 
 // ignoredOptions are accepted with a note that describes what Weir does instead, because a job can run without them.
 var ignoredOptions = []struct {
-	instead string
-	options slurm.Options
+	alternative string
+	options     slurm.Options
 }{
 	{"Weir does not send email", slurm.Options{{Long: "mail-type", Value: "TYPE"}, {Long: "mail-user", Value: "USER"}}},
 	{"Weir allocates CPUs by count and does not bind tasks to them", slurm.Options{
@@ -99,8 +99,8 @@ var ignoredOptions = []struct {
 
 // unsupportedOptions are rejected with a suggestion, because ignoring them would change the job's behavior.
 var unsupportedOptions = []struct {
-	instead string
-	options slurm.Options
+	alternative string
+	options     slurm.Options
 }{
 	{"label the nodes and select them with --constraint", slurm.Options{{Long: "reservation", Value: "NAME"}}},
 	{"declare the licenses as devices of a node and request them with --gres", slurm.Options{{Long: "licenses", Short: 'L', Value: "LIST"}}},
@@ -172,7 +172,7 @@ var (
 func optionsOf(prefix string, variables map[string]string, lists ...slurm.Options) slurm.Options {
 	options := slices.Concat(lists...)
 	for i, option := range options {
-		if other, named := variables[option.Long]; named {
+		if other, ok := variables[option.Long]; ok {
 			options[i].Variable = other
 		} else if option.Variable != "" {
 			options[i].Variable = prefix + option.Variable

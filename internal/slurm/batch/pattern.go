@@ -38,11 +38,11 @@ func (n Names) Expand(pattern, directory string) string {
 		pattern = ""
 	}
 	for pattern != "" {
-		before, rest, found := strings.Cut(pattern, "%")
-		name.WriteString(before)
+		prefix, rest, found := strings.Cut(pattern, "%")
+		name.WriteString(prefix)
 		letter := strings.TrimLeft(rest, "0123456789")
 		if !found || letter == "" {
-			name.WriteString(pattern[len(before):])
+			name.WriteString(pattern[len(prefix):])
 			break
 		}
 		digits := rest[:len(rest)-len(letter)]
@@ -89,7 +89,7 @@ func (n Names) placeholder(letter byte, width int) string {
 }
 
 // Files returns the paths of a batch script's stdin, stdout and stderr.
-func (n Names) Files(spec *weirv1.JobSpec) (input, output, errors string) {
+func (n Names) Files(spec *weirv1.JobSpec) (input, output, errorOutput string) {
 	pattern := "slurm-%j.out"
 	if n.Array != nil {
 		pattern = "slurm-%A_%a.out"
@@ -101,8 +101,8 @@ func (n Names) Files(spec *weirv1.JobSpec) (input, output, errors string) {
 		return n.Expand(pattern, spec.GetDirectory())
 	}
 	output = expand(cmp.Or(spec.GetOutput(), pattern))
-	if errors = output; spec.GetError() != "" {
-		errors = expand(spec.Error)
+	if errorOutput = output; spec.GetError() != "" {
+		errorOutput = expand(spec.Error)
 	}
-	return expand(cmp.Or(spec.GetInput(), "none")), output, errors
+	return expand(cmp.Or(spec.GetInput(), "none")), output, errorOutput
 }

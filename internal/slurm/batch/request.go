@@ -35,7 +35,7 @@ type UsageError struct {
 	Fatal bool
 }
 
-func (m UsageError) Error() string { return m.Text }
+func (e UsageError) Error() string { return e.Text }
 
 func invalid(option string) error {
 	return UsageError{Text: "Invalid --" + option + " specification", Code: 255}
@@ -174,7 +174,7 @@ func (r *Request) applyChoice(name, value string) error {
 			r.Priority = map[bool]string{true: "low", false: "high"}[nice > 0]
 		}
 	case "distribution":
-		if how, _, _ := strings.Cut(value, ":"); how != "block" && how != "*" && how != "cyclic" {
+		if method, _, _ := strings.Cut(value, ":"); method != "block" && method != "*" && method != "cyclic" {
 			r.notef("--distribution=%s is ignored: only 'block' is supported (srun also supports 'cyclic')", value)
 		}
 	case "mpi":
@@ -182,15 +182,15 @@ func (r *Request) applyChoice(name, value string) error {
 			r.notef("--mpi=%s is ignored: tasks get SLURM_PROCID and related variables, but no PMI", value)
 		}
 	}
-	named := func(o slurm.Option) bool { return o.Long == name }
+	hasName := func(o slurm.Option) bool { return o.Long == name }
 	for _, group := range ignoredOptions {
-		if slices.ContainsFunc(group.options, named) {
-			r.notef("--%s is ignored: %s", name, group.instead)
+		if slices.ContainsFunc(group.options, hasName) {
+			r.notef("--%s is ignored: %s", name, group.alternative)
 		}
 	}
 	for _, group := range unsupportedOptions {
-		if slices.ContainsFunc(group.options, named) {
-			return UsageError{Text: fmt.Sprintf("--%s is not supported; %s", name, group.instead), Code: 1}
+		if slices.ContainsFunc(group.options, hasName) {
+			return UsageError{Text: fmt.Sprintf("--%s is not supported; %s", name, group.alternative), Code: 1}
 		}
 	}
 	return nil
@@ -204,9 +204,9 @@ func parseCount(text string) (uint32, bool) {
 
 // applyNodes parses N or MIN-MAX. A job always gets the minimum, as with --use-min-nodes.
 func (r *Request) applyNodes(value string) error {
-	least, most, isRange := strings.Cut(value, "-")
-	nodes, ok := parseCount(least)
-	if limit, valid := parseCount(most); !ok || isRange && (!valid || limit < nodes) {
+	minText, maxText, isRange := strings.Cut(value, "-")
+	nodes, ok := parseCount(minText)
+	if limit, valid := parseCount(maxText); !ok || isRange && (!valid || limit < nodes) {
 		return UsageError{Text: fmt.Sprintf("%q is not a valid node count", value), Code: 255}
 	}
 	r.Spec.Nodes = nodes
@@ -238,10 +238,10 @@ func (r *Request) applySignal(value string) error {
 			signal.Target = weirv1.JobSignal_TARGET_BATCH
 		}
 	}
-	name, before, timed := strings.Cut(value, "@")
+	name, leadTime, hasLeadTime := strings.Cut(value, "@")
 	warning := defaultWarning
-	if timed {
-		seconds, err := strconv.ParseUint(before, 10, 32)
+	if hasLeadTime {
+		seconds, err := strconv.ParseUint(leadTime, 10, 32)
 		if err != nil || seconds > maxWarning {
 			return invalid("signal")
 		}

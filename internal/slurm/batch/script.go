@@ -53,23 +53,23 @@ func Wrap(command string) []byte {
 // that look like directives but are ignored.
 func Directives(script []byte) (settings []slurm.Setting, notes []string, err error) {
 	var words []string
-	commands, number := false, 0
+	seenCommand, lineNumber := false, 0
 	for line := range strings.Lines(string(script)) {
-		number++
+		lineNumber++
 		rest, isDirective := strings.CutPrefix(line, "#SBATCH")
 		switch text := strings.TrimSpace(line); {
-		case isDirective && commands:
-			return parseDirectives(words, append(notes, fmt.Sprintf("the #SBATCH in line %d is ignored because it follows a command", number)))
+		case isDirective && seenCommand:
+			return parseDirectives(words, append(notes, fmt.Sprintf("the #SBATCH in line %d is ignored because it follows a command", lineNumber)))
 		case isDirective:
-			more, err := splitWords(rest)
+			lineWords, err := splitWords(rest)
 			if err != nil {
-				return nil, nil, UsageError{Text: fmt.Sprintf("line %d of the script: %v", number, err), Code: 1, Fatal: true}
+				return nil, nil, UsageError{Text: fmt.Sprintf("line %d of the script: %v", lineNumber, err), Code: 1, Fatal: true}
 			}
-			words = append(words, more...)
-		case !commands && len(notes) == 0 && (strings.HasPrefix(line, "#PBS ") || strings.HasPrefix(line, "#BSUB ")):
-			notes = append(notes, fmt.Sprintf("line %d is ignored: #PBS and #BSUB directives are not supported; use #SBATCH", number))
+			words = append(words, lineWords...)
+		case !seenCommand && len(notes) == 0 && (strings.HasPrefix(line, "#PBS ") || strings.HasPrefix(line, "#BSUB ")):
+			notes = append(notes, fmt.Sprintf("line %d is ignored: #PBS and #BSUB directives are not supported; use #SBATCH", lineNumber))
 		case text != "" && text[0] != '#':
-			commands = true
+			seenCommand = true
 		}
 	}
 	return parseDirectives(words, notes)

@@ -79,14 +79,14 @@ func (u *Usage) Release(grant *Grant) {
 }
 
 func (u *Usage) mark(grant *Grant, used bool) {
-	for i, at := range grant.nodeIndexes {
+	for i, nodeIndex := range grant.nodeIndexes {
 		if used {
-			u.cpus[at] += grant.reserved[i]
+			u.cpus[nodeIndex] += grant.reserved[i]
 		} else {
-			u.cpus[at] -= grant.reserved[i]
+			u.cpus[nodeIndex] -= grant.reserved[i]
 		}
 		for _, gpu := range grant.Nodes[i].Gpus {
-			u.gpus[at][gpu] = used
+			u.gpus[nodeIndex][gpu] = used
 		}
 	}
 }
@@ -115,12 +115,12 @@ func (u *Usage) shape(step *weirv1.StepRequest) (nodes, tasks uint32, candidates
 }
 
 // freeSlots returns how many tasks of a step currently fit on a node.
-func (u *Usage) freeSlots(step *weirv1.StepRequest, at int, perTask uint32) uint32 {
+func (u *Usage) freeSlots(step *weirv1.StepRequest, nodeIndex int, perTask uint32) uint32 {
 	slots := uint32(MaxTasksPerNode)
 	if !step.GetOvercommit() {
-		slots = min(slots, (u.layout.Cpus[at]-u.cpus[at])/perTask)
+		slots = min(slots, (u.layout.Cpus[nodeIndex]-u.cpus[nodeIndex])/perTask)
 	}
-	free := uint32(len(u.freeGPUs(at)))
+	free := uint32(len(u.freeGPUs(nodeIndex)))
 	if free < step.GetGpusPerNode() {
 		return 0
 	}
@@ -130,8 +130,8 @@ func (u *Usage) freeSlots(step *weirv1.StepRequest, at int, perTask uint32) uint
 	return slots
 }
 
-func (u *Usage) freeGPUs(at int) (free []uint32) {
-	for gpu, used := range u.gpus[at] {
+func (u *Usage) freeGPUs(nodeIndex int) (free []uint32) {
+	for gpu, used := range u.gpus[nodeIndex] {
 		if !used {
 			free = append(free, uint32(gpu))
 		}
@@ -142,30 +142,30 @@ func (u *Usage) freeGPUs(at int) (free []uint32) {
 // spread assigns a step's tasks round-robin to the nodes with the most free slots. It returns nil if they do not fit.
 func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, candidates []int) *Grant {
 	slots := make(map[int]uint32, len(candidates))
-	for _, at := range candidates {
-		slots[at] = u.freeSlots(step, at, perTask)
+	for _, nodeIndex := range candidates {
+		slots[nodeIndex] = u.freeSlots(step, nodeIndex, perTask)
 	}
-	chosen := slices.Clone(candidates)
+	selected := slices.Clone(candidates)
 	if step.GetRelative() == 0 {
-		slices.SortStableFunc(chosen, func(a, b int) int { return cmp.Compare(slots[b], slots[a]) })
+		slices.SortStableFunc(selected, func(a, b int) int { return cmp.Compare(slots[b], slots[a]) })
 	}
-	chosen = chosen[:nodes]
-	slices.Sort(chosen)
-	grant := &Grant{nodeIndexes: chosen, CPUs: tasks * perTask}
-	for _, at := range chosen {
-		if slots[at] == 0 {
+	selected = selected[:nodes]
+	slices.Sort(selected)
+	grant := &Grant{nodeIndexes: selected, CPUs: tasks * perTask}
+	for _, nodeIndex := range selected {
+		if slots[nodeIndex] == 0 {
 			return nil
 		}
-		grant.Nodes = append(grant.Nodes, &weirv1.StepNode{Name: u.layout.Nodes[at]})
+		grant.Nodes = append(grant.Nodes, &weirv1.StepNode{Name: u.layout.Nodes[nodeIndex]})
 	}
 	for rank := uint32(0); rank < tasks; {
-		before := rank
+		prevRank := rank
 		for i, node := range grant.Nodes {
-			if rank < tasks && uint32(len(node.Ranks)) < slots[chosen[i]] {
+			if rank < tasks && uint32(len(node.Ranks)) < slots[selected[i]] {
 				node.Ranks, rank = append(node.Ranks, rank), rank+1
 			}
 		}
-		if rank == before {
+		if rank == prevRank {
 			return nil
 		}
 	}
@@ -176,9 +176,9 @@ func (u *Usage) spread(step *weirv1.StepRequest, nodes, tasks, perTask uint32, c
 				node.Ranks[local], rank = rank, rank+1
 			}
 		}
-		own := uint32(len(node.Ranks))
-		node.Gpus = u.freeGPUs(chosen[i])[:max(step.GetGpusPerNode(), own*step.GetGpusPerTask())]
-		if grant.reserved = append(grant.reserved, own*perTask); step.GetOvercommit() {
+		numTasks := uint32(len(node.Ranks))
+		node.Gpus = u.freeGPUs(selected[i])[:max(step.GetGpusPerNode(), numTasks*step.GetGpusPerTask())]
+		if grant.reserved = append(grant.reserved, numTasks*perTask); step.GetOvercommit() {
 			grant.reserved[i] = 0
 		}
 	}

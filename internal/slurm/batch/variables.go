@@ -109,11 +109,11 @@ const ThreadsVariable = "WEIR_JOB_THREADS"
 // WithoutThreadDefaults returns a copy without the thread counts that Weir has set, so that another job or step gets
 // its own.
 func (e Environment) WithoutThreadDefaults() Environment {
-	chosen := maps.Clone(e)
-	maps.DeleteFunc(chosen, func(name, value string) bool {
+	filtered := maps.Clone(e)
+	maps.DeleteFunc(filtered, func(name, value string) bool {
 		return value == e[ThreadsVariable] && (strings.HasSuffix(name, "_NUM_THREADS") || name == "VECLIB_MAXIMUM_THREADS")
 	})
-	return chosen
+	return filtered
 }
 
 // Portable returns a copy without the variables that must not leak into another job: Weir's own, which include tokens,
@@ -219,15 +219,15 @@ func TaskVariables(step *weirv1.StepGrant, node, local int) Environment {
 func Counts(counts []uint32) string {
 	var parts []string
 	for i := 0; i < len(counts); {
-		same := 1
-		for i+same < len(counts) && counts[i+same] == counts[i] {
-			same++
+		runLength := 1
+		for i+runLength < len(counts) && counts[i+runLength] == counts[i] {
+			runLength++
 		}
 		part := strconv.FormatUint(uint64(counts[i]), 10)
-		if same > 1 {
-			part += fmt.Sprintf("(x%d)", same)
+		if runLength > 1 {
+			part += fmt.Sprintf("(x%d)", runLength)
 		}
-		parts, i = append(parts, part), i+same
+		parts, i = append(parts, part), i+runLength
 	}
 	return strings.Join(parts, ",")
 }

@@ -104,7 +104,7 @@ func parseConstraint(term string, known []map[string]string) (*weirv1.Where, err
 // resolveFeature returns the label for a bare feature: the label with that name, or else the alphabetically first label
 // with that value.
 func resolveFeature(feature string, known []map[string]string) (label, value string) {
-	having := make(map[string]bool)
+	matching := make(map[string]bool)
 	for _, labels := range known {
 		for _, name := range []string{feature, "feature." + feature} {
 			if labels[name] != "" {
@@ -113,12 +113,12 @@ func resolveFeature(feature string, known []map[string]string) (label, value str
 		}
 		for name, value := range labels {
 			if value == feature && name != labelName && name != slurm.PartitionLabel {
-				having[name] = true
+				matching[name] = true
 			}
 		}
 	}
-	if len(having) == 0 {
+	if len(matching) == 0 {
 		return "", ""
 	}
-	return slices.Min(slices.Collect(maps.Keys(having))), feature
+	return slices.Min(slices.Collect(maps.Keys(matching))), feature
 }

@@ -18,8 +18,9 @@ type entry struct {
 	command *Accounting
 }
 
-// either builds a field from its value for jobs and for steps. If a function is nil, the field is empty in those rows.
-func either[J, S any](ofJob func(job) J, ofStep func(step) S) func(entry) string {
+// jobOrStepField builds a field from its value for jobs and for steps. If a function is nil, the field is empty in
+// those rows.
+func jobOrStepField[J, S any](ofJob func(job) J, ofStep func(step) S) func(entry) string {
 	return func(e entry) string {
 		switch {
 		case e.step == nil && ofJob != nil:
@@ -31,70 +32,72 @@ func either[J, S any](ofJob func(job) J, ofStep func(step) S) func(entry) string
 	}
 }
 
-func ofJob[V any](value func(job) V) func(entry) string { return either[V, string](value, nil) }
+func jobField[V any](value func(job) V) func(entry) string {
+	return jobOrStepField[V, string](value, nil)
+}
 
-func always(value string) func(entry) string { return func(entry) string { return value } }
+func constantValue(value string) func(entry) string { return func(entry) string { return value } }
 
-// accountFields lists sacct's fields. An abbreviated name selects the first match, so the order matters.
-var accountFields = slices.Concat(sheet[entry]{
+// sacctFields lists sacct's fields. An abbreviated name selects the first match, so the order matters.
+var sacctFields = slices.Concat(sheet[entry]{
 	{"Account", 10, func(e entry) string { return e.job.GetTeam() }},
 	{"AllocCPUS", 10, entry.cpuCount},
-	{"AllocNodes", 10, either(func(j job) int { return len(j.GetNodes()) }, step.nodeCount)},
-	{"AllocTRES", 10, entry.allocated},
-	{"AveCPU", 10, either[string](nil, func(s step) string {
+	{"AllocNodes", 10, jobOrStepField(func(j job) int { return len(j.GetNodes()) }, step.nodeCount)},
+	{"AllocTRES", 10, entry.allocatedTRES},
+	{"AveCPU", 10, jobOrStepField[string](nil, func(s step) string {
 		return slurm.FormatDuration(seconds(s.GetCpuSeconds() / float64(max(s.GetTasks(), 1))))
 	})},
-	{"Cluster", 10, always(slurm.ClusterName)},
-	{"Comment", 14, ofJob(func(j job) string { return j.GetSpec().GetComment() })},
-	{"Constraints", 19, ofJob(func(j job) string { return j.GetSpec().GetConstraint() })},
+	{"Cluster", 10, constantValue(slurm.ClusterName)},
+	{"Comment", 14, jobField(func(j job) string { return j.GetSpec().GetComment() })},
+	{"Constraints", 19, jobField(func(j job) string { return j.GetSpec().GetConstraint() })},
 	{"CPUTime", 10, func(e entry) string { return slurm.FormatDuration(e.elapsed() * time.Duration(e.cpus())) }},
 	{"CPUTimeRAW", 10, func(e entry) string { return fmt.Sprint(int64(e.elapsed()/time.Second) * int64(e.cpus())) }},
-	{"DerivedExitCode", 15, ofJob(func(j job) string { return exitCode(j.derivedExit()) })},
+	{"DerivedExitCode", 15, jobField(func(j job) string { return exitCode(j.derivedExit()) })},
 	{"Elapsed", 10, func(e entry) string { return slurm.FormatDuration(e.elapsed()) }},
 	{"ElapsedRaw", 10, func(e entry) string { return fmt.Sprint(int64(e.elapsed() / time.Second)) }},
 	{"Eligible", 19, func(e entry) string { return e.preStartTime(timeOf(e.job.GetEligibleAt())) }},
 	{"End", 19, func(e entry) string { _, end := e.times(); return e.job.view.formatTime(end, "Unknown") }},
-	{"ExitCode", 8, either(
+	{"ExitCode", 8, jobOrStepField(
 		func(j job) string { return exitCode(j.GetExitCode(), j.GetSignal()) },
 		func(s step) string { return exitCode(s.GetExitCode(), s.GetSignal()) })},
-	{"Group", 9, ofJob(job.GetTeam)},
-	{"JobID", -12, either(job.name, step.name)},
-	{"JobIDRaw", -12, either(job.GetId, func(s step) string { return fmt.Sprint(s.job.GetId(), ".", s.suffix()) })},
-	{"JobName", 10, either(func(j job) string { return j.GetSpec().GetName() }, step.title)},
+	{"Group", 9, jobField(job.GetTeam)},
+	{"JobID", -12, jobOrStepField(job.name, step.name)},
+	{"JobIDRaw", -12, jobOrStepField(job.GetId, func(s step) string { return fmt.Sprint(s.job.GetId(), ".", s.suffix()) })},
+	{"JobName", 10, jobOrStepField(func(j job) string { return j.GetSpec().GetName() }, step.title)},
 	{"MaxRSS", 10, entry.peakMemory},
 	{"NCPUS", 10, entry.cpuCount},
-	{"NNodes", 8, either(job.GetNodeCount, step.nodeCount)},
-	{"NodeList", 15, either(
+	{"NNodes", 8, jobOrStepField(job.GetNodeCount, step.nodeCount)},
+	{"NodeList", 15, jobOrStepField(
 		func(j job) string { return cmp.Or(j.nodeList(), "None assigned") },
 		func(s step) string { return hostList(s.GetNodes()) })},
-	{"NTasks", 8, either[string](nil, step.GetTasks)},
-	{"Partition", 10, ofJob(job.partition)},
-	{"Priority", 10, ofJob(job.priority)},
-	{"QOS", 10, ofJob(job.qos)},
-	{"Reason", 22, ofJob(job.reason)},
+	{"NTasks", 8, jobOrStepField[string](nil, step.GetTasks)},
+	{"Partition", 10, jobField(job.partition)},
+	{"Priority", 10, jobField(job.priority)},
+	{"QOS", 10, jobField(job.qos)},
+	{"Reason", 22, jobField(job.reason)},
 	{"ReqCPUS", 8, entry.cpuCount},
-	{"ReqMem", 10, func(e entry) string { return ofJob(func(j job) string { return e.size(j.GetMemoryBytes()) })(e) }},
-	{"ReqNodes", 8, either(job.GetNodeCount, step.nodeCount)},
-	{"ReqTRES", 10, func(e entry) string { return ofJob(func(job) string { return e.resources() })(e) }},
-	{"Reserved", 10, ofJob(job.queued)},
-	{"Planned", 10, ofJob(job.queued)}, // its name in later releases
-	{"Restarts", 8, ofJob(job.GetRestarts)},
+	{"ReqMem", 10, func(e entry) string { return jobField(func(j job) string { return e.size(j.GetMemoryBytes()) })(e) }},
+	{"ReqNodes", 8, jobOrStepField(job.GetNodeCount, step.nodeCount)},
+	{"ReqTRES", 10, func(e entry) string { return jobField(func(job) string { return e.resources() })(e) }},
+	{"Reserved", 10, jobField(job.queuedTime)},
+	{"Planned", 10, jobField(job.queuedTime)}, // its name in later releases
+	{"Restarts", 8, jobField(job.GetRestarts)},
 	{"Start", 19, entry.start},
-	{"State", 10, either(job.accountingState, func(s step) string { return stateName(s.GetState()) })},
-	{"StdErr", 20, ofJob(job.stderr)},
-	{"StdIn", 20, ofJob(job.stdin)},
-	{"StdOut", 20, ofJob(job.GetOutput)},
+	{"State", 10, jobOrStepField(job.accountingState, func(s step) string { return stateName(s.GetState()) })},
+	{"StdErr", 20, jobField(job.stderr)},
+	{"StdIn", 20, jobField(job.stdin)},
+	{"StdOut", 20, jobField(job.GetOutput)},
 	{"Submit", 19, func(e entry) string { return e.preStartTime(timeOf(e.job.GetSubmittedAt())) }},
-	{"Suspended", 10, func(e entry) string { return slurm.FormatDuration(e.job.suspended()) }},
-	{"SystemComment", 15, ofJob(job.GetDetail)},
-	{"Timelimit", 10, ofJob(func(j job) string { return j.limitAs(slurm.FormatDuration(j.limit())) })},
-	{"TimelimitRaw", 10, ofJob(func(j job) string { return j.limitAs(fmt.Sprint(j.limitMinutes())) })},
-	{"TotalCPU", 10, either(
+	{"Suspended", 10, func(e entry) string { return slurm.FormatDuration(e.job.suspendedTime()) }},
+	{"SystemComment", 15, jobField(job.GetDetail)},
+	{"Timelimit", 10, jobField(func(j job) string { return j.limitAs(slurm.FormatDuration(j.limit())) })},
+	{"TimelimitRaw", 10, jobField(func(j job) string { return j.limitAs(fmt.Sprint(j.limitMinutes())) })},
+	{"TotalCPU", 10, jobOrStepField(
 		func(j job) string { return cpuTime(j.GetCpuSeconds()) },
 		func(s step) string { return cpuTime(s.GetCpuSeconds()) })},
-	{"UID", 6, ofJob(func(j job) string { return j.view.uid(j.GetUser()) })},
-	{"User", 9, ofJob(job.GetUser)},
-	{"WorkDir", 20, ofJob(func(j job) string { return j.GetSpec().GetDirectory() })},
+	{"UID", 6, jobField(func(j job) string { return j.view.uid(j.GetUser()) })},
+	{"User", 9, jobField(job.GetUser)},
+	{"WorkDir", 20, jobField(func(j job) string { return j.GetSpec().GetDirectory() })},
 }, unmeasured(`AdminComment%15 AssocID%7 AveCPUFreq%10 AveDiskRead%14 AveDiskWrite%14 AvePages%10 AveRSS%10 AveVMSize%10 BlockID%16
 	ConsumedEnergy%14 ConsumedEnergyRaw%17 Container%19 DBIndex%10 Flags%19 GID%6 Layout%9 MaxDiskRead%12 MaxDiskReadNode%15
 	MaxDiskReadTask%15 MaxDiskWrite%12 MaxDiskWriteNode%16 MaxDiskWriteTask%16 MaxPages%8 MaxPagesNode%12 MaxPagesTask%14 MaxRSSNode%10
@@ -104,15 +107,15 @@ var accountFields = slices.Concat(sheet[entry]{
 	TRESUsageInMinTask%18 TRESUsageInTot%14 TRESUsageOutAve%15 TRESUsageOutMax%15 TRESUsageOutMaxNode%19 TRESUsageOutMaxTask%19
 	TRESUsageOutMin%15 TRESUsageOutMinNode%19 TRESUsageOutMinTask%19 TRESUsageOutTot%15 UserCPU%10 WCKey%10 WCKeyID%10`))
 
-// longAccountFormat is the format of --long, without the columns that would be empty.
-const longAccountFormat = "JobID,JobIDRaw,JobName,Partition,MaxRSS,AveCPU,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
+// longSacctFormat is the format of --long, without the columns that would be empty.
+const longSacctFormat = "JobID,JobIDRaw,JobName,Partition,MaxRSS,AveCPU,NTasks,AllocCPUS,Elapsed,State,ExitCode,ReqMem,ReqTRES,AllocTRES"
 
 // unmeasured builds the fields for which Weir has no data. They are empty, as in a Slurm cluster that does not collect
 // them.
 func unmeasured(list string) (fields sheet[entry]) {
 	for item := range strings.FieldsSeq(list) {
 		name, width, _ := strings.Cut(item, "%")
-		fields = append(fields, sheetField[entry]{name, parseWidth(width), always("")})
+		fields = append(fields, sheetField[entry]{name, parseWidth(width), constantValue("")})
 	}
 	return fields
 }
@@ -120,7 +123,7 @@ func unmeasured(list string) (fields sheet[entry]) {
 // AccountingFields lists the names of the fields, for --helpformat.
 func AccountingFields() string {
 	var names []string
-	for _, f := range accountFields {
+	for _, f := range sacctFields {
 		names = append(names, pad(f.name, 20, false))
 	}
 	var out strings.Builder
@@ -153,9 +156,9 @@ func (j job) accountingState() string {
 	return j.outcome()
 }
 
-func (j job) queued() string { return slurm.FormatDuration(j.waited(timeOf(j.GetEligibleAt()))) }
+func (j job) queuedTime() string { return slurm.FormatDuration(j.waitTime(timeOf(j.GetEligibleAt()))) }
 
-func (j job) suspended() time.Duration {
+func (j job) suspendedTime() time.Duration {
 	if j.GetStartedAt() == nil || j.GetEndedAt() == nil && j.GetSuspendedAt() == nil {
 		return 0
 	}
@@ -185,10 +188,10 @@ func (e entry) times() (start, end time.Time) {
 	if !e.command.line.Has("truncate") || start.IsZero() {
 		return start, end
 	}
-	within := func(t time.Time) time.Time {
+	clamp := func(t time.Time) time.Time {
 		return time.Unix(min(max(t.Unix(), e.command.from.Unix()), e.command.until.Unix()), 0)
 	}
-	return within(start), within(cmp.Or(end, e.job.view.Now))
+	return clamp(start), clamp(cmp.Or(end, e.job.view.Now))
 }
 
 // start formats the start time. It is "None" for a job that ended without starting.
@@ -252,8 +255,8 @@ func (e entry) peakMemory() string {
 	return slurm.FormatUsage(bytes)
 }
 
-// allocated formats AllocTRES, which is empty until the job starts.
-func (e entry) allocated() string {
+// allocatedTRES formats AllocTRES, which is empty until the job starts.
+func (e entry) allocatedTRES() string {
 	if e.job.GetStartedAt() == nil {
 		return ""
 	}

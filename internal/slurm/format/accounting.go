@@ -49,7 +49,7 @@ var AccountingOptions = slices.Concat(slurm.Options{
 	{Long: "allclusters", Short: 'L'},
 	{Long: "use-local-uid"},
 	{Long: "verbose", Short: 'v'},
-}, federation)
+}, federationOptions)
 
 // Accounting is one invocation of sacct.
 type Accounting struct {
@@ -59,30 +59,32 @@ type Accounting struct {
 	// states, if not empty, selects the jobs that were in one of these states between from and until.
 	states      []string
 	from, until time.Time
-	// open is set if the time range ends now or later. It then has no upper bound, in case the coordinator's clock is
+	// openEnded is set if the time range ends now or later. It then has no upper bound, in case the coordinator's clock is
 	// ahead of this one.
-	open        bool
-	nodes, cpus span
+	openEnded   bool
+	nodes, cpus countRange
 	// unit is the unit for all memory sizes, or 0 to choose one per value.
 	unit byte
 }
 
-// span is an inclusive range of counts.
-type span struct{ least, most uint64 }
+// countRange is an inclusive range of counts.
+type countRange struct{ lo, hi uint64 }
 
-func (s span) has(count uint32) bool { return s.least <= uint64(count) && uint64(count) <= s.most }
+func (s countRange) contains(count uint32) bool {
+	return s.lo <= uint64(count) && uint64(count) <= s.hi
+}
 
-func parseSpan(text string) (span, error) {
+func parseCountRange(text string) (countRange, error) {
 	if text == "" {
-		return span{0, 1 << 32}, nil
+		return countRange{0, 1 << 32}, nil
 	}
 	from, to, _ := strings.Cut(text, "-")
-	least, leastErr := strconv.ParseUint(from, 10, 32)
-	most, mostErr := strconv.ParseUint(cmp.Or(to, from), 10, 32)
-	if cmp.Or(leastErr, mostErr) != nil {
-		return span{}, fmt.Errorf("invalid value %q; use a number, or a range such as 2-8", text)
+	lo, loErr := strconv.ParseUint(from, 10, 32)
+	hi, hiErr := strconv.ParseUint(cmp.Or(to, from), 10, 32)
+	if cmp.Or(loErr, hiErr) != nil {
+		return countRange{}, fmt.Errorf("invalid value %q; use a number, or a range such as 2-8", text)
 	}
-	return span{least, most}, nil
+	return countRange{lo, hi}, nil
 }
 
 // NewAccounting parses an sacct command line. defaultFormat is the value of SACCT_FORMAT.
@@ -104,13 +106,13 @@ func NewAccounting(line slurm.Line, defaultFormat string, now time.Time) (a *Acc
 	if a.states, err = ParseStates(line.List("state")); err != nil {
 		return nil, err
 	}
-	if a.nodes, err = parseSpan(line.Value("nnodes")); err != nil {
+	if a.nodes, err = parseCountRange(line.Value("nnodes")); err != nil {
 		return nil, err
 	}
-	if a.cpus, err = parseSpan(line.Value("ncpus")); err != nil {
+	if a.cpus, err = parseCountRange(line.Value("ncpus")); err != nil {
 		return nil, err
 	}
-	if a.columns, err = accountFields.pick(accountFormat(line, defaultFormat)); err != nil {
+	if a.columns, err = sacctFields.selectColumns(sacctFormat(line, defaultFormat)); err != nil {
 		return nil, err
 	}
 	return a, cmp.Or(a.parseWindow(now.Truncate(time.Second)), a.parseUnit())
@@ -133,13 +135,13 @@ func joinRepeated(line slurm.Line, names ...string) slurm.Line {
 	return joined
 }
 
-func accountFormat(line slurm.Line, defaultFormat string) string {
+func sacctFormat(line slurm.Line, defaultFormat string) string {
 	var lists []string
 	if line.Has("brief") {
 		lists = append(lists, "JobID,State,ExitCode")
 	}
 	if line.Has("long") {
-		lists = append(lists, longAccountFormat)
+		lists = append(lists, longSacctFormat)
 	}
 	if line.Has("format") {
 		lists = append(lists, line.Value("format"))
@@ -170,7 +172,7 @@ func (a *Accounting) parseWindow(now time.Time) (err error) {
 			return err
 		}
 	}
-	if a.open = !a.until.Before(now); a.until.Before(a.from) {
+	if a.openEnded = !a.until.Before(now); a.until.Before(a.from) {
 		return fmt.Errorf("the start time (%s) is after the end time (%s)", slurm.FormatTime(a.from), slurm.FormatTime(a.until))
 	}
 	return nil
@@ -208,7 +210,7 @@ func (a *Accounting) filterFor(view View) Filter {
 func (a *Accounting) Request(view View) *weirv1.ListJobsRequest {
 	request := a.filterFor(view).Request(view)
 	request.EndedSince, request.Steps = timestamppb.New(a.from), true // The derived exit code needs the steps.
-	if !a.open {
+	if !a.openEnded {
 		request.SubmittedUntil = timestamppb.New(a.until.Add(time.Second))
 	}
 	return request
@@ -219,7 +221,7 @@ func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 	var jobs []job
 	for _, j := range a.filterFor(view).selectJobs(records, view) {
 		switch {
-		case !a.inWindow(j) || !a.nodes.has(j.GetNodeCount()) || !a.cpus.has(j.GetCpus()):
+		case !a.inWindow(j) || !a.nodes.contains(j.GetNodeCount()) || !a.cpus.contains(j.GetCpus()):
 		case a.line.Has("array"):
 			jobs = append(jobs, j.expandArray()...)
 		default:
@@ -240,24 +242,24 @@ func (a *Accounting) Print(records []*weirv1.Job, view View) (string, error) {
 // inWindow reports whether a job was eligible during the time range or, with --state, was in one of those states.
 func (a *Accounting) inWindow(j job) bool {
 	eligible, start, end := timeOf(j.GetEligibleAt()), timeOf(j.GetStartedAt()), timeOf(j.GetEndedAt())
-	during := func(first, last time.Time) bool {
-		return !first.IsZero() && (a.open || !first.After(a.until)) && (last.IsZero() || !last.Before(a.from))
+	overlaps := func(first, last time.Time) bool {
+		return !first.IsZero() && (a.openEnded || !first.After(a.until)) && (last.IsZero() || !last.Before(a.from))
 	}
-	due := j.GetReason() != "BeginTime" || !eligible.After(a.until)
+	isDue := j.GetReason() != "BeginTime" || !eligible.After(a.until)
 	if len(a.states) == 0 {
 		if len(a.filter.IDs) > 0 {
-			return during(timeOf(j.GetSubmittedAt()), end)
+			return overlaps(timeOf(j.GetSubmittedAt()), end)
 		}
-		return due && during(cmp.Or(eligible, start, end), end)
+		return isDue && overlaps(cmp.Or(eligible, start, end), end)
 	}
 	return slices.ContainsFunc(a.states, func(state string) bool {
 		switch state {
 		case "PENDING":
-			return due && during(eligible, cmp.Or(start, end))
+			return isDue && overlaps(eligible, cmp.Or(start, end))
 		case "RUNNING":
-			return during(start, end)
+			return overlaps(start, end)
 		}
-		return j.outcome() == state && during(cmp.Or(end, start), end)
+		return j.outcome() == state && overlaps(cmp.Or(end, start), end)
 	})
 }
 

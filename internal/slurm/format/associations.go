@@ -44,11 +44,11 @@ func Associations(line slurm.Line, teams []string, view View) (string, error) {
 	}
 	var accounts []string
 	for _, word := range line.Args[2:] {
-		key, value, keyed := strings.Cut(word, "=")
-		if !keyed && slurm.Keyword(word, "where", "withassoc") != "" {
+		key, value, hasValue := strings.Cut(word, "=")
+		if !hasValue && slurm.Keyword(word, "where", "withassoc") != "" {
 			continue
 		}
-		if !keyed {
+		if !hasValue {
 			key, value = "name", word
 		}
 		if slurm.Keyword(key, "names") != "" {
@@ -67,7 +67,7 @@ func Associations(line slurm.Line, teams []string, view View) (string, error) {
 			return "", fmt.Errorf("unknown condition: %s", word)
 		}
 	}
-	columns, err := associationFields.pick(cmp.Or(format, "Cluster,Account,User,Partition,QOS"))
+	columns, err := associationFields.selectColumns(cmp.Or(format, "Cluster,Account,User,Partition,QOS"))
 	if err != nil {
 		return "", err
 	}

@@ -18,8 +18,8 @@ type Filter struct {
 
 	users, accounts, partitions, qos, names, nodes []string
 	me                                             bool
-	// none is set by options that no Weir job can match, such as a reservation.
-	none bool
+	// matchesNothing is set by options that no Weir job can match, such as a reservation.
+	matchesNothing bool
 }
 
 // NewFilter builds a filter from the options that squeue, sacct and scancel share. The caller adds IDs and States,
@@ -32,7 +32,7 @@ func NewFilter(line slurm.Line) (Filter, error) {
 	return Filter{
 		users: line.List("user"), accounts: line.List("account"), partitions: line.List("partition"), qos: line.List("qos"),
 		names: line.List("name"), nodes: nodes, me: line.Has("me"),
-		none: line.Value("reservation")+line.Value("licenses")+line.Value("wckey") != "",
+		matchesNothing: line.Value("reservation")+line.Value("licenses")+line.Value("wckey") != "",
 	}, err
 }
 
@@ -41,7 +41,7 @@ func Named(name string) Filter { return Filter{names: []string{name}, me: true} 
 
 // IsRestrictive reports whether the filter has any condition.
 func (f Filter) IsRestrictive() bool {
-	return f.me || f.none || len(f.IDs)+len(slices.Concat(f.States, f.users, f.accounts, f.partitions, f.qos, f.names, f.nodes)) > 0
+	return f.me || f.matchesNothing || len(f.IDs)+len(slices.Concat(f.States, f.users, f.accounts, f.partitions, f.qos, f.names, f.nodes)) > 0
 }
 
 // ParseStates parses long or short state names in any case, and returns the long names. "all" selects every state.
@@ -52,11 +52,11 @@ func ParseStates(names []string) (states []string, err error) {
 		if upper == "ALL" {
 			return all, nil
 		}
-		at := slices.IndexFunc(all, func(state string) bool { return state == upper || stateCodes[state] == upper })
-		if at < 0 {
+		idx := slices.IndexFunc(all, func(state string) bool { return state == upper || stateCodes[state] == upper })
+		if idx < 0 {
 			return nil, fmt.Errorf("Invalid job state specified: %s\nValid job states include: %s", name, strings.Join(all, ",")) //lint:ignore ST1005 Slurm's wording
 		}
-		states = append(states, all[at])
+		states = append(states, all[idx])
 	}
 	return states, nil
 }
@@ -105,7 +105,7 @@ func (f Filter) Targets(records []*weirv1.Job, view View) (targets []Target) {
 		for _, step := range slices.Compact(slices.Sorted(slices.Values(steps))) {
 			if f.selects(j, step) && (step == "" || !f.selects(j, "")) {
 				id := slurm.JobID{Number: j.baseID(), Indices: j.GetArrayIndices(), Step: step}
-				targets = append(targets, Target{id, printable(j.GetSpec().GetName()), j.partition()})
+				targets = append(targets, Target{id, sanitize(j.GetSpec().GetName()), j.partition()})
 			}
 		}
 	}
@@ -116,8 +116,8 @@ func (f Filter) Targets(records []*weirv1.Job, view View) (targets []Target) {
 func (f Filter) selectJobs(records []*weirv1.Job, view View) (selected []job) {
 	users := f.userIDs(view)
 	for _, record := range records {
-		j, named := f.narrow(job{record, view})
-		if named && !f.none && matchesAny(f.States, stateName(j.GetState())) && matchesAny(users, j.GetUser(), view.uid(j.GetUser())) &&
+		j, matched := f.narrow(job{record, view})
+		if matched && !f.matchesNothing && matchesAny(f.States, stateName(j.GetState())) && matchesAny(users, j.GetUser(), view.uid(j.GetUser())) &&
 			matchesAny(f.accounts, j.GetTeam()) && matchesAny(f.partitions, strings.Split(j.partition(), ",")...) && matchesAny(f.qos, j.qos()) &&
 			matchesAny(f.names, j.GetSpec().GetName()) && matchesAny(f.nodes, j.GetNodes()...) {
 			selected = append(selected, j)
@@ -152,12 +152,12 @@ func (f Filter) narrow(j job) (job, bool) {
 
 // intersect returns the given indices that are also in the record.
 func (j job) intersect(indices []uint32) (shared []uint32) {
-	few, many := indices, j.GetArrayIndices()
-	if len(few) > len(many) {
-		few, many = many, few
+	smaller, larger := indices, j.GetArrayIndices()
+	if len(smaller) > len(larger) {
+		smaller, larger = larger, smaller
 	}
-	for _, index := range few {
-		if _, found := slices.BinarySearch(many, index); found {
+	for _, index := range smaller {
+		if _, found := slices.BinarySearch(larger, index); found {
 			shared = append(shared, index)
 		}
 	}

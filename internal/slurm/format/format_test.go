@@ -54,13 +54,13 @@ func (c cluster) listJobs(request *weirv1.ListJobsRequest) []*weirv1.Job {
 		if len(request.GetJobs()) > 0 {
 			return !slices.ContainsFunc(request.GetJobs(), func(id *weirv1.JobID) bool { return id.GetId() == j.GetId() || id.GetId() == j.GetArrayId() })
 		}
-		over := j.GetEndedAt() != nil && (request.GetEndedSince() == nil || j.GetEndedAt().GetSeconds() < request.GetEndedSince().GetSeconds())
-		return over || !matchesAny(request.GetUsers(), j.GetUser())
+		endedTooEarly := j.GetEndedAt() != nil && (request.GetEndedSince() == nil || j.GetEndedAt().GetSeconds() < request.GetEndedSince().GetSeconds())
+		return endedTooEarly || !matchesAny(request.GetUsers(), j.GetUser())
 	})
 }
 
 // call runs a command and returns its output.
-func (c cluster) call(words []string) (printed string, warnings []string, err error) {
+func (c cluster) call(words []string) (output string, warnings []string, err error) {
 	if format, ok := strings.CutPrefix(words[0], "SLURM_TIME_FORMAT="); ok {
 		c.view.TimeFormat, words = format, words[1:]
 	}
@@ -74,52 +74,52 @@ func (c cluster) call(words []string) (printed string, warnings []string, err er
 		if err != nil {
 			return "", nil, err
 		}
-		printed, err = queue.Print(c.listJobs(queue.Request(c.view)), c.view)
-		return printed, queue.Warnings(), err
+		output, err = queue.Print(c.listJobs(queue.Request(c.view)), c.view)
+		return output, queue.Warnings(), err
 	case "sacct":
 		accounting, err := NewAccounting(line, "", c.view.Now)
 		if err != nil {
 			return "", nil, err
 		}
-		printed, err = accounting.Print(c.listJobs(accounting.Request(c.view)), c.view)
-		return printed, accounting.Warnings(), err
+		output, err = accounting.Print(c.listJobs(accounting.Request(c.view)), c.view)
+		return output, accounting.Warnings(), err
 	case "sinfo":
 		info, err := NewInfo(line)
 		if err != nil {
 			return "", nil, err
 		}
-		printed, err = info.Print(c.nodes, c.view)
-		return printed, info.Warnings(), err
+		output, err = info.Print(c.nodes, c.view)
+		return output, info.Warnings(), err
 	case "sacctmgr":
-		printed, err = Associations(line, []string{"vision", "main", "vision"}, c.view)
-		return printed, nil, err
+		output, err = Associations(line, []string{"vision", "main", "vision"}, c.view)
+		return output, nil, err
 	case "scancel":
 		filter, _ := NewFilter(line)
 		filter.IDs, err = slurm.ParseJobIDs(strings.Join(line.Args, ","))
 		for _, target := range filter.Targets(c.jobs, c.view) {
-			printed += target.ID.String() + "\n"
+			output += target.ID.String() + "\n"
 		}
-		return printed, nil, err
+		return output, nil, err
 	}
 	return c.show(words[0], line.Args)
 }
 
-func (c cluster) show(entity string, names []string) (printed string, missing []string, err error) {
+func (c cluster) show(entity string, names []string) (output string, missing []string, err error) {
 	entity, oneLine := strings.CutSuffix(entity, "-o")
 	show := Show{c.view, oneLine}
 	switch entity {
 	case "nodes":
-		printed, missing = show.Nodes(c.nodes, names)
+		output, missing = show.Nodes(c.nodes, names)
 	case "partitions":
-		printed, missing = show.Partitions(c.nodes, names)
+		output, missing = show.Partitions(c.nodes, names)
 	default:
 		var filter Filter
 		filter.IDs, err = slurm.ParseJobIDs(strings.Join(names, ","))
-		if printed = show.Jobs(c.jobs, filter); entity == "steps" {
-			printed = show.Steps(c.jobs, filter)
+		if output = show.Jobs(c.jobs, filter); entity == "steps" {
+			output = show.Steps(c.jobs, filter)
 		}
 	}
-	return printed, missing, err
+	return output, missing, err
 }
 
 var word = regexp.MustCompile(`'[^']*'|\S+`)
@@ -141,14 +141,14 @@ func TestTranscripts(t *testing.T) {
 		var all strings.Builder
 		for _, want := range strings.Split("\n"+strings.TrimSuffix(string(read(t, path)), "\n"), "\n$ ")[1:] {
 			command, _, _ := strings.Cut(want, "\n")
-			printed, warnings, err := c.call(split(command))
+			output, warnings, err := c.call(split(command))
 			if err != nil {
 				warnings = append(warnings, err.Error())
 			}
 			for _, warning := range warnings {
-				printed += "! " + warning + "\n"
+				output += "! " + warning + "\n"
 			}
-			got := command + "\n" + printed
+			got := command + "\n" + output
 			if all.WriteString("$ " + got); got != want+"\n" && !*rewrite {
 				t.Errorf("got\n%swant\n%s", got, want)
 			}

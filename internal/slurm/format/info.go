@@ -34,7 +34,7 @@ var InfoOptions = slices.Concat(slurm.Options{
 	{Long: "hide"},
 	{Long: "noconvert"},
 	{Long: "verbose", Short: 'v'},
-}, federation)
+}, federationOptions)
 
 // NoReservations is the output of every query for reservations, which Weir does not have.
 const NoReservations = "No reservations in the system\n"
@@ -86,13 +86,13 @@ func nodeTest(state string) func(node) bool {
 	case "idle", "down", "mix", "mixed":
 		return func(n node) bool { return strings.HasPrefix(n.baseState(), state) }
 	case "alloc", "allocated":
-		return node.busy
+		return node.isBusy
 	case "drain":
-		return node.drained
+		return node.isDrained
 	case "drained":
-		return func(n node) bool { return n.drained() && !n.busy() }
+		return func(n node) bool { return n.isDrained() && !n.isBusy() }
 	case "draining", "drng":
-		return func(n node) bool { return n.drained() && n.busy() }
+		return func(n node) bool { return n.isDrained() && n.isBusy() }
 	case "no_respond":
 		return func(n node) bool { return !n.GetConnected() }
 	case "cloud", "comp", "completing", "fail", "future", "futr", "maint", "npc", "perfctrs", "planned", "power_down", "powering_down",
@@ -147,7 +147,7 @@ func (i *Info) Print(records []*weirv1.Node, view View) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	nodes = slices.DeleteFunc(nodes, func(n node) bool { return !i.shows(n) })
+	nodes = slices.DeleteFunc(nodes, func(n node) bool { return !i.includes(n) })
 	if wantsStructured(i.line) {
 		return printStructured(i.line, "nodes", nodes, nodeData)
 	}
@@ -160,7 +160,7 @@ func (i *Info) Print(records []*weirv1.Node, view View) (string, error) {
 	return out.String(), nil
 }
 
-func (i *Info) shows(n node) bool {
+func (i *Info) includes(n node) bool {
 	inState := len(i.states) == 0 || slices.ContainsFunc(i.states, func(tests []func(node) bool) bool {
 		return !slices.ContainsFunc(tests, func(test func(node) bool) bool { return !test(n) })
 	})
@@ -171,33 +171,33 @@ func (i *Info) shows(n node) bool {
 
 // groups merges nodes that are equal in all columns except those that aggregate.
 func (i *Info) groups(l layout[group], partitions []string, nodes []node, view View) []group {
-	summed := "NDAFC"
+	aggregatedFields := "NDAFC"
 	if !i.line.Has("exact") {
-		summed += "cmeXz"
+		aggregatedFields += "cmeXz"
 	}
 	byPartition := slices.ContainsFunc(l.columns, func(c column[group]) bool { return c.letter == 'P' || c.letter == 'R' })
 	var groups []group
-	indexes, placed := map[string]int{}, map[string]bool{}
+	indexes, seen := map[string]int{}, map[string]bool{}
 	for _, partition := range partitions {
-		before := len(groups)
+		prevLen := len(groups)
 		for _, n := range nodes {
-			if !slices.Contains(n.partitions(), partition) || placed[n.GetName()] && !byPartition && !i.line.Has("Node") {
+			if !slices.Contains(n.partitions(), partition) || seen[n.GetName()] && !byPartition && !i.line.Has("Node") {
 				continue
 			}
-			alone, key := group{partition, []node{n}, view}, ""
+			single, key := group{partition, []node{n}, view}, ""
 			for _, c := range l.columns {
-				if c.value != nil && !strings.ContainsRune(summed, rune(c.letter)) {
-					key += c.value(alone).text + "\x00"
+				if c.value != nil && !strings.ContainsRune(aggregatedFields, rune(c.letter)) {
+					key += c.value(single).text + "\x00"
 				}
 			}
-			if at, ok := indexes[key]; ok && !i.line.Has("Node") {
-				groups[at].nodes = append(groups[at].nodes, n)
+			if idx, ok := indexes[key]; ok && !i.line.Has("Node") {
+				groups[idx].nodes = append(groups[idx].nodes, n)
 			} else {
-				indexes[key], groups = len(groups), append(groups, alone)
+				indexes[key], groups = len(groups), append(groups, single)
 			}
-			placed[n.GetName()] = true
+			seen[n.GetName()] = true
 		}
-		if len(groups) == before && byPartition && !i.line.Has("Node") && !i.line.Has("list-reasons") {
+		if len(groups) == prevLen && byPartition && !i.line.Has("Node") && !i.line.Has("list-reasons") {
 			groups = append(groups, group{partition, nil, view})
 		}
 	}
@@ -209,59 +209,59 @@ var nodeFields = fields[group]{
 	{'P', "partition", "PARTITION", func(g group) cell { return g.partitionCell("*") }},
 	{'R', "partitionname", "PARTITION", func(g group) cell { return g.partitionCell("") }},
 	{'N', "nodelist", "NODELIST", func(g group) cell { return text(hostList(names(g.nodes))) }},
-	{'n', "nodehost", "HOSTNAMES", shared(node.GetName)},
-	{'o', "nodeaddr", "NODE_ADDR", shared(node.GetHost)},
-	{'D', "nodes", "NODES", func(g group) cell { return number(len(g.nodes)) }},
+	{'n', "nodehost", "HOSTNAMES", commonField(node.GetName)},
+	{'o', "nodeaddr", "NODE_ADDR", commonField(node.GetHost)},
+	{'D', "nodes", "NODES", func(g group) cell { return numberCell(len(g.nodes)) }},
 	{'A', "nodeai", "NODES(A/I)", func(g group) cell { return g.count(nodeUse, "%[1]d/%[2]d") }},
 	{'F', "nodeaiot", "NODES(A/I/O/T)", func(g group) cell { return g.count(nodeUse, "%d/%d/%d/%d") }},
 	{'C', "cpusstate", "CPUS(A/I/O/T)", func(g group) cell { return g.count(cpuUse, "%d/%d/%d/%d") }},
 	{'t', "statecompact", "STATE", func(g group) cell { return g.state(true) }},
 	{'T', "statelong", "STATE", func(g group) cell { return g.state(false) }},
-	{0, "statecomplete", "STATECOMPLETE", shared(func(n node) string { return strings.ToLower(n.completeState()) })},
+	{0, "statecomplete", "STATECOMPLETE", commonField(func(n node) string { return strings.ToLower(n.completeState()) })},
 	{'c', "cpus", "CPUS", minField(node.cpus, "")},
 	{'X', "sockets", "SOCKETS", minField(node.cpus, "")},
 	{'z', "socketcorethread", "S:C:T", minField(node.cpus, ":1:1")},
 	{'m', "memory", "MEMORY", minField(node.megabytes, "")},
 	{'e', "freemem", "FREE_MEM", minField(func(n node) int64 { return n.megabytes() - n.usedMegabytes() }, "")},
-	{0, "allocmem", "ALLOCMEM", shared(func(n node) string { return fmt.Sprint(n.usedMegabytes()) })},
-	{'G', "gres", "GRES", shared(func(n node) string { return orNull(n.gres(n.GetCapacity())) })},
-	{0, "gresused", "GRES_USED", shared(func(n node) string { return orNull(n.gres(n.GetUsed())) })},
-	{'f', "features", "AVAIL_FEATURES", shared(func(n node) string { return orNull(n.features()) })},
-	{'b', "features_act", "ACTIVE_FEATURES", shared(func(n node) string { return orNull(n.features()) })},
-	{'v', "version", "VERSION", shared(node.GetVersion)},
-	{'E', "reason", "REASON", shared(func(n node) string { why, _, _ := n.reason(); return cmp.Or(why, "none") })},
-	{'u', "user", "USER", shared(func(n node) string { _, _, who := n.reason(); return cmp.Or(who, "Unknown") })},
+	{0, "allocmem", "ALLOCMEM", commonField(func(n node) string { return fmt.Sprint(n.usedMegabytes()) })},
+	{'G', "gres", "GRES", commonField(func(n node) string { return orNull(n.gres(n.GetCapacity())) })},
+	{0, "gresused", "GRES_USED", commonField(func(n node) string { return orNull(n.gres(n.GetUsed())) })},
+	{'f', "features", "AVAIL_FEATURES", commonField(func(n node) string { return orNull(n.features()) })},
+	{'b', "features_act", "ACTIVE_FEATURES", commonField(func(n node) string { return orNull(n.features()) })},
+	{'v', "version", "VERSION", commonField(node.GetVersion)},
+	{'E', "reason", "REASON", commonField(func(n node) string { reason, _, _ := n.reason(); return cmp.Or(reason, "none") })},
+	{'u', "user", "USER", commonField(func(n node) string { _, _, user := n.reason(); return cmp.Or(user, "Unknown") })},
 	{'U', "userlong", "USER", func(g group) cell {
-		return shared(func(n node) string {
-			if _, _, who := n.reason(); who != "" {
-				return g.view.userAndUID(who)
+		return commonField(func(n node) string {
+			if _, _, user := n.reason(); user != "" {
+				return g.view.userAndUID(user)
 			}
 			return "Unknown"
 		})(g)
 	}},
 	{'H', "timestamp", "TIMESTAMP", func(g group) cell {
-		return shared(func(n node) string { _, since, _ := n.reason(); return g.view.formatTime(since, "Unknown") })(g)
+		return commonField(func(n node) string { _, since, _ := n.reason(); return g.view.formatTime(since, "Unknown") })(g)
 	}},
 
-	{'a', "available", "AVAIL", fixed[group]("up")},
-	{'B', "maxcpuspernode", "MAX_CPUS_PER_NODE", fixed[group]("UNLIMITED")},
-	{'d', "disk", "TMP_DISK", fixed[group]("0")},
-	{'g', "groups", "GROUPS", fixed[group]("all")},
-	{'h', "oversubscribe", "OVERSUBSCRIBE", fixed[group]("NO")},
-	{'I', "priorityjobfactor", "PRIO_JOB_FACTOR", fixed[group]("1")},
-	{'l', "time", "TIMELIMIT", fixed[group]("infinite")},
-	{'L', "defaulttime", "DEFAULTTIME", fixed[group]("n/a")},
-	{'M', "preemptmode", "PREEMPT_MODE", fixed[group]("REQUEUE")},
-	{'O', "cpusload", "CPU_LOAD", fixed[group]("N/A")},
-	{'p', "prioritytier priority", "PRIO_TIER", fixed[group]("1")},
-	{'r', "root", "ROOT", fixed[group]("no")},
-	{'s', "size", "JOB_SIZE", fixed[group]("1-infinite")},
-	{'S', "allocnodes", "ALLOCNODES", fixed[group]("all")},
-	{'V', "cluster", "CLUSTER", fixed[group]("N/A")},
-	{'w', "weight", "WEIGHT", fixed[group]("1")},
-	{'Y', "cores", "CORES", fixed[group]("1")},
-	{'Z', "threads", "THREADS", fixed[group]("1")},
-	{0, "comment", "COMMENT", fixed[group]("(null)")},
+	{'a', "available", "AVAIL", constantField[group]("up")},
+	{'B', "maxcpuspernode", "MAX_CPUS_PER_NODE", constantField[group]("UNLIMITED")},
+	{'d', "disk", "TMP_DISK", constantField[group]("0")},
+	{'g', "groups", "GROUPS", constantField[group]("all")},
+	{'h', "oversubscribe", "OVERSUBSCRIBE", constantField[group]("NO")},
+	{'I', "priorityjobfactor", "PRIO_JOB_FACTOR", constantField[group]("1")},
+	{'l', "time", "TIMELIMIT", constantField[group]("infinite")},
+	{'L', "defaulttime", "DEFAULTTIME", constantField[group]("n/a")},
+	{'M', "preemptmode", "PREEMPT_MODE", constantField[group]("REQUEUE")},
+	{'O', "cpusload", "CPU_LOAD", constantField[group]("N/A")},
+	{'p', "prioritytier priority", "PRIO_TIER", constantField[group]("1")},
+	{'r', "root", "ROOT", constantField[group]("no")},
+	{'s', "size", "JOB_SIZE", constantField[group]("1-infinite")},
+	{'S', "allocnodes", "ALLOCNODES", constantField[group]("all")},
+	{'V', "cluster", "CLUSTER", constantField[group]("N/A")},
+	{'w', "weight", "WEIGHT", constantField[group]("1")},
+	{'Y', "cores", "CORES", constantField[group]("1")},
+	{'Z', "threads", "THREADS", constantField[group]("1")},
+	{0, "comment", "COMMENT", constantField[group]("(null)")},
 }
 
 func names(nodes []node) []string {
@@ -287,8 +287,8 @@ func (g group) state(short bool) cell {
 	return g.nodes[0].state(short)
 }
 
-// shared builds a field whose value is the same for all nodes of a group.
-func shared(value func(node) string) func(group) cell {
+// commonField builds a field whose value is the same for all nodes of a group.
+func commonField(value func(node) string) func(group) cell {
 	return func(g group) cell {
 		if len(g.nodes) == 0 {
 			return text("n/a")
@@ -304,7 +304,7 @@ func minField(value func(node) int64, suffix string) func(group) cell {
 		for i, n := range g.nodes {
 			values = append(values[:i], value(n))
 		}
-		c := number(slices.Min(values))
+		c := numberCell(slices.Min(values))
 		if slices.Max(values) > c.rank {
 			c.text += "+"
 		}
@@ -314,10 +314,10 @@ func minField(value func(node) int64, suffix string) func(group) cell {
 }
 
 // count formats the group's allocated, idle, out-of-service and total counts.
-func (g group) count(use func(node) (allocated, total int64), format string) cell {
+func (g group) count(usage func(node) (allocated, total int64), format string) cell {
 	var allocated, idle, all int64
 	for _, n := range g.nodes {
-		used, total := use(n)
+		used, total := usage(n)
 		if allocated, all = allocated+used, all+total; n.inService() {
 			idle += total - used
 		}
@@ -325,6 +325,6 @@ func (g group) count(use func(node) (allocated, total int64), format string) cel
 	return cell{text: fmt.Sprintf(format, allocated, idle, all-allocated-idle, all), rank: allocated}
 }
 
-func nodeUse(n node) (allocated, total int64) { return int64(bit(n.busy())), 1 }
+func nodeUse(n node) (allocated, total int64) { return int64(boolToInt(n.isBusy())), 1 }
 
 func cpuUse(n node) (allocated, total int64) { return n.usedCPUs(), n.cpus() }

@@ -73,10 +73,10 @@ func (j job) expandArray() []job {
 	if len(j.GetArrayIndices()) < 2 {
 		return []job{j}
 	}
-	bare := j.withIndices(nil) // Drop the indices first, so that each clone is small.
+	template := j.withIndices(nil) // Drop the indices first, so that each clone is small.
 	tasks := make([]job, len(j.GetArrayIndices()))
 	for i, index := range j.GetArrayIndices() {
-		tasks[i] = bare.withIndices([]uint32{index})
+		tasks[i] = template.withIndices([]uint32{index})
 	}
 	return tasks
 }
@@ -112,14 +112,14 @@ func (j job) qos() string { return cmp.Or(j.GetPriority(), "normal") }
 
 // priority returns a number that decreases with the queue position. As in Slurm, it is 0 for a held job.
 func (j job) priority() uint32 {
-	const first = 1_000_000
+	const basePriority = 1_000_000
 	switch {
 	case j.GetHeld():
 		return 0
-	case j.GetPosition() == 0 || j.GetPosition() >= first:
+	case j.GetPosition() == 0 || j.GetPosition() >= basePriority:
 		return 1
 	}
-	return first + 1 - j.GetPosition()
+	return basePriority + 1 - j.GetPosition()
 }
 
 // limit returns the time limit, or 0 for none.
@@ -153,8 +153,8 @@ func (j job) end() time.Time {
 	return j.start().Add(j.limit())
 }
 
-// waited returns the time from since until the job started or was canceled, or else until now.
-func (j job) waited(since time.Time) time.Duration {
+// waitTime returns the time from since until the job started or was canceled, or else until now.
+func (j job) waitTime(since time.Time) time.Duration {
 	if since.IsZero() {
 		return 0
 	}
@@ -185,7 +185,7 @@ func (j job) minMemory() uint64 {
 
 func (j job) isBatch() bool { return j.GetSpec().GetKind() == weirv1.JobKind_JOB_KIND_BATCH }
 
-func (j job) requeues() bool {
+func (j job) isRequeueable() bool {
 	return j.isBatch() && (j.GetSpec().Requeue == nil || j.GetSpec().GetRequeue())
 }
 
@@ -195,7 +195,7 @@ func (j job) stdin() string { return cmp.Or(j.GetInput(), "/dev/null") }
 
 func (j job) stderr() string { return cmp.Or(j.GetError(), j.GetOutput()) }
 
-func (j job) sharing() string {
+func (j job) oversubscribe() string {
 	if j.GetSpec().GetExclusive() {
 		return "NO"
 	}

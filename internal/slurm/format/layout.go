@@ -27,11 +27,11 @@ type cell struct {
 
 func text(s string) cell { return cell{text: s} }
 
-func number[N int | int32 | int64 | uint32 | uint64](n N) cell {
+func numberCell[N int | int32 | int64 | uint32 | uint64](n N) cell {
 	return cell{text: fmt.Sprint(n), rank: int64(n)}
 }
 
-func brief(d time.Duration) cell {
+func durationCell(d time.Duration) cell {
 	return cell{text: slurm.FormatBrief(d), rank: int64(d), overflow: true}
 }
 
@@ -40,7 +40,7 @@ func emptyCell(s string) cell { return cell{text: s, rank: 1<<63 - 1} }
 
 func orNull(s string) string { return cmp.Or(s, "(null)") }
 
-func bit(set bool) int {
+func boolToInt(set bool) int {
 	if set {
 		return 1
 	}
@@ -57,8 +57,8 @@ type field[R any] struct {
 	value  func(R) cell
 }
 
-// fixed returns a value function for a constant field.
-func fixed[R any](s string) func(R) cell { return func(R) cell { return text(s) } }
+// constantField returns a value function for a constant field.
+func constantField[R any](s string) func(R) cell { return func(R) cell { return text(s) } }
 
 type fields[R any] []field[R]
 
@@ -70,9 +70,9 @@ func (f fields[R]) byName(name string) (field[R], bool) {
 	return f.find(func(field field[R]) bool { return slices.Contains(strings.Fields(field.names), strings.ToLower(name)) })
 }
 
-func (f fields[R]) find(is func(field[R]) bool) (field[R], bool) {
-	if at := slices.IndexFunc(f, is); at >= 0 {
-		return f[at], true
+func (f fields[R]) find(match func(field[R]) bool) (field[R], bool) {
+	if idx := slices.IndexFunc(f, match); idx >= 0 {
+		return f[idx], true
 	}
 	return field[R]{}, false
 }
@@ -81,9 +81,9 @@ func (f fields[R]) find(is func(field[R]) bool) (field[R], bool) {
 type column[R any] struct {
 	field[R]
 	// A width of 0 means no padding or truncation.
-	width  int
-	right  bool
-	suffix string
+	width      int
+	alignRight bool
+	suffix     string
 }
 
 // layout is a parsed output format.
@@ -94,8 +94,8 @@ type layout[R any] struct {
 }
 
 var (
-	letterForm = regexp.MustCompile(`(?s)^(\.?)(\d*)(.?)(.*)$`)
-	nameForm   = regexp.MustCompile(`(?s)^(\.?)(\d*)(.*)$`)
+	letterPattern = regexp.MustCompile(`(?s)^(\.?)(\d*)(.?)(.*)$`)
+	namePattern   = regexp.MustCompile(`(?s)^(\.?)(\d*)(.*)$`)
 )
 
 // parseLetters parses the value of --format: text with fields of the form %[[.]width]letter.
@@ -106,7 +106,7 @@ func (f fields[R]) parseLetters(format string) (l layout[R]) {
 	parts := strings.Split(format, "%")
 	l.columns = []column[R]{{suffix: parts[0]}}
 	for _, part := range parts[1:] {
-		match := letterForm.FindStringSubmatch(part)
+		match := letterPattern.FindStringSubmatch(part)
 		field, known := f.byLetter((match[3] + "\x00")[0])
 		switch {
 		case known:
@@ -124,11 +124,11 @@ func (f fields[R]) parseNames(format string) (l layout[R]) {
 		return f.all()
 	}
 	for _, part := range strings.FieldsFunc(format, func(r rune) bool { return r == ',' }) {
-		name, form, formed := strings.Cut(part, ":")
-		if !formed {
-			form = "20"
+		name, size, hasSize := strings.Cut(part, ":")
+		if !hasSize {
+			size = "20"
 		}
-		match := nameForm.FindStringSubmatch(form)
+		match := namePattern.FindStringSubmatch(size)
 		if field, known := f.byName(name); known {
 			l.columns = append(l.columns, column[R]{field, parseWidth(match[2]), match[1] != "", match[3]})
 		} else {
@@ -156,8 +156,8 @@ func (f fields[R]) all() (l layout[R]) {
 	return l
 }
 
-// choose parses the last --format or --Format option, or else the default format.
-func (f fields[R]) choose(line slurm.Line, defaultFormat string) layout[R] {
+// parseFormat parses the last --format or --Format option, or else the default format.
+func (f fields[R]) parseFormat(line slurm.Line, defaultFormat string) layout[R] {
 	for _, setting := range slices.Backward(line.Settings) {
 		switch setting.Name {
 		case "format":
@@ -189,11 +189,11 @@ func (l layout[R]) writeLine(out *strings.Builder, cellOf func(column[R]) cell) 
 	for _, c := range l.columns {
 		if c.value != nil {
 			cell := cellOf(c)
-			content := printable(cell.text)
+			content := sanitize(cell.text)
 			if c.width > 0 && !cell.overflow {
 				content = truncate(content, c.width)
 			}
-			out.WriteString(pad(content, c.width, c.right))
+			out.WriteString(pad(content, c.width, c.alignRight))
 		}
 		out.WriteString(c.suffix)
 	}
@@ -203,9 +203,9 @@ func (l layout[R]) writeLine(out *strings.Builder, cellOf func(column[R]) cell) 
 // truncate shortens s to width. Unlike Slurm, it counts runes instead of bytes, so it never splits a character.
 func truncate(s string, width int) string { return fmt.Sprintf("%.*s", width, s) }
 
-func pad(s string, width int, right bool) string {
+func pad(s string, width int, alignRight bool) string {
 	spaces := strings.Repeat(" ", max(width-utf8.RuneCountInString(s), 0))
-	if right {
+	if alignRight {
 		return spaces + s
 	}
 	return s + spaces

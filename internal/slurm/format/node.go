@@ -40,20 +40,20 @@ func (n node) usedMegabytes() int64 {
 	return min(int64(n.GetUsed().GetMemoryBytes()>>20), n.megabytes())
 }
 
-func (n node) busy() bool { return n.GetTasks() > 0 }
+func (n node) isBusy() bool { return n.GetTasks() > 0 }
 
-// drained includes quarantined nodes, because Slurm's health checks also drain a node.
-func (n node) drained() bool { return n.GetDrainedAt() != nil || n.GetQuarantined() }
+// isDrained includes quarantined nodes, because Slurm's health checks also drain a node.
+func (n node) isDrained() bool { return n.GetDrainedAt() != nil || n.GetQuarantined() }
 
 // inService reports whether the node accepts new jobs.
-func (n node) inService() bool { return n.GetConnected() && !n.drained() }
+func (n node) inService() bool { return n.GetConnected() && !n.isDrained() }
 
 // baseState returns the state without the DRAIN and NOT_RESPONDING flags.
 func (n node) baseState() string {
 	switch {
-	case !n.busy() && !n.GetConnected():
+	case !n.isBusy() && !n.GetConnected():
 		return "down"
-	case !n.busy():
+	case !n.isBusy():
 		return "idle"
 	case n.usedCPUs() < n.cpus():
 		return "mixed"
@@ -67,13 +67,13 @@ var nodeStates = [][2]string{{"idle", "idle"}, {"allocated", "alloc"}, {"mixed",
 // state returns the long or short state, with "*" if the node is not responding.
 func (n node) state(short bool) cell {
 	name := n.baseState()
-	if n.drained() && n.busy() {
+	if n.isDrained() && n.isBusy() {
 		name = "draining"
-	} else if n.drained() {
+	} else if n.isDrained() {
 		name = "drained"
 	}
 	rank := slices.IndexFunc(nodeStates, func(state [2]string) bool { return state[0] == name })
-	if name = nodeStates[rank][bit(short)]; !n.GetConnected() {
+	if name = nodeStates[rank][boolToInt(short)]; !n.GetConnected() {
 		name, rank = name+"*", rank+len(nodeStates)
 	}
 	return cell{text: name, rank: int64(rank)}
@@ -81,7 +81,7 @@ func (n node) state(short bool) cell {
 
 func (n node) flags() []string {
 	flags := []string{}
-	if n.drained() {
+	if n.isDrained() {
 		flags = append(flags, "DRAIN")
 	}
 	if !n.GetConnected() {
@@ -97,11 +97,11 @@ func (n node) completeState() string {
 
 // reason returns why the node is out of service, since when, and who set that. The results are zero for a node in
 // service.
-func (n node) reason() (why string, since time.Time, who string) {
+func (n node) reason() (reason string, since time.Time, user string) {
 	switch {
 	case n.GetQuarantined() && n.GetDrainedAt() == nil:
 		return n.GetFault().GetReason(), timeOf(n.GetFault().GetSince()), "weir"
-	case n.drained():
+	case n.isDrained():
 		return cmp.Or(n.GetDrainReason(), "Drained"), timeOf(n.GetDrainedAt()), cmp.Or(n.GetDrainedBy(), "weir")
 	case !n.GetConnected() && n.GetStopped():
 		return "Agent stopped", timeOf(n.GetAwaySince()), "weir"

@@ -43,7 +43,7 @@ var QueueOptions = slices.Concat(slurm.Options{
 	{Long: "hide"},
 	{Long: "sibling"},
 	{Long: "verbose", Short: 'v'},
-}, federation)
+}, federationOptions)
 
 // ErrUnknownJob is returned for a single requested job that does not exist or ended more than MinJobAge ago.
 var ErrUnknownJob = errors.New("slurm_load_jobs error: Invalid job id specified")
@@ -63,7 +63,7 @@ type table[R any] struct {
 }
 
 func newTable[R any](f fields[R], line slurm.Line, format, order string) (t table[R], err error) {
-	t.layout = f.choose(line, format)
+	t.layout = f.parseFormat(line, format)
 	t.order, err = f.parseOrder(cmp.Or(line.Value("sort"), order))
 	return t, err
 }

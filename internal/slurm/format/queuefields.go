@@ -17,11 +17,11 @@ func jobFields(noConvert bool) fields[job] {
 		}
 		return cell{text: slurm.FormatSize(bytes), rank: int64(bytes)}
 	}
-	null, absent, zero, open := fixed[job]("(null)"), fixed[job]("N/A"), fixed[job]("0"), fixed[job]("*")
+	null, absent, zero, wildcard := constantField[job]("(null)"), constantField[job]("N/A"), constantField[job]("0"), constantField[job]("*")
 	return fields[job]{
 		{'i', "jobarrayid", "JOBID", func(j job) cell { return cell{text: j.name(), rank: j.rank()} }},
-		{'A', "jobid", "JOBID", func(j job) cell { return number(j.GetId()) }},
-		{'F', "arrayjobid", "ARRAY_JOB_ID", func(j job) cell { return number(j.baseID()) }},
+		{'A', "jobid", "JOBID", func(j job) cell { return numberCell(j.GetId()) }},
+		{'F', "arrayjobid", "ARRAY_JOB_ID", func(j job) cell { return numberCell(j.baseID()) }},
 		{'K', "arraytaskid", "ARRAY_TASK_ID", func(j job) cell { return text(cmp.Or(j.indices(), "N/A")) }},
 		{'j', "name", "NAME", func(j job) cell { return text(j.GetSpec().GetName()) }},
 		{'k', "comment", "COMMENT", func(j job) cell { return text(orNull(j.GetSpec().GetComment())) }},
@@ -31,7 +31,7 @@ func jobFields(noConvert bool) fields[job] {
 		{'g', "groupname", "GROUP", func(j job) cell { return text(orNull(j.GetTeam())) }},
 		{'P', "partition", "PARTITION", func(j job) cell { return text(j.partition()) }},
 		{'q', "qos", "QOS", func(j job) cell { return text(j.qos()) }},
-		{'Q', "prioritylong", "PRIORITY", func(j job) cell { return number(j.priority()) }},
+		{'Q', "prioritylong", "PRIORITY", func(j job) cell { return numberCell(j.priority()) }},
 		{'p', "priority", "PRIORITY", func(j job) cell {
 			return cell{text: fmt.Sprintf("%.14f", float64(j.priority())/(1<<32-1)), rank: int64(j.priority())}
 		}},
@@ -46,10 +46,10 @@ func jobFields(noConvert bool) fields[job] {
 			return text(j.nodeList())
 		}},
 		{'E', "dependency", "DEPENDENCY", func(j job) cell { return text(orNull(j.GetDependency())) }},
-		{0, "exit_code", "EXIT_CODE", func(j job) cell { return number(j.waitStatus()) }},
-		{0, "derivedec", "DERIVED_EC", func(j job) cell { code, signal := j.derivedExit(); return number(code<<8 | signal) }},
-		{0, "requeue", "REQUEUE", func(j job) cell { return number(bit(j.requeues())) }},
-		{0, "restartcnt", "RESTART_COUNT", func(j job) cell { return number(j.GetRestarts()) }},
+		{0, "exit_code", "EXIT_CODE", func(j job) cell { return numberCell(j.waitStatus()) }},
+		{0, "derivedec", "DERIVED_EC", func(j job) cell { code, signal := j.derivedExit(); return numberCell(code<<8 | signal) }},
+		{0, "requeue", "REQUEUE", func(j job) cell { return numberCell(boolToInt(j.isRequeueable())) }},
+		{0, "restartcnt", "RESTART_COUNT", func(j job) cell { return numberCell(j.GetRestarts()) }},
 		{0, "system_comment", "SYSTEM_COMMENT", func(j job) cell { return text(orNull(j.GetDetail())) }},
 
 		{'V', "submittime", "SUBMIT_TIME", func(j job) cell { return j.view.timeCell(timeOf(j.GetSubmittedAt())) }},
@@ -57,26 +57,26 @@ func jobFields(noConvert bool) fields[job] {
 		{0, "accruetime", "ACCRUE_TIME", func(j job) cell { return j.view.timeCell(timeOf(j.GetEligibleAt())) }},
 		{'S', "starttime", "START_TIME", func(j job) cell { return j.view.timeCell(j.start()) }},
 		{'e', "endtime", "END_TIME", func(j job) cell { return j.view.timeCell(j.end()) }},
-		{'M', "timeused", "TIME", func(j job) cell { return brief(j.elapsed()) }},
+		{'M', "timeused", "TIME", func(j job) cell { return durationCell(j.elapsed()) }},
 		{'l', "timelimit", "TIME_LIMIT", func(j job) cell { return j.timeLeft(0) }},
 		{'L', "timeleft", "TIME_LEFT", func(j job) cell { return j.timeLeft(j.elapsed()) }},
-		{0, "pendingtime", "PENDING_TIME", func(j job) cell { return number(int64(j.waited(timeOf(j.GetSubmittedAt())) / time.Second)) }},
+		{0, "pendingtime", "PENDING_TIME", func(j job) cell { return numberCell(int64(j.waitTime(timeOf(j.GetSubmittedAt())) / time.Second)) }},
 
-		{'D', "numnodes", "NODES", func(j job) cell { return number(j.GetNodeCount()) }},
-		{0, "maxnodes", "MAX_NODES", func(j job) cell { return number(j.GetNodeCount()) }},
-		{'C', "numcpus", "CPUS", func(j job) cell { return number(j.GetCpus()) }},
-		{0, "maxcpus", "MAX_CPUS", func(j job) cell { return number(j.GetCpus()) }},
-		{'c', "mincpus", "MIN_CPUS", func(j job) cell { return number(j.minCPUs()) }},
-		{0, "numtasks", "TASKS", func(j job) cell { return number(j.GetTasks()) }},
-		{0, "cpus-per-task cpuspertask", "CPUS_PER_TASK", func(j job) cell { return number(j.cpusPerTask()) }},
-		{0, "ntpernode", "NTASKS_PER_NODE", func(j job) cell { return number(j.GetSpec().GetTasksPerNode()) }},
+		{'D', "numnodes", "NODES", func(j job) cell { return numberCell(j.GetNodeCount()) }},
+		{0, "maxnodes", "MAX_NODES", func(j job) cell { return numberCell(j.GetNodeCount()) }},
+		{'C', "numcpus", "CPUS", func(j job) cell { return numberCell(j.GetCpus()) }},
+		{0, "maxcpus", "MAX_CPUS", func(j job) cell { return numberCell(j.GetCpus()) }},
+		{'c', "mincpus", "MIN_CPUS", func(j job) cell { return numberCell(j.minCPUs()) }},
+		{0, "numtasks", "TASKS", func(j job) cell { return numberCell(j.GetTasks()) }},
+		{0, "cpus-per-task cpuspertask", "CPUS_PER_TASK", func(j job) cell { return numberCell(j.cpusPerTask()) }},
+		{0, "ntpernode", "NTASKS_PER_NODE", func(j job) cell { return numberCell(j.GetSpec().GetTasksPerNode()) }},
 		{'m', "minmemory", "MIN_MEMORY", func(j job) cell { return size(j.minMemory()) }},
 		{0, "tres-alloc tres", "TRES_ALLOC", func(j job) cell { return text(j.resources()) }},
 		{'b', "tres-per-node gres", "TRES_PER_NODE", func(j job) cell { return text(cmp.Or(devices("gres:", j.GetSpec().GetGres()), "N/A")) }},
 		{0, "tres-per-job", "TRES_PER_JOB", func(j job) cell { return text(cmp.Or(devices("gres:gpu:", j.GetSpec().GetGpus()), "N/A")) }},
 		{0, "tres-per-task", "TRES_PER_TASK", func(j job) cell { return text(cmp.Or(devices("gres:gpu:", j.GetSpec().GetGpusPerTask()), "N/A")) }},
 		{'f', "feature", "FEATURES", func(j job) cell { return text(orNull(j.GetSpec().GetConstraint())) }},
-		{'h', "oversubscribe", "OVER_SUBSCRIBE", func(j job) cell { return text(j.sharing()) }},
+		{'h', "oversubscribe", "OVER_SUBSCRIBE", func(j job) cell { return text(j.oversubscribe()) }},
 		{'N', "nodelist", "NODELIST", func(j job) cell { return text(j.nodeList()) }},
 		{'B', "batchhost", "EXEC_HOST", func(j job) cell { return text(cmp.Or(j.firstNode(), "n/a")) }},
 		{'n', "reqnodes", "REQ_NODES", func(j job) cell { return text(hostList(j.GetSpec().GetRequiredNodes())) }},
@@ -87,24 +87,24 @@ func jobFields(noConvert bool) fields[job] {
 		{0, "stdin", "STDIN", func(j job) cell { return text(j.stdin()) }},
 		{0, "stdout", "STDOUT", func(j job) cell { return text(j.GetOutput()) }},
 		{0, "stderr", "STDERR", func(j job) cell { return text(j.stderr()) }},
-		{0, "batchflag", "BATCH_FLAG", func(j job) cell { return number(bit(j.isBatch())) }},
+		{0, "batchflag", "BATCH_FLAG", func(j job) cell { return numberCell(boolToInt(j.isBatch())) }},
 		{0, "allocnodes", "ALLOC_NODES", func(j job) cell { return text(orNull(j.GetSpec().GetSubmitHost())) }},
-		{0, "cluster", "CLUSTER", fixed[job](slurm.ClusterName)},
+		{0, "cluster", "CLUSTER", constantField[job](slurm.ClusterName)},
 
 		{'d', "mintmpdisk", "MIN_TMP_DISK", zero},
 		{'G', "groupid", "GROUP", absent},
-		{'H', "sockets", "SOCKETS_PER_NODE", open},
-		{'I', "cores", "CORES_PER_SOCKET", open},
-		{'J', "threads", "THREADS_PER_CORE", open},
+		{'H', "sockets", "SOCKETS_PER_NODE", wildcard},
+		{'I', "cores", "CORES_PER_SOCKET", wildcard},
+		{'J', "threads", "THREADS_PER_CORE", wildcard},
 		{'O', "contiguous", "CONTIGUOUS", zero},
-		{'s', "selectjobinfo", "", fixed[job]("")},
+		{'s', "selectjobinfo", "", constantField[job]("")},
 		{'v', "reservation", "RESERVATION", null},
 		{'w', "wckey", "WCKEY", null},
 		{'W', "licenses", "LICENSES", null},
 		{'X', "corespec", "CORE_SPEC", absent},
 		{'y', "nice", "NICE", zero},
 		{'Y', "schednodes", "SCHEDNODES", null},
-		{'z', "sct", "S:C:T", fixed[job]("*:*:*")},
+		{'z', "sct", "S:C:T", constantField[job]("*:*:*")},
 		{0, "admin_comment", "ADMIN_COMMENT", null},
 		{0, "deadline", "DEADLINE", absent},
 		{0, "preempttime", "PREEMPT_TIME", absent},
@@ -117,18 +117,18 @@ func jobFields(noConvert bool) fields[job] {
 // stepFields lists squeue's fields for job steps.
 var stepFields = fields[step]{
 	{'i', "stepid", "STEPID", func(s step) cell { return cell{text: s.name(), rank: s.job.rank()} }},
-	{0, "jobid", "JOBID", func(s step) cell { return number(s.job.GetId()) }},
+	{0, "jobid", "JOBID", func(s step) cell { return numberCell(s.job.GetId()) }},
 	{'j', "stepname name", "NAME", func(s step) cell { return text(s.title()) }},
 	{0, "stepstate", "STATE", func(s step) cell { return text(stateName(s.GetState())) }},
 	{'u', "username", "USER", func(s step) cell { return text(s.job.GetUser()) }},
 	{'U', "userid", "UID", func(s step) cell { return text(s.job.view.uid(s.job.GetUser())) }},
 	{'P', "partition", "PARTITION", func(s step) cell { return text(s.job.partition()) }},
-	{'A', "numtasks", "TASKS", func(s step) cell { return number(s.GetTasks()) }},
-	{0, "numcpus", "CPUS", func(s step) cell { return number(s.GetCpus()) }},
+	{'A', "numtasks", "TASKS", func(s step) cell { return numberCell(s.GetTasks()) }},
+	{0, "numcpus", "CPUS", func(s step) cell { return numberCell(s.GetCpus()) }},
 	{'N', "nodes", "NODELIST", func(s step) cell { return text(hostList(s.GetNodes())) }},
 	{'S', "starttime", "START_TIME", func(s step) cell { return s.job.view.timeCell(timeOf(s.GetStartedAt())) }},
-	{'M', "timeused", "TIME", func(s step) cell { return brief(s.elapsed()) }},
-	{'l', "timelimit", "TIME_LIMIT", fixed[step]("UNLIMITED")},
+	{'M', "timeused", "TIME", func(s step) cell { return durationCell(s.elapsed()) }},
+	{'l', "timelimit", "TIME_LIMIT", constantField[step]("UNLIMITED")},
 }
 
 // timeCell returns the cell for a timestamp.
@@ -144,5 +144,5 @@ func (j job) timeLeft(used time.Duration) cell {
 	if j.limit() == 0 {
 		return emptyCell("UNLIMITED")
 	}
-	return brief(j.limit() - used)
+	return durationCell(j.limit() - used)
 }

@@ -23,8 +23,8 @@ type sheetField[R any] struct {
 
 func (f sheetField[R]) size() int { return max(f.width, -f.width) }
 
-// pick returns the columns for a list of items of the form name[%[-]width].
-func (s sheet[R]) pick(format string) (columns sheet[R], err error) {
+// selectColumns returns the columns for a list of items of the form name[%[-]width].
+func (s sheet[R]) selectColumns(format string) (columns sheet[R], err error) {
 	for _, item := range strings.FieldsFunc(format, func(r rune) bool { return r == ',' || r == ' ' }) {
 		name, width, _ := strings.Cut(item, "%")
 		found := s.find(strings.ToLower(name))
@@ -46,9 +46,9 @@ func (s sheet[R]) find(name string) sheet[R] {
 	if name == "all" {
 		return s
 	}
-	for _, matches := range []func(whole, name string) bool{strings.EqualFold, strings.HasPrefix} {
-		if at := slices.IndexFunc(s, func(f sheetField[R]) bool { return matches(strings.ToLower(f.name), name) }); at >= 0 {
-			return s[at : at+1]
+	for _, matches := range []func(fieldName, name string) bool{strings.EqualFold, strings.HasPrefix} {
+		if idx := slices.IndexFunc(s, func(f sheetField[R]) bool { return matches(strings.ToLower(f.name), name) }); idx >= 0 {
+			return s[idx : idx+1]
 		}
 	}
 	return nil
@@ -56,13 +56,13 @@ func (s sheet[R]) find(name string) sheet[R] {
 
 // print formats rows according to --noheader, --parsable, --parsable2 and --delimiter.
 func (s sheet[R]) print(line slurm.Line, rows []R) string {
-	parsable, closed, delimiter := line.Has("parsable") || line.Has("parsable2"), !line.Has("parsable2"), cmp.Or(line.Value("delimiter"), "|")
+	parsable, trailingDelimiter, delimiter := line.Has("parsable") || line.Has("parsable2"), !line.Has("parsable2"), cmp.Or(line.Value("delimiter"), "|")
 	var out strings.Builder
 	write := func(valueOf func(sheetField[R]) string) {
 		for i, f := range s {
 			value := valueOf(f)
 			if parsable {
-				if out.WriteString(value); closed || i < len(s)-1 {
+				if out.WriteString(value); trailingDelimiter || i < len(s)-1 {
 					out.WriteString(delimiter)
 				}
 				continue
@@ -83,7 +83,7 @@ func (s sheet[R]) print(line slurm.Line, rows []R) string {
 		write(func(f sheetField[R]) string { return strings.Repeat("-", f.size()) })
 	}
 	for _, row := range rows {
-		write(func(f sheetField[R]) string { return printable(f.value(row)) })
+		write(func(f sheetField[R]) string { return sanitize(f.value(row)) })
 	}
 	return out.String()
 }

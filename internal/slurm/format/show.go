@@ -22,7 +22,7 @@ type Show struct {
 type block []string
 
 func (b *block) addf(format string, args ...any) {
-	*b = append(*b, printable(fmt.Sprintf(format, args...)))
+	*b = append(*b, sanitize(fmt.Sprintf(format, args...)))
 }
 
 // addIfSet adds a line for key unless value is empty.
@@ -70,7 +70,7 @@ func (j job) stateBlock() (b block) {
 	b.addf("UserId=%s GroupId=%s(65534) MCS_label=N/A", v.userAndUID(j.GetUser()), orNull(j.GetTeam()))
 	b.addf("Priority=%d Nice=0 Account=%s QOS=%s", j.priority(), orNull(j.GetTeam()), j.qos())
 	b.addf("JobState=%s Reason=%s Dependency=%s", stateName(j.GetState()), j.reason(), orNull(j.GetDependency()))
-	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", bit(j.requeues()), j.GetRestarts(), bit(j.isBatch()), exitCode(j.scriptExit()))
+	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", boolToInt(j.isRequeueable()), j.GetRestarts(), boolToInt(j.isBatch()), exitCode(j.scriptExit()))
 	b.addf("RunTime=%s TimeLimit=%s TimeMin=N/A", slurm.FormatDuration(j.elapsed()), j.limitAs(slurm.FormatDuration(j.limit())))
 	b.addf("SubmitTime=%s EligibleTime=%s", v.formatTime(timeOf(j.GetSubmittedAt()), "Unknown"), v.formatTime(timeOf(j.GetEligibleAt()), "Unknown"))
 	b.addf("StartTime=%s EndTime=%s Deadline=N/A", v.formatTime(j.start(), "Unknown"), v.formatTime(j.end(), "Unknown"))
@@ -79,9 +79,9 @@ func (j job) stateBlock() (b block) {
 }
 
 func (j job) resourceBlock() (b block) {
-	spec, per := j.GetSpec(), "Node"
+	spec, unit := j.GetSpec(), "Node"
 	if spec.GetMemoryPerCpu() > 0 {
-		per = "CPU"
+		unit = "CPU"
 	}
 	b.addf("Partition=%s AllocNode:Sid=%s:0", j.partition(), orNull(spec.GetSubmitHost()))
 	b.addf("ReqNodeList=%s ExcNodeList=%s", orNull(hostList(spec.GetRequiredNodes())), orNull(hostList(spec.GetExcludedNodes())))
@@ -90,9 +90,9 @@ func (j job) resourceBlock() (b block) {
 	b.addf("NumNodes=%d NumCPUs=%d NumTasks=%d CPUs/Task=%d ReqB:S:C:T=0:0:*:*", j.GetNodeCount(), j.GetCpus(), j.GetTasks(), j.cpusPerTask())
 	b.addf("TRES=%s", j.resources())
 	b.addf("Socks/Node=* NtasksPerN:B:S:C=%d:0:*:* CoreSpec=*", spec.GetTasksPerNode())
-	b.addf("MinCPUsNode=%d MinMemory%s=%s MinTmpDiskNode=0", j.minCPUs(), per, slurm.FormatSize(j.minMemory()))
+	b.addf("MinCPUsNode=%d MinMemory%s=%s MinTmpDiskNode=0", j.minCPUs(), unit, slurm.FormatSize(j.minMemory()))
 	b.addf("Features=%s DelayBoot=00:00:00", orNull(spec.GetConstraint()))
-	b.addf("OverSubscribe=%s Contiguous=0 Licenses=(null) Network=(null)", j.sharing())
+	b.addf("OverSubscribe=%s Contiguous=0 Licenses=(null) Network=(null)", j.oversubscribe())
 	return b
 }
 
@@ -126,31 +126,31 @@ func (s Show) Steps(records []*weirv1.Job, filter Filter) string {
 	return out.String()
 }
 
-// Nodes prints the wanted nodes, or all if wanted is empty. It also returns the names that were not found.
-func (s Show) Nodes(records []*weirv1.Node, wanted []string) (printed string, missing []string) {
+// Nodes prints the requested nodes, or all if requested is empty. It also returns the names that were not found.
+func (s Show) Nodes(records []*weirv1.Node, requested []string) (output string, missing []string) {
 	nodes := nodesOf(records)
-	return showEach(names(nodes), wanted, func(at int) string { return s.text(s.nodeBlock(nodes[at])) })
+	return showEach(names(nodes), requested, func(idx int) string { return s.text(s.nodeBlock(nodes[idx])) })
 }
 
 // Partitions is like Nodes for partitions.
-func (s Show) Partitions(records []*weirv1.Node, wanted []string) (printed string, missing []string) {
+func (s Show) Partitions(records []*weirv1.Node, requested []string) (output string, missing []string) {
 	nodes := nodesOf(records)
 	partitions := partitionsOf(nodes)
-	return showEach(partitions, wanted, func(at int) string { return s.text(partitionBlock(partitions[at], nodes)) })
+	return showEach(partitions, requested, func(idx int) string { return s.text(partitionBlock(partitions[idx], nodes)) })
 }
 
-func showEach(all, wanted []string, show func(at int) string) (printed string, missing []string) {
-	if len(wanted) == 0 {
-		wanted = all
+func showEach(all, requested []string, show func(idx int) string) (output string, missing []string) {
+	if len(requested) == 0 {
+		requested = all
 	}
 	indexes := make(map[string]int, len(all))
-	for at, name := range all {
-		indexes[name] = at
+	for idx, name := range all {
+		indexes[name] = idx
 	}
 	var out strings.Builder
-	for _, name := range wanted {
-		if at, ok := indexes[name]; ok {
-			out.WriteString(show(at))
+	for _, name := range requested {
+		if idx, ok := indexes[name]; ok {
+			out.WriteString(show(idx))
 		} else {
 			missing = append(missing, name)
 		}
@@ -171,8 +171,8 @@ func (s Show) nodeBlock(n node) (b block) {
 	b.addf("SlurmdStartTime=%s", s.View.formatTime(timeOf(n.GetConnectedAt()), "None"))
 	b.addf("CfgTRES=%s", n.resources())
 	b.addf("AllocTRES=%s", n.usedResources())
-	if why, since, who := n.reason(); why != "" {
-		b.addf("Reason=%s [%s@%s]", why, who, s.View.formatTime(since, "Unknown"))
+	if reason, since, user := n.reason(); reason != "" {
+		b.addf("Reason=%s [%s@%s]", reason, user, s.View.formatTime(since, "Unknown"))
 	}
 	return b
 }
@@ -182,7 +182,7 @@ func (n node) resources() string {
 }
 
 func (n node) usedResources() string {
-	if !n.busy() {
+	if !n.isBusy() {
 		return ""
 	}
 	return fmt.Sprintf("cpu=%d,mem=%s%s", n.usedCPUs(), slurm.FormatSize(uint64(n.usedMegabytes())<<20), gpuItem(n.GetUsed().GetGpus()))
@@ -205,7 +205,7 @@ func partitionBlock(name string, all []node) (b block) {
 	}
 	b.addf("PartitionName=%s", name)
 	b.addf("AllowGroups=ALL AllowAccounts=ALL AllowQos=ALL")
-	b.addf("AllocNodes=ALL Default=%s QoS=N/A", [...]string{"NO", "YES"}[bit(name == slurm.DefaultPartition)])
+	b.addf("AllocNodes=ALL Default=%s QoS=N/A", [...]string{"NO", "YES"}[boolToInt(name == slurm.DefaultPartition)])
 	b.addf("DefaultTime=NONE DisableRootJobs=NO ExclusiveUser=NO GraceTime=0 Hidden=NO")
 	b.addf("MaxNodes=UNLIMITED MaxTime=UNLIMITED MinNodes=0 LLN=NO MaxCPUsPerNode=UNLIMITED")
 	b.addf("Nodes=%s", orNull(hostList(names(nodes))))
@@ -243,13 +243,15 @@ func (s Show) Config(cluster *weirv1.GetClusterResponse) string {
 // Ping prints one line per coordinator, with the leader as the primary.
 func Ping(cluster *weirv1.GetClusterResponse) string {
 	var out strings.Builder
-	leaderFirst := func(a, b *weirv1.Coordinator) int { return cmp.Compare(bit(b.GetLeader()), bit(a.GetLeader())) }
+	leaderFirst := func(a, b *weirv1.Coordinator) int {
+		return cmp.Compare(boolToInt(b.GetLeader()), boolToInt(a.GetLeader()))
+	}
 	for i, c := range slices.SortedStableFunc(slices.Values(cluster.GetCoordinators()), leaderFirst) {
 		role := "primary"
 		if i > 0 {
 			role = fmt.Sprint("backup", i)
 		}
-		fmt.Fprintf(&out, "Slurmctld(%s) at %s is %s\n", role, c.GetAddress(), [...]string{"UP", "DOWN"}[bit(c.GetSilent())])
+		fmt.Fprintf(&out, "Slurmctld(%s) at %s is %s\n", role, c.GetAddress(), [...]string{"UP", "DOWN"}[boolToInt(c.GetSilent())])
 	}
 	return out.String()
 }

@@ -32,13 +32,13 @@ func printStructured[R any](line slurm.Line, key string, rows []R, dataOf func(R
 	}
 	var out strings.Builder
 	for line := range strings.SplitSeq(strings.TrimSpace(string(content)), "\n") {
-		out.WriteString(printable(line) + "\n") // The YAML encoder does not escape control characters.
+		out.WriteString(sanitize(line) + "\n") // The YAML encoder does not escape control characters.
 	}
 	return out.String(), err
 }
 
-// epoch returns t in Unix seconds, or 0 for the zero time.
-func epoch(t time.Time) int64 { return max(t.Unix(), 0) }
+// unixSeconds returns t in Unix seconds, or 0 for the zero time.
+func unixSeconds(t time.Time) int64 { return max(t.Unix(), 0) }
 
 // orNil converts a zero value to JSON null.
 func orNil[V comparable](value V) any {
@@ -49,7 +49,7 @@ func orNil[V comparable](value V) any {
 }
 
 // arrayData returns the index of a single array task, or the formatted indices of several pending ones.
-func (j job) arrayData() (index any, several string) {
+func (j job) arrayData() (index any, indexRange string) {
 	if len(j.GetArrayIndices()) == 1 {
 		return j.GetArrayIndices()[0], ""
 	}
@@ -64,14 +64,14 @@ func queuedData(j job) object {
 		"array_job_id": j.GetArrayId(), "array_task_id": index, "array_task_string": several, "array_max_tasks": j.GetArrayThrottle(),
 		"user_name": j.GetUser(), "account": j.GetTeam(), "partition": j.partition(), "qos": j.qos(), "priority": j.priority(),
 		"job_state": stateName(j.GetState()), "state_reason": j.reason(), "state_description": j.GetDetail(), "dependency": j.GetDependency(),
-		"exit_code": j.waitStatus(), "requeue": j.requeues(), "restart_cnt": j.GetRestarts(),
-		"submit_time": epoch(timeOf(j.GetSubmittedAt())), "eligible_time": epoch(timeOf(j.GetEligibleAt())), "start_time": epoch(j.start()),
-		"end_time": epoch(j.end()), "suspend_time": epoch(timeOf(j.GetSuspendedAt())), "time_limit": orNil(j.limitMinutes()),
+		"exit_code": j.waitStatus(), "requeue": j.isRequeueable(), "restart_cnt": j.GetRestarts(),
+		"submit_time": unixSeconds(timeOf(j.GetSubmittedAt())), "eligible_time": unixSeconds(timeOf(j.GetEligibleAt())), "start_time": unixSeconds(j.start()),
+		"end_time": unixSeconds(j.end()), "suspend_time": unixSeconds(timeOf(j.GetSuspendedAt())), "time_limit": orNil(j.limitMinutes()),
 		"nodes": j.nodeList(), "batch_host": j.firstNode(), "node_count": j.GetNodeCount(), "tasks": j.GetTasks(), "cpus": j.GetCpus(),
 		"cpus_per_task": orNil(spec.GetCpusPerTask()), "tasks_per_node": spec.GetTasksPerNode(), "features": spec.GetConstraint(),
 		"memory_per_node": orNil(spec.GetMemoryPerNode() >> 20), "memory_per_cpu": orNil(spec.GetMemoryPerCpu() >> 20),
 		"required_nodes": hostList(spec.GetRequiredNodes()), "excluded_nodes": hostList(spec.GetExcludedNodes()),
-		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), bit(!j.isPending())), "tres_per_node": devices("gres:", spec.GetGres()),
+		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), boolToInt(!j.isPending())), "tres_per_node": devices("gres:", spec.GetGres()),
 		"command": j.command(), "current_working_directory": spec.GetDirectory(),
 		"standard_input": j.stdin(), "standard_output": j.GetOutput(), "standard_error": j.stderr(),
 	}
@@ -103,9 +103,9 @@ func accountedData(j job) object {
 		"exit_code": exitData(j.GetExitCode(), j.GetSignal()), "derived_exit_code": exitData(j.derivedExit()),
 		"kill_request_user": orNil(j.GetCancelledBy()), "working_directory": j.GetSpec().GetDirectory(),
 		"time": object{
-			"submission": epoch(timeOf(j.GetSubmittedAt())), "eligible": epoch(timeOf(j.GetEligibleAt())),
-			"start": epoch(timeOf(j.GetStartedAt())), "end": epoch(timeOf(j.GetEndedAt())), "elapsed": j.elapsed() / time.Second,
-			"suspended": j.suspended() / time.Second, "limit": orNil(j.limitMinutes()), "total": cpuData(j.GetCpuSeconds()),
+			"submission": unixSeconds(timeOf(j.GetSubmittedAt())), "eligible": unixSeconds(timeOf(j.GetEligibleAt())),
+			"start": unixSeconds(timeOf(j.GetStartedAt())), "end": unixSeconds(timeOf(j.GetEndedAt())), "elapsed": j.elapsed() / time.Second,
+			"suspended": j.suspendedTime() / time.Second, "limit": orNil(j.limitMinutes()), "total": cpuData(j.GetCpuSeconds()),
 		},
 		"nodes": cmp.Or(j.nodeList(), "None assigned"), "allocation_nodes": len(j.GetNodes()),
 		"required": object{"CPUs": j.GetCpus(), "memory": j.minMemory() >> 20},
@@ -125,7 +125,7 @@ func stepData(s step) object {
 		"nodes": object{"list": s.GetNodes(), "count": s.nodeCount(), "range": hostList(s.GetNodes())},
 		"tasks": object{"count": s.GetTasks()},
 		"time": object{
-			"start": epoch(timeOf(s.GetStartedAt())), "end": epoch(timeOf(s.GetEndedAt())),
+			"start": unixSeconds(timeOf(s.GetStartedAt())), "end": unixSeconds(timeOf(s.GetEndedAt())),
 			"elapsed": s.elapsed() / time.Second, "total": cpuData(s.GetCpuSeconds()),
 		},
 	}
@@ -147,10 +147,10 @@ func cpuData(count float64) object {
 }
 
 func nodeData(n node) object {
-	why, since, who := n.reason()
+	reason, since, user := n.reason()
 	return object{
 		"name": n.GetName(), "hostname": n.GetName(), "address": n.GetHost(), "partitions": n.partitions(), "slurmd_version": n.GetVersion(),
-		"state": n.baseState(), "state_flags": n.flags(), "reason": why, "reason_changed_at": epoch(since), "reason_set_by_user": orNil(who),
+		"state": n.baseState(), "state_flags": n.flags(), "reason": reason, "reason_changed_at": unixSeconds(since), "reason_set_by_user": orNil(user),
 		"cpus": n.cpus(), "alloc_cpus": n.usedCPUs(), "idle_cpus": n.cpus() - n.usedCPUs(), "sockets": n.cpus(), "cores": 1, "threads": 1,
 		"real_memory": n.megabytes(), "alloc_memory": n.usedMegabytes(), "free_memory": n.megabytes() - n.usedMegabytes(),
 		"features": n.features(), "active_features": n.features(), "gres": n.gres(n.GetCapacity()), "gres_used": n.gres(n.GetUsed()),

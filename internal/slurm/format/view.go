@@ -49,10 +49,10 @@ func (v View) uid(name string) string {
 	return name
 }
 
-// formatTime formats t, or returns none for the zero time.
-func (v View) formatTime(t time.Time, none string) string {
+// formatTime formats t, or returns ifZero for the zero time.
+func (v View) formatTime(t time.Time, ifZero string) string {
 	if t.IsZero() {
-		return none
+		return ifZero
 	}
 	t = t.In(v.Now.Location())
 	switch v.TimeFormat {
@@ -96,8 +96,8 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 	return time.Unix(t.GetSeconds(), 0)
 }
 
-// printable replaces control characters, so that user input cannot break lines or inject terminal escapes.
-func printable(text string) string {
+// sanitize replaces control characters, so that user input cannot break lines or inject terminal escapes.
+func sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return '?'
@@ -116,8 +116,8 @@ func CheckClusters(line slurm.Line) error {
 	return nil
 }
 
-// federation holds the multi-cluster options, which have no effect because Weir clusters are not federated.
-var federation = slurm.Options{
+// federationOptions holds the multi-cluster options, which have no effect because Weir clusters are not federated.
+var federationOptions = slurm.Options{
 	{Long: "clusters", Short: 'M', Value: "NAMES", Variable: "SLURM_CLUSTERS"},
 	{Long: "federation"},
 	{Long: "local"},

@@ -17,21 +17,21 @@ import (
 type Job struct {
 	ticket Ticket
 
-	mu          sync.Mutex // guards connections
-	connections map[string]*grpc.ClientConn
+	mu    sync.Mutex // guards conns
+	conns map[string]*grpc.ClientConn
 }
 
 // Open returns a client for the job that a ticket identifies. It connects to nodes lazily.
 func Open(ticket Ticket) *Job {
-	return &Job{ticket: ticket, connections: make(map[string]*grpc.ClientConn)}
+	return &Job{ticket: ticket, conns: make(map[string]*grpc.ClientConn)}
 }
 
 // Close closes all connections, which makes the nodes stop everything that was started through them.
 func (j *Job) Close() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for _, connection := range j.connections {
-		_ = connection.Close() // fails only if it is already closed
+	for _, conn := range j.conns {
+		_ = conn.Close() // fails only if it is already closed
 	}
 }
 
@@ -40,14 +40,14 @@ func (j *Job) Close() {
 func (j *Job) node(address string) (weirv1.JobNodeServiceClient, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.connections[address] == nil {
+	if j.conns[address] == nil {
 		connection, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(Credentials(j.ticket.Key)), grpc.WithNoProxy())
 		if err != nil {
 			return nil, err
 		}
-		j.connections[address] = connection
+		j.conns[address] = connection
 	}
-	return weirv1.NewJobNodeServiceClient(j.connections[address]), nil
+	return weirv1.NewJobNodeServiceClient(j.conns[address]), nil
 }
 
 // userError converts a gRPC error from a node to a message for the user.
@@ -71,11 +71,11 @@ type Allocation struct {
 
 // Hold keeps the job running until Release or Close.
 func (j *Job) Hold(ctx context.Context) (*Allocation, error) {
-	first, err := j.node(j.ticket.Address)
+	firstNode, err := j.node(j.ticket.Address)
 	if err != nil {
 		return nil, err
 	}
-	stream, err := first.Hold(ctx)
+	stream, err := firstNode.Hold(ctx)
 	if err != nil {
 		return nil, userError(j.ticket.Address, err)
 	}

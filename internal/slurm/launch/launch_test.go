@@ -31,11 +31,11 @@ func TestNodeRejectsWrongJobKey(t *testing.T) {
 	weirv1.RegisterJobNodeServiceServer(server, fakeNode{})
 	go server.Serve(listener) //nolint:errcheck // Stop ends it, and the calls below detect a failure.
 	defer server.Stop()
-	for _, tried := range [][]byte{key, bytes.Repeat([]byte{2}, 32), nil} {
-		job := launch.Open(launch.Ticket{Address: listener.Addr().String(), Key: tried})
+	for _, clientKey := range [][]byte{key, bytes.Repeat([]byte{2}, 32), nil} {
+		job := launch.Open(launch.Ticket{Address: listener.Addr().String(), Key: clientKey})
 		_, err := job.Hold(t.Context())
-		if job.Close(); (err == nil) != bytes.Equal(tried, key) {
-			t.Errorf("with the key %x: %v", tried, err)
+		if job.Close(); (err == nil) != bytes.Equal(clientKey, key) {
+			t.Errorf("with the key %x: %v", clientKey, err)
 		}
 	}
 }

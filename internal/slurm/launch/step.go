@@ -70,31 +70,31 @@ func ExitCode(end *weirv1.JobStep) int {
 // usage of all tasks.
 func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	var receiving sync.WaitGroup
-	defer receiving.Wait()
+	var receivers sync.WaitGroup
+	defer receivers.Wait()
 	defer cancel()
-	opened, grant, err := j.open(ctx, step)
+	stepStream, grant, err := j.open(ctx, step)
 	if err != nil {
 		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err)
 	}
-	r := &running{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*LineWriter)}
+	r := &runningStep{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*LineWriter)}
 	start := proto.CloneOf(step.Start)
 	start.Step = grant
 	r.streams = make([]weirv1.JobNodeService_RunTasksClient, len(grant.Nodes))
 	errs := make([]error, len(grant.Nodes))
-	var starting sync.WaitGroup
+	var starters sync.WaitGroup
 	for i, node := range grant.Nodes {
-		starting.Go(func() { r.streams[i], errs[i] = j.start(ctx, node.Address, start) })
+		starters.Go(func() { r.streams[i], errs[i] = j.start(ctx, node.Address, start) })
 	}
-	if starting.Wait(); cmp.Or(errs...) != nil {
-		closeStep(opened, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
+	if starters.Wait(); cmp.Or(errs...) != nil {
+		closeStep(stepStream, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
 		return nil, fmt.Errorf("Application launch failed: %w", cmp.Or(errs...))
 	}
 	for i := range grant.Nodes {
-		receiving.Go(func() { r.receive(ctx, i) })
+		receivers.Go(func() { r.receive(ctx, i) })
 	}
 	r.supervise(ctx)
-	closeStep(opened, r.end)
+	closeStep(stepStream, r.end)
 	return r.end, nil
 }
 
@@ -108,11 +108,11 @@ func closeStep(opened weirv1.JobNodeService_OpenStepClient, end *weirv1.JobStep)
 
 // open waits until the first node grants the step its number and CPUs.
 func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenStepClient, *weirv1.StepGrant, error) {
-	first, err := j.node(j.ticket.Address)
+	firstNode, err := j.node(j.ticket.Address)
 	if err != nil {
 		return nil, nil, err
 	}
-	stream, err := first.OpenStep(ctx)
+	stream, err := firstNode.OpenStep(ctx)
 	if err != nil {
 		return nil, nil, userError(j.ticket.Address, err)
 	}
@@ -121,23 +121,23 @@ func (j *Job) open(ctx context.Context, step Step) (weirv1.JobNodeService_OpenSt
 	if err == nil && len(grant.Nodes) == 0 {
 		step.Notef("Job %d step creation temporarily disabled, retrying (Requested nodes are busy)", j.ticket.Job)
 		granted := make(chan struct{})
-		var later *weirv1.StepGrant
+		var delayedGrant *weirv1.StepGrant
 		var recvErr error
 		go func() { // exits when the stream closes
 			defer close(granted)
-			later, recvErr = stream.Recv()
+			delayedGrant, recvErr = stream.Recv()
 		}()
-		for waits := true; waits; {
+		for waiting := true; waiting; {
 			select {
 			case <-granted:
-				waits = false
+				waiting = false
 			case control := <-step.Controls:
 				if slices.Contains([]string{"SIGINT", "SIGTERM", "SIGKILL", "SIGHUP", "SIGQUIT"}, control.Signal) {
 					return nil, nil, ErrInterrupted
 				}
 			}
 		}
-		if grant, err = later, recvErr; err == nil {
+		if grant, err = delayedGrant, recvErr; err == nil {
 			step.Notef("Step created for job %d", j.ticket.Job)
 		}
 	}
@@ -160,8 +160,8 @@ func (j *Job) start(ctx context.Context, address string, start *weirv1.TasksStar
 	return stream, nil
 }
 
-// running is a step whose tasks have started. It is owned by the goroutine that calls supervise.
-type running struct {
+// runningStep is a step whose tasks have started. It is owned by the goroutine that calls supervise.
+type runningStep struct {
 	Step
 	job     uint64
 	grant   *weirv1.StepGrant
@@ -189,7 +189,7 @@ type outputID struct {
 	isStderr bool
 }
 
-func (r *running) receive(ctx context.Context, node int) {
+func (r *runningStep) receive(ctx context.Context, node int) {
 	for stream, err := r.streams[node], error(nil); err == nil; {
 		var output *weirv1.TasksOutput
 		output, err = stream.Recv()
@@ -206,25 +206,25 @@ func readInput(ctx context.Context, from io.Reader) <-chan *weirv1.TasksInput {
 	if from == nil {
 		return nil
 	}
-	pieces := make(chan *weirv1.TasksInput)
+	chunks := make(chan *weirv1.TasksInput)
 	go func() { // A read cannot be canceled, so this goroutine may live as long as the process.
 		buffer := make([]byte, inputBytes)
-		for ended := false; !ended; {
+		for eof := false; !eof; {
 			n, err := from.Read(buffer)
-			ended = err != nil
+			eof = err != nil
 			select {
-			case pieces <- &weirv1.TasksInput{Data: slices.Clone(buffer[:n]), EndOfData: ended}:
+			case chunks <- &weirv1.TasksInput{Data: slices.Clone(buffer[:n]), EndOfData: eof}:
 			case <-ctx.Done():
 				return
 			}
 		}
 	}()
-	return pieces
+	return chunks
 }
 
 // supervise forwards input, output and signals until all tasks have exited. For flow control, it sends the next input
 // chunk only after every node has acknowledged the previous one.
-func (r *running) supervise(ctx context.Context) {
+func (r *runningStep) supervise(ctx context.Context) {
 	r.ended, r.failures = make(map[uint32]bool), make(map[[2]string][]uint32)
 	defer r.reportFailures()
 	var limit <-chan time.Time
@@ -247,8 +247,8 @@ func (r *running) supervise(ctx context.Context) {
 			next = nil
 		}
 		select {
-		case piece := <-next:
-			send(piece)
+		case chunk := <-next:
+			send(chunk)
 			maps.Copy(unacked, open)
 		case control := <-r.Controls:
 			if send(control); control.Signal == "SIGTERM" {
@@ -281,14 +281,14 @@ func (r *running) supervise(ctx context.Context) {
 }
 
 // killIn schedules killing all tasks after wait, unless a kill is already scheduled.
-func (r *running) killIn(wait time.Duration) {
+func (r *runningStep) killIn(wait time.Duration) {
 	if r.killAt == nil {
 		r.killAt = time.After(wait)
 	}
 }
 
 // handleOutput handles a message from a node. It returns false if the output's reader has closed the pipe.
-func (r *running) handleOutput(node int, output *weirv1.TasksOutput) bool {
+func (r *runningStep) handleOutput(node int, output *weirv1.TasksOutput) bool {
 	for i, data := range [][]byte{output.Stdout, output.Stderr} {
 		if len(data) == 0 {
 			continue
@@ -303,13 +303,13 @@ func (r *running) handleOutput(node int, output *weirv1.TasksOutput) bool {
 	return true
 }
 
-func (r *running) writer(o outputID) io.Writer {
+func (r *runningStep) writer(o outputID) io.Writer {
 	to := r.Stdout
 	if o.isStderr {
 		to = r.Stderr
 	}
-	alone := len(r.grant.Nodes) == 1 && len(r.grant.Nodes[0].Ranks) == 1
-	if !r.Start.Label && (r.Unbuffered || alone || r.Start.Terminal != nil) {
+	isSingleTask := len(r.grant.Nodes) == 1 && len(r.grant.Nodes[0].Ranks) == 1
+	if !r.Start.Label && (r.Unbuffered || isSingleTask || r.Start.Terminal != nil) {
 		return to
 	}
 	if r.lines[o] == nil {
@@ -323,7 +323,7 @@ func (r *running) writer(o outputID) io.Writer {
 }
 
 // finish records the exit of a task.
-func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
+func (r *runningStep) finish(node int, rank uint32, end *weirv1.JobStep) {
 	r.ended[rank] = true
 	for _, isStderr := range []bool{false, true} {
 		if lines := r.lines[outputID{rank, isStderr}]; lines != nil {
@@ -331,11 +331,11 @@ func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 		}
 	}
 	r.end.CpuSeconds, r.end.PeakMemoryBytes = r.end.CpuSeconds+end.CpuSeconds, max(r.end.PeakMemoryBytes, end.PeakMemoryBytes)
-	lost := end.State == weirv1.JobState_JOB_STATE_NODE_FAIL
-	if lost || ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL {
+	nodeFailed := end.State == weirv1.JobState_JOB_STATE_NODE_FAIL
+	if nodeFailed || ExitCode(end) > ExitCode(r.end) && r.end.State != weirv1.JobState_JOB_STATE_NODE_FAIL {
 		r.end.State, r.end.ExitCode, r.end.Signal, r.end.Nodes = end.State, end.ExitCode, end.Signal, append(r.end.Nodes, end.Nodes...)
 	}
-	if lost {
+	if nodeFailed {
 		r.killAt = time.After(0)
 	}
 	if ExitCode(end) != 0 {
@@ -354,7 +354,7 @@ func (r *running) finish(node int, rank uint32, end *weirv1.JobStep) {
 
 // handleStreamEnd handles the end of a node's stream. Tasks that have not exited count as a node failure, which kills
 // the others.
-func (r *running) handleStreamEnd(node int, err error) {
+func (r *runningStep) handleStreamEnd(node int, err error) {
 	for _, rank := range r.grant.Nodes[node].Ranks {
 		if !r.ended[rank] {
 			r.finish(node, rank, &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_NODE_FAIL, ExitCode: 1})
@@ -380,7 +380,7 @@ func describe(end *weirv1.JobStep) string {
 	return fmt.Sprintf("Exited with exit code %d", end.ExitCode)
 }
 
-func (r *running) reportFailures() {
+func (r *runningStep) reportFailures() {
 	for _, key := range slices.SortedFunc(maps.Keys(r.failures), func(a, b [2]string) int {
 		return cmp.Compare(slices.Min(r.failures[a]), slices.Min(r.failures[b]))
 	}) {

@@ -61,14 +61,14 @@ func ReadTicket(path string) (t Ticket, err error) {
 // Credentials returns mutual TLS credentials for either side of a connection within the job that has this key. The
 // certificate is created lazily, at the first handshake.
 func Credentials(key []byte) credentials.TransportCredentials {
-	own := sync.OnceValues(func() (*tls.Certificate, error) { return certificate(key) })
+	cert := sync.OnceValues(func() (*tls.Certificate, error) { return certificate(key) })
 	return credentials.NewTLS(&tls.Config{
 		MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true,
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return own() },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own() },
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return cert() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert() },
 		InsecureSkipVerify:   true, //nolint:gosec // There is no CA: VerifyConnection compares the key.
 		VerifyConnection: func(state tls.ConnectionState) error {
-			c, err := own()
+			c, err := cert()
 			if err != nil {
 				return err
 			}

@@ -12,17 +12,17 @@ type fakeTB struct {
 	failed bool
 }
 
-func (j *fakeTB) Helper()               {}
-func (j *fakeTB) Errorf(string, ...any) { j.failed = true }
+func (f *fakeTB) Helper()               {}
+func (f *fakeTB) Errorf(string, ...any) { f.failed = true }
 
 var sink []byte
 
 func TestLimit(t *testing.T) {
 	for _, size := range []int{1 << 10, 1 << 22} {
-		j := &fakeTB{}
-		allocs.Limit(j, 100, 10, func() { sink = make([]byte, size) })
-		if tooMuch := size > 1<<20; j.failed != tooMuch {
-			t.Errorf("allocating %d bytes for 100 bytes of input: failed = %v", len(sink), j.failed)
+		f := &fakeTB{}
+		allocs.Limit(f, 100, 10, func() { sink = make([]byte, size) })
+		if tooMuch := size > 1<<20; f.failed != tooMuch {
+			t.Errorf("allocating %d bytes for 100 bytes of input: failed = %v", len(sink), f.failed)
 		}
 	}
 }

@@ -69,7 +69,7 @@ func (c *conn) Close() error {
 	c.out.end(io.EOF, syscall.EPIPE)
 	c.in.end(net.ErrClosed, syscall.ECONNRESET)
 	c.in.discard()
-	c.network.forget(c.dialer)
+	c.network.removeConn(c.dialer)
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (c *conn) reset() {
 		s.end(syscall.ECONNRESET, syscall.ECONNRESET)
 		s.discard()
 	}
-	c.network.forget(c.dialer)
+	c.network.removeConn(c.dialer)
 }
 
 func (c *conn) LocalAddr() net.Addr  { return c.local }

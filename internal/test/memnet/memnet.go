@@ -73,7 +73,7 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 		queue:   make(chan *conn, backlog),
 		closed:  make(chan struct{}),
 	}
-	if _, taken := n.listeners[l.address.String()]; taken {
+	if _, inUse := n.listeners[l.address.String()]; inUse {
 		return nil, &net.OpError{Op: "listen", Net: "mem", Addr: l.address, Err: syscall.EADDRINUSE}
 	}
 	n.listeners[l.address.String()] = l
@@ -97,7 +97,7 @@ func (n *Network) Host(name string) *Host { return &Host{network: n, name: name}
 // Dial connects this host to a listener. It blocks while the listener's backlog is full.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	n := h.network
-	refused := &net.OpError{Op: "dial", Net: "mem", Addr: addr(address), Err: syscall.ECONNREFUSED}
+	errRefused := &net.OpError{Op: "dial", Net: "mem", Addr: addr(address), Err: syscall.ECONNREFUSED}
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, fmt.Errorf("memnet: dial %q: %w", address, err)
@@ -107,7 +107,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	l, known := n.listeners[address]
 	if !known || n.isolated[h.name] || n.isolated[host] {
 		n.mu.Unlock()
-		return nil, refused
+		return nil, errRefused
 	}
 	client, server := connect(n, h.name, host, l.address)
 	n.conns[client] = struct{}{}
@@ -119,9 +119,9 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 			return client, nil
 		}
 		l.drain()
-		return nil, refused
+		return nil, errRefused
 	case <-l.closed:
-		err = refused
+		err = errRefused
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -133,14 +133,14 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 func (n *Network) Isolate(host string) {
 	n.mu.Lock()
 	n.isolated[host] = true
-	var cut []*conn
+	var affected []*conn
 	for c := range n.conns {
 		if c.localHost == host || c.remoteHost == host {
-			cut = append(cut, c)
+			affected = append(affected, c)
 		}
 	}
 	n.mu.Unlock()
-	for _, c := range cut {
+	for _, c := range affected {
 		c.reset()
 	}
 }
@@ -173,16 +173,16 @@ func (n *Network) Resume(host string) {
 }
 
 type stalledLinks struct {
-	between func(a, b string) bool
+	matches func(a, b string) bool
 	resumed chan struct{}
 }
 
-// StallLinks holds all bytes between the pairs of hosts for which between returns true, in either order, until resume is
-// called. TCP behaves like this when packets are dropped in one direction, because acknowledgements are lost too.
-func (n *Network) StallLinks(between func(a, b string) bool) (resume func()) {
+// StallLinks holds all bytes between the pairs of hosts for which matches returns true, in either order, until resume
+// is called. TCP behaves like this when packets are dropped in one direction, because acknowledgements are lost too.
+func (n *Network) StallLinks(matches func(a, b string) bool) (resume func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	links := &stalledLinks{between, make(chan struct{})}
+	links := &stalledLinks{matches, make(chan struct{})}
 	n.links = append(n.links, links)
 	return sync.OnceFunc(func() {
 		n.mu.Lock()
@@ -202,14 +202,14 @@ func (n *Network) stall(a, b string) (resumed <-chan struct{}) {
 		}
 	}
 	for _, links := range n.links {
-		if links.between(a, b) || links.between(b, a) {
+		if links.matches(a, b) || links.matches(b, a) {
 			return links.resumed
 		}
 	}
 	return nil
 }
 
-func (n *Network) forget(c *conn) {
+func (n *Network) removeConn(c *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.conns, c)

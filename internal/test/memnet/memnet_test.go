@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
-// pair returns the two ends of a connection from host "a" to a listener on host "b".
-func pair(t *testing.T, n *memnet.Network) (client, server net.Conn) {
+// connPair returns the two ends of a connection from host "a" to a listener on host "b".
+func connPair(t *testing.T, n *memnet.Network) (client, server net.Conn) {
 	t.Helper()
 	l, err := n.Listen("b:0")
 	if err != nil {
@@ -34,7 +34,7 @@ func pair(t *testing.T, n *memnet.Network) (client, server net.Conn) {
 
 func TestBytesArriveInOrderBeforeEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, server := pair(t, memnet.New())
+		client, server := connPair(t, memnet.New())
 		sent := bytes.Repeat([]byte("0123456789abcdef"), 1<<16) // four times the connection's buffer
 		go func() {
 			if _, err := client.Write(sent); err != nil {
@@ -54,14 +54,14 @@ func TestBytesArriveInOrderBeforeEOF(t *testing.T) {
 
 func TestDeadlineInterruptsReadAndCanBeReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, server := pair(t, memnet.New())
+		client, server := connPair(t, memnet.New())
 		start := time.Now()
 		client.SetReadDeadline(start.Add(time.Second))
 		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("read: %v", err)
 		}
-		if waited := time.Since(start); waited != time.Second {
-			t.Fatalf("waited %v", waited)
+		if elapsed := time.Since(start); elapsed != time.Second {
+			t.Fatalf("waited %v", elapsed)
 		}
 		client.SetReadDeadline(time.Time{})
 		time.AfterFunc(time.Hour, func() { server.Write([]byte("x")) })
@@ -75,7 +75,7 @@ func TestLatencyDelaysDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		n.SetLatency(30 * time.Millisecond)
-		client, server := pair(t, n)
+		client, server := connPair(t, n)
 		start := time.Now()
 		for range 3 { // in flight at the same time
 			if _, err := client.Write([]byte("x")); err != nil {
@@ -93,7 +93,7 @@ func TestLatencyDelaysDelivery(t *testing.T) {
 func TestIsolatedHostIsCutOffUntilItRejoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		client, server := pair(t, n)
+		client, server := connPair(t, n)
 		n.Isolate("b")
 		for _, c := range []net.Conn{client, server} {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -113,7 +113,7 @@ func TestIsolatedHostIsCutOffUntilItRejoins(t *testing.T) {
 func TestStalledHostReceivesDataAfterResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		client, server := pair(t, n)
+		client, server := connPair(t, n)
 		n.Stall("b")
 		if _, err := client.Write([]byte("x")); err != nil {
 			t.Fatal(err)

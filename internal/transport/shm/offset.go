@@ -7,9 +7,9 @@ func (m *Memory) Offset(part []byte) (offset int, ok bool) {
 	if m == nil || len(part) == 0 || len(m.bytes) == 0 {
 		return 0, false
 	}
-	begin, at := uintptr(unsafe.Pointer(&m.bytes[0])), uintptr(unsafe.Pointer(&part[0]))
-	if at < begin || at-begin+uintptr(len(part)) > uintptr(len(m.bytes)) {
+	base, addr := uintptr(unsafe.Pointer(&m.bytes[0])), uintptr(unsafe.Pointer(&part[0]))
+	if addr < base || addr-base+uintptr(len(part)) > uintptr(len(m.bytes)) {
 		return 0, false
 	}
-	return int(at - begin), true
+	return int(addr - base), true
 }

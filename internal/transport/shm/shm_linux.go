@@ -74,18 +74,18 @@ func newMemory(file *os.File, size int) (*Memory, error) {
 	return m, err
 }
 
-// Send passes memories to the peer along with b, which must not be empty.
-func Send(conn *net.UnixConn, b []byte, memories ...*Memory) error {
-	files := make([]int, len(memories))
-	for i, m := range memories {
+// Send passes segments to the peer along with b, which must not be empty.
+func Send(conn *net.UnixConn, b []byte, segments ...*Memory) error {
+	files := make([]int, len(segments))
+	for i, m := range segments {
 		files[i] = int(m.file.Fd())
 	}
 	_, _, err := conn.WriteMsgUnix(b, unix.UnixRights(files...), nil)
 	return err
 }
 
-// maxMemories is the maximum number of segments per message.
-const maxMemories = 2
+// maxSegments is the maximum number of segments per message.
+const maxSegments = 2
 
 // Receiver reads from a Unix socket and collects the segments passed along with the data.
 type Receiver struct {
@@ -99,7 +99,7 @@ func (r *Receiver) Read(b []byte) (int, error) {
 	if r.done || len(b) == 0 { // ReadMsgUnix would consume a byte even for an empty b.
 		return r.UnixConn.Read(b)
 	}
-	rights := make([]byte, unix.CmsgSpace(4*maxMemories))
+	rights := make([]byte, unix.CmsgSpace(4*maxSegments))
 	n, size, _, _, err := r.ReadMsgUnix(b, rights)
 	if err != nil {
 		return 0, err // On error, n is the system call's negative result.
@@ -123,26 +123,26 @@ func (r *Receiver) Drop() {
 }
 
 // Take maps and returns the segments received so far, if any. Later reads accept no more segments.
-func (r *Receiver) Take() (memories []*Memory, err error) {
+func (r *Receiver) Take() (segments []*Memory, err error) {
 	r.done = true
 	for _, fd := range r.files {
 		file := os.NewFile(uintptr(fd), "weir")
 		if err == nil {
 			var m *Memory
 			if m, err = mapSealed(file); err == nil {
-				memories = append(memories, m)
+				segments = append(segments, m)
 			}
 		}
 		_ = file.Close() // The mapping outlives the file.
 	}
 	r.files = nil
 	if err != nil {
-		for _, m := range memories {
+		for _, m := range segments {
 			err = errors.Join(err, m.Close())
 		}
 		return nil, err
 	}
-	return memories, nil
+	return segments, nil
 }
 
 func mapSealed(file *os.File) (*Memory, error) {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pair returns both ends of a connection.
-func pair(t *testing.T) (dialed, accepted *net.UnixConn) {
+// connPair returns both ends of a connection.
+func connPair(t *testing.T) (dialed, accepted *net.UnixConn) {
 	t.Helper()
 	address := &net.UnixAddr{Name: filepath.Join(t.TempDir(), "socket"), Net: "unix"}
 	listener, err := net.ListenUnix("unix", address)
@@ -30,16 +30,16 @@ func pair(t *testing.T) (dialed, accepted *net.UnixConn) {
 }
 
 func TestWritesAreVisibleToPeer(t *testing.T) {
-	dialed, accepted := pair(t)
+	dialed, accepted := connPair(t)
 	first, err := New(4096)
 	if err != nil {
 		t.Fatal(err)
 	}
-	mine, err := New(1 << 30)
+	local, err := New(1 << 30)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := Send(dialed, []byte("hello"), first, mine); err != nil {
+	if err := Send(dialed, []byte("hello"), first, local); err != nil {
 		t.Fatal(err)
 	}
 	r, b := &Receiver{UnixConn: accepted}, make([]byte, 16)
@@ -50,15 +50,15 @@ func TestWritesAreVisibleToPeer(t *testing.T) {
 	if err != nil || len(all) != 2 || len(all[0].Bytes()) != 4096 || len(all[1].Bytes()) != 1<<30 {
 		t.Fatalf("Take returned %d segments, %v", len(all), err)
 	}
-	theirs := all[1]
-	mine.Bytes()[1<<29] = 7
-	if err := mine.Close(); err != nil {
+	remote := all[1]
+	local.Bytes()[1<<29] = 7
+	if err := local.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if got := theirs.Bytes()[1<<29]; got != 7 {
+	if got := remote.Bytes()[1<<29]; got != 7 {
 		t.Errorf("the other side sees %d, want 7", got)
 	}
-	if err := errors.Join(theirs.Close(), all[0].Close(), first.Close()); err != nil {
+	if err := errors.Join(remote.Close(), all[0].Close(), first.Close()); err != nil {
 		t.Fatal(err)
 	}
 	// The socket still carries ordinary data.
@@ -71,7 +71,7 @@ func TestWritesAreVisibleToPeer(t *testing.T) {
 }
 
 func TestTakeWithoutSegments(t *testing.T) {
-	dialed, accepted := pair(t)
+	dialed, accepted := connPair(t)
 	if _, err := dialed.Write([]byte("hello")); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestTakeWithoutSegments(t *testing.T) {
 // A peer that closes with unread data resets the connection. Read must fail, and Drop must close the segments received
 // earlier.
 func TestBrokenConnectionsAreErrors(t *testing.T) {
-	dialed, accepted := pair(t)
+	dialed, accepted := connPair(t)
 	memory, err := New(4096)
 	if err != nil {
 		t.Fatal(err)
@@ -118,13 +118,13 @@ func TestBrokenConnectionsAreErrors(t *testing.T) {
 
 // Renew keeps the content and the addresses, but stops sharing with earlier peers.
 func TestRenewStopsSharing(t *testing.T) {
-	dialed, accepted := pair(t)
-	mine, err := New(10_000)
+	dialed, accepted := connPair(t)
+	local, err := New(10_000)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mine.Close()
-	if err := Send(dialed, []byte("h"), mine); err != nil {
+	defer local.Close()
+	if err := Send(dialed, []byte("h"), local); err != nil {
 		t.Fatal(err)
 	}
 	r := &Receiver{UnixConn: accepted}
@@ -135,21 +135,21 @@ func TestRenewStopsSharing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	theirs := all[0]
-	defer theirs.Close()
-	here := mine.Bytes()
-	here[9_999] = 7
-	if err := mine.Renew(); err != nil {
+	remote := all[0]
+	defer remote.Close()
+	localBytes := local.Bytes()
+	localBytes[9_999] = 7
+	if err := local.Renew(); err != nil {
 		t.Fatal(err)
 	}
-	if here[9_999] != 7 {
-		t.Errorf("the content is %d after the renewal, want 7", here[9_999])
+	if localBytes[9_999] != 7 {
+		t.Errorf("the content is %d after the renewal, want 7", localBytes[9_999])
 	}
-	theirs.Bytes()[0], here[9_999] = 1, 8
-	if here[0] != 0 || theirs.Bytes()[9_999] != 7 {
-		t.Errorf("writes are still shared after Renew: %d and %d", here[0], theirs.Bytes()[9_999])
+	remote.Bytes()[0], localBytes[9_999] = 1, 8
+	if localBytes[0] != 0 || remote.Bytes()[9_999] != 7 {
+		t.Errorf("writes are still shared after Renew: %d and %d", localBytes[0], remote.Bytes()[9_999])
 	}
-	if err := Send(dialed, []byte("h"), mine); err != nil {
+	if err := Send(dialed, []byte("h"), local); err != nil {
 		t.Errorf("Send after Renew: %v", err)
 	}
 }

@@ -57,9 +57,9 @@ func ContentOf(value any, files map[string]*weirv1.InputFile) (any, bool) {
 // contentOfPath returns the extensions and digests of the files that a string refers to, or the string itself if it
 // contains no path of the run.
 func contentOfPath(text string, files map[string]*weirv1.InputFile) (any, bool) {
-	matched, within := FilesNamed(text, files), false
+	matched, isEmbedded := FilesNamed(text, files), false
 	if len(matched) == 0 {
-		matched, within = filesWithin(text, files), true
+		matched, isEmbedded = filesWithin(text, files), true
 	}
 	if len(matched) == 0 {
 		return text, true
@@ -68,21 +68,21 @@ func contentOfPath(text string, files map[string]*weirv1.InputFile) (any, bool) 
 		return nil, false
 	}
 	content := FilesOf(matched, func(f *weirv1.InputFile) string { return extensionOf(f.GetPath()) })
-	if within {
+	if isEmbedded {
 		return []any{text, content}, true
 	}
 	return content, true
 }
 
 // filesWithin returns the files whose path or directory occurs in a longer string, such as a shell command.
-func filesWithin(text string, files map[string]*weirv1.InputFile) (named []*weirv1.InputFile) {
+func filesWithin(text string, files map[string]*weirv1.InputFile) (matched []*weirv1.InputFile) {
 	for _, f := range files {
 		dir := filepath.Dir(f.GetPath())
 		if strings.Contains(text, f.GetPath()) || len(dir) > 1 && strings.Contains(text, dir) {
-			named = append(named, f)
+			matched = append(matched, f)
 		}
 	}
-	return named
+	return matched
 }
 
 // ByPath indexes the input files of a run by path.
@@ -101,8 +101,8 @@ func FilesChanged(encoded string, before, after map[string]*weirv1.InputFile) bo
 		return false
 	}
 	old, _ := ContentOf(value, before)
-	recent, known := ContentOf(value, after)
-	return known && syntax.EncodeJSON(old) != syntax.EncodeJSON(recent)
+	current, known := ContentOf(value, after)
+	return known && syntax.EncodeJSON(old) != syntax.EncodeJSON(current)
 }
 
 // FilesNamed returns the files of a run that a path, directory or glob matches.

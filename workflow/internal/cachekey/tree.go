@@ -52,7 +52,7 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 		}
 		return strings.Split(strings.TrimSuffix(path, "/"), "/")
 	}
-	parts, nested := split(name), false
+	parts, isNested := split(name), false
 	var entries []string
 	for path, f := range files {
 		all := split(path)
@@ -66,10 +66,10 @@ func treeDigest(name string, files map[string]*weirv1.InputFile) string {
 		for literal < len(parts) && parts[literal] == all[literal] {
 			literal++
 		}
-		nested = nested || len(all) > literal+1
+		isNested = isNested || len(all) > literal+1
 		entries = append(entries, syntax.EncodeJSON([]any{strings.Join(all[literal:], "/"), f.GetSha256()}))
 	}
-	if !nested {
+	if !isNested {
 		return ""
 	}
 	slices.Sort(entries)

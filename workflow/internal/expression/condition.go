@@ -72,41 +72,41 @@ func CompileCondition(source string, env any) (evaluate func(env any) (bool, err
 	}
 	program, err := expr.Compile(source, options...)
 	if err != nil {
-		return nil, locate(err, source)
+		return nil, toConditionError(err, source)
 	}
 	return func(env any) (bool, error) {
 		result, err := expr.Run(program, env)
 		if err != nil {
-			return false, locate(err, source)
+			return false, toConditionError(err, source)
 		}
-		truth, ok := result.(bool)
+		holds, ok := result.(bool)
 		if !ok {
 			return false, fmt.Errorf("is %v, neither true nor false", result)
 		}
-		return truth, nil
+		return holds, nil
 	}, nil
 }
 
-// locate converts an error of package expr to a ConditionError, dropping its excerpt of the source.
-func locate(err error, source string) error {
-	var located *file.Error
-	if !errors.As(err, &located) {
+// toConditionError converts an error of package expr to a ConditionError, dropping its excerpt of the source.
+func toConditionError(err error, source string) error {
+	var exprErr *file.Error
+	if !errors.As(err, &exprErr) {
 		return &ConditionError{0, len([]rune(source)), rewordExprError(err.Error())}
 	}
-	return &ConditionError{located.From, located.To, rewordExprError(located.Message)}
+	return &ConditionError{exprErr.From, exprErr.To, rewordExprError(exprErr.Message)}
 }
 
 var (
-	goTypes     = regexp.MustCompile(`\b(float64|int|bool)\b`)
-	goTypeNames = map[string]string{"float64": "number", "int": "integer", "bool": "boolean"}
-	tokens      = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
+	goTypes      = regexp.MustCompile(`\b(float64|int|bool)\b`)
+	goTypeNames  = map[string]string{"float64": "number", "int": "integer", "bool": "boolean"}
+	tokenPattern = regexp.MustCompile(`token [A-Z][a-z]+\((".*")\)`)
 )
 
 // rewordExprError replaces the names of Go types and token kinds in a message of package expr.
 func rewordExprError(message string) string {
 	message = goTypes.ReplaceAllStringFunc(message, func(name string) string { return goTypeNames[name] })
 	message = strings.ReplaceAll(message, "unexpected token EOF", "it ends too early")
-	return tokens.ReplaceAllString(message, "$1")
+	return tokenPattern.ReplaceAllString(message, "$1")
 }
 
 // ConditionReferences returns the references in a condition, in source order. length returns how many leading names of
@@ -116,28 +116,28 @@ func ConditionReferences(source string, length func(path []string) int) (found [
 	if len(source) > MaxConditionBytes {
 		return nil, false, &ConditionError{0, 1, fmt.Sprintf("it has %d bytes; a condition may have %d", len(source), MaxConditionBytes)}
 	}
-	if before, _, found := strings.Cut(source, "${"); found {
-		at := utf8.RuneCountInString(before)
-		return nil, false, &ConditionError{at, at + 2, "a condition names outputs as they are, without ${}: steps.evaluate.accuracy >= 0.95"}
+	if prefix, _, found := strings.Cut(source, "${"); found {
+		offset := utf8.RuneCountInString(prefix)
+		return nil, false, &ConditionError{offset, offset + 2, "a condition names outputs as they are, without ${}: steps.evaluate.accuracy >= 0.95"}
 	}
 	tree, err := parser.Parse(source)
 	if err != nil {
-		return nil, false, locate(err, source)
+		return nil, false, toConditionError(err, source)
 	}
-	finder := &referenceFinder{source: []rune(source), inside: make(map[ast.Node]bool), whole: make(map[ast.Node]int)}
+	finder := &referenceFinder{source: []rune(source), inReference: make(map[ast.Node]bool), indexOf: make(map[ast.Node]int)}
 	ast.Walk(&tree.Node, finder)
 	if finder.loop != nil {
-		at := finder.loop.Location()
-		return nil, false, &ConditionError{at.From, at.To, "a condition compares values and has no loops or ranges"}
+		offset := finder.loop.Location()
+		return nil, false, &ConditionError{offset.From, offset.To, "a condition compares values and has no loops or ranges"}
 	}
 	for _, root := range finder.roots {
-		name, at := root.(*ast.IdentifierNode).Value, root.Location()
+		name, offset := root.(*ast.IdentifierNode).Value, root.Location()
 		switch {
-		case finder.inside[root]:
+		case finder.inReference[root]:
 		case name == "each":
-			finder.found = append(finder.found, ConditionReference{Start: at.From, End: at.To, Path: []string{name}})
+			finder.found = append(finder.found, ConditionReference{Start: offset.From, End: offset.To, Path: []string{name}})
 		default:
-			return nil, false, &ConditionError{at.From, at.To, "write " + name + notation[name]}
+			return nil, false, &ConditionError{offset.From, offset.To, "write " + name + notationHint[name]}
 		}
 	}
 	slices.SortFunc(finder.found, func(a, b ConditionReference) int { return cmp.Compare(a.Start, b.Start) })
@@ -147,8 +147,8 @@ func ConditionReferences(source string, length func(path []string) int) (found [
 	return finder.found, finder.isHandler, nil
 }
 
-// notation completes the advice for a bare "inputs" or "steps".
-var notation = map[string]string{
+// notationHint completes the advice for a bare "inputs" or "steps".
+var notationHint = map[string]string{
 	"inputs": ".NAME",
 	"steps":  `.STEP.OUTPUT, or steps["a-b"].OUTPUT where a name has a "-"`,
 }
@@ -157,12 +157,12 @@ var notation = map[string]string{
 type referenceFinder struct {
 	source []rune
 	found  []ConditionReference
-	// roots are the identifiers "steps", "inputs" and "each". inside marks those that begin a complete reference.
-	roots  []ast.Node
-	inside map[ast.Node]bool
-	// whole maps a reference to its index in found, so that a longer one can replace it: steps.a.b.c replaces
+	// roots are the identifiers "steps", "inputs" and "each". inReference marks those that begin a complete reference.
+	roots       []ast.Node
+	inReference map[ast.Node]bool
+	// indexOf maps a reference to its index in found, so that a longer one can replace it: steps.a.b.c replaces
 	// steps.a.b.
-	whole map[ast.Node]int
+	indexOf map[ast.Node]int
 	// isHandler is set if the condition uses the keyword always or failed.
 	isHandler bool
 	// loop is a predicate or range, whose cost is not bounded by the length of the source. These are rejected, because
@@ -193,16 +193,16 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 		if end < len(f.source) && f.source[end] == ']' {
 			end++
 		}
-		at, longer := f.whole[n.Node]
-		if !longer {
+		index, extends := f.indexOf[n.Node]
+		if !extends {
 			if !isReferencePath(path) {
 				return
 			}
-			at = len(f.found)
+			index = len(f.found)
 			f.found = append(f.found, ConditionReference{Start: root.Location().From, ends: make([]int, len(path)-1)})
 		}
-		f.inside[root], f.whole[n] = true, at
-		r := &f.found[at]
+		f.inReference[root], f.indexOf[n] = true, index
+		r := &f.found[index]
 		r.End, r.Path, r.ends = end, path, append(r.ends, end)
 	}
 }
@@ -232,8 +232,8 @@ type Environment interface {
 
 // EvaluateCondition evaluates a condition. failed is the value of that keyword. The explanation is the condition with
 // each reference followed by its value, such as "accuracy 0.91 >= 0.95".
-func EvaluateCondition(source string, failed bool, v Environment) (truth bool, explanation string, err error) {
-	found, _, err := ConditionReferences(source, v.PathLength)
+func EvaluateCondition(source string, failed bool, values Environment) (holds bool, explanation string, err error) {
+	found, _, err := ConditionReferences(source, values.PathLength)
 	if err != nil {
 		return false, "", err
 	}
@@ -241,7 +241,7 @@ func EvaluateCondition(source string, failed bool, v Environment) (truth bool, e
 	var text strings.Builder
 	runes, end := []rune(source), 0
 	for _, r := range found {
-		encoded, err := v.Lookup(r.Path)
+		encoded, err := values.Lookup(r.Path)
 		if err != nil {
 			return false, "", err
 		}
@@ -259,8 +259,8 @@ func EvaluateCondition(source string, failed bool, v Environment) (truth bool, e
 	if err != nil {
 		return false, "", err
 	}
-	truth, err = evaluate(env)
-	return truth, text.String(), err
+	holds, err = evaluate(env)
+	return holds, text.String(), err
 }
 
 // SetPath stores value at path in the nested maps of env.
@@ -278,8 +278,8 @@ func SetPath(env map[string]any, path []string, value any) {
 
 // conditionValue decodes JSON. Whole numbers become ints, so that they can be used as indexes and with %.
 func conditionValue(encoded string) (any, error) {
-	if whole, err := strconv.Atoi(encoded); err == nil {
-		return whole, nil
+	if n, err := strconv.Atoi(encoded); err == nil {
+		return n, nil
 	}
 	var value any
 	err := json.Unmarshal([]byte(encoded), &value)

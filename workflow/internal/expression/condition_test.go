@@ -44,12 +44,12 @@ func TestConditions(t *testing.T) {
 		{"steps.a.records / 0 > 1", true, "records 100 / 0 > 1"},
 		{"steps.a.records % 0 > 1", false, "runtime error: integer divide by zero"},
 	} {
-		truth, explanation, err := EvaluateCondition(test.condition, false, values)
+		holds, explanation, err := EvaluateCondition(test.condition, false, values)
 		if err != nil {
 			explanation = err.Error()
 		}
-		if truth != test.truth || explanation != test.want {
-			t.Errorf("%s is %v: %s\nwant %v: %s", test.condition, truth, explanation, test.truth, test.want)
+		if holds != test.truth || explanation != test.want {
+			t.Errorf("%s is %v: %s\nwant %v: %s", test.condition, holds, explanation, test.truth, test.want)
 		}
 	}
 }

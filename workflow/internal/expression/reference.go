@@ -57,7 +57,7 @@ func (e *referenceError) Error() string { return e.message }
 
 // References returns the references in s, from left to right. "$${" is the escape for a literal "${".
 func References(s string) ([]Reference, *referenceError) {
-	const form = "a reference is ${inputs.NAME} or ${steps.STEP.OUTPUT}; write $${ for a plain ${"
+	const syntaxHint = "a reference is ${inputs.NAME} or ${steps.STEP.OUTPUT}; write $${ for a plain ${"
 	var found []Reference
 	for i := 0; i < len(s); i++ {
 		switch {
@@ -66,11 +66,11 @@ func References(s string) ([]Reference, *referenceError) {
 		case strings.HasPrefix(s[i:], "${"):
 			length := strings.IndexByte(s[i:], '}')
 			if length < 0 {
-				return nil, &referenceError{i, i + 2, `"${" without "}": ` + form}
+				return nil, &referenceError{i, i + 2, `"${" without "}": ` + syntaxHint}
 			}
 			r := Reference{Start: i, End: i + length + 1, Path: strings.Split(strings.TrimSpace(s[i+2:i+length]), ".")}
 			if !isReferencePath(r.Path) {
-				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing: " + form}
+				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing: " + syntaxHint}
 			}
 			if len(found) == maxReferences {
 				return nil, &referenceError{r.Start, r.End, fmt.Sprintf("more than %d references in one string", maxReferences)}

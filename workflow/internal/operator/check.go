@@ -36,7 +36,7 @@ var _ = register(Operator{
 		readSetting,
 		Setting{Name: "expect", Type: Type{Kind: List, Items: &formulaType, AtMost: 1000}, Doc: "Conditions to check. A condition applies either to every record ('age in 0..120', 'city in [\"Rome\", \"Oslo\"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md."},
 		Setting{Name: "like", Type: Type{Kind: Dataset}, Doc: "Reference dataset for schema and drift checks. The table must have all columns of this dataset, and its numeric columns must have similar means."},
-		Setting{Name: "drift", Default: 0.5, Type: Type{Kind: Number, Range: above(0)}, Doc: "Maximum difference between a column's mean and its mean in the reference dataset, in standard deviations of the reference column."},
+		Setting{Name: "drift", Default: 0.5, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Maximum difference between a column's mean and its mean in the reference dataset, in standard deviations of the reference column."},
 		Setting{Name: "otherwise", Default: "fail", Type: OneOf("fail", "warn"), Doc: "Action if a check fails: 'fail' fails the step, and 'warn' only reports a warning."},
 	),
 	Outputs: []Output{

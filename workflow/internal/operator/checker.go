@@ -48,17 +48,17 @@ type Location struct {
 	Early bool
 }
 
-// Field returns the location of a field within p.
-func (p Location) Field(name string, at syntax.Span, early bool) Location {
+// Field returns the location of a field within loc.
+func (loc Location) Field(name string, at syntax.Span, early bool) Location {
 	path := name
-	if p.Path != "" {
-		path = p.Path + "." + name
+	if loc.Path != "" {
+		path = loc.Path + "." + name
 	}
-	return Location{path, at, early || p.Early}
+	return Location{path, at, early || loc.Early}
 }
 
 // Check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
-func (c *Checker) Check(t Type, n *syntax.Node, p Location) (value any, ok bool) {
+func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok bool) {
 	if n.Value == syntax.Invalid {
 		return nil, false
 	}
@@ -69,66 +69,66 @@ func (c *Checker) Check(t Type, n *syntax.Node, p Location) (value any, ok bool)
 		return n.Value, true // The task validates the value when it loads it.
 	}
 	if t.All != "" && n.Form != syntax.FormMapping && n.Form != syntax.FormList && n.Form != syntax.FormNull {
-		value, ok := c.Check(*t.Items, n, p)
+		value, ok := c.Check(*t.Items, n, loc)
 		return map[string]any{t.All: value}, ok
 	}
-	n, deferred := c.resolve(t, n, p)
+	n, deferred := c.resolve(t, n, loc)
 	if n == nil {
 		return nil, false
 	}
 	if deferred {
 		return n.Value, true
 	}
-	if value, ok, is := c.resolveName(t, n, p); is {
+	if value, ok, isName := c.resolveName(t, n, loc); isName {
 		return value, ok
 	}
 	switch t.Kind {
 	case JSON:
-		return c.anyJSON(t, n, p)
+		return c.anyJSON(t, n, loc)
 	case Object:
-		return c.object(t, n, p)
+		return c.checkObject(t, n, loc)
 	case List:
-		return c.list(t, n, p)
+		return c.checkList(t, n, loc)
 	case Map:
-		return c.mapping(t, n, p)
+		return c.checkMapping(t, n, loc)
 	case Text, File:
-		return c.text(t, n, p)
+		return c.checkString(t, n, loc)
 	case Size:
-		return c.size(t, n, p)
+		return c.checkSize(t, n, loc)
 	case Duration:
-		return c.duration(t, n, p)
+		return c.checkDuration(t, n, loc)
 	case Dataset, Records, Model:
 		if t.Kind == Records && n.Form == syntax.FormString && (n.Literal || c.Refer == nil) {
 			return n.Value, true // The path of a table.
 		}
 		if t.Kind == Records && n.Form == syntax.FormString {
-			return c.rejectPath(n, p)
+			return c.rejectPath(n, loc)
 		}
 		if t.Kind == Model && !c.Recheck && CheckBase(n.StringValue()) == "" {
-			c.Report(n.At, "%s must include a version; write %s@latest, or use a version number or an alias", p.Path, n.StringValue())
+			c.Report(n.At, "%s must include a version; write %s@latest, or use a version number or an alias", loc.Path, n.StringValue())
 			return nil, false
 		}
 		if c.Refer != nil && !n.Literal || n.Form != syntax.FormMapping {
-			return c.mismatch(t, n, p)
+			return c.reportMismatch(t, n, loc)
 		}
 		return n.Value, true
 	case Boolean:
 		if n.Form != syntax.FormBoolean {
-			return c.mismatch(t, n, p)
+			return c.reportMismatch(t, n, loc)
 		}
 		return n.Value, true
 	case Span:
-		return c.replicas(t, n, p)
+		return c.replicas(t, n, loc)
 	case Elastic:
-		return c.elastic(t, n, p)
+		return c.checkElastic(t, n, loc)
 	case Share:
-		return c.share(t, n, p)
+		return c.checkShare(t, n, loc)
 	}
-	return c.number(t, n, p)
+	return c.checkNumber(t, n, loc)
 }
 
-// mismatch reports that n is not of type t.
-func (c *Checker) mismatch(t Type, n *syntax.Node, p Location) (any, bool) {
+// reportMismatch reports that n is not of type t.
+func (c *Checker) reportMismatch(t Type, n *syntax.Node, loc Location) (any, bool) {
 	want := t.Expectation()
 	if c.Recheck && t.Kind == Object { // This text enters the replicated state, which has no aliases.
 		want = "a mapping with " + CommaList(t.Names())
@@ -136,14 +136,14 @@ func (c *Checker) mismatch(t Type, n *syntax.Node, p Location) (any, bool) {
 	if c.Recheck && t.Kind == Model { // The value is an output of a command.
 		want = "a model that Weir has trained, or a file that a command hands on by its setting files"
 	}
-	c.Report(p.spanOf(n), "%s must be %s, got %s", p.Path, want, n)
+	c.Report(loc.spanOf(n), "%s must be %s, got %s", loc.Path, want, n)
 	return nil, false
 }
 
 // spanOf returns the position to report for n. An empty value has none, so that of its key is used.
-func (p Location) spanOf(n *syntax.Node) syntax.Span {
+func (loc Location) spanOf(n *syntax.Node) syntax.Span {
 	if n.Form == syntax.FormNull {
-		return p.At
+		return loc.At
 	}
 	return n.At
 }
@@ -195,9 +195,9 @@ func WithArticle(kind Kind) string {
 	return "a " + string(kind)
 }
 
-func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) checkObject(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form != syntax.FormMapping && n.Form != syntax.FormNull {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	values, ok := make(map[string]any), true
 	var misspelled []string // settings for which a misspelled key was found, and which are therefore not reported as missing
@@ -226,12 +226,12 @@ func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
 			continue
 		}
 		c.MinEdition = max(c.MinEdition, setting.Since)
-		value, valid := c.Check(setting.Type, f.Value, p.Field(f.Name, f.At, setting.Early))
+		value, valid := c.Check(setting.Type, f.Value, loc.Field(f.Name, f.At, setting.Early))
 		if !valid {
 			ok = false
 			continue
 		}
-		if value == none {
+		if value == missingName {
 			if setting.Required {
 				c.Report(f.Value.At, "%s is required, but %s does not exist yet", f.Name, strings.TrimSuffix(f.Value.Text, orNone))
 				ok = false
@@ -248,43 +248,43 @@ func (c *Checker) object(t Type, n *syntax.Node, p Location) (any, bool) {
 			if len(setting.Type.Choices) > 0 {
 				hint += " (" + humanize.List(setting.Type.Choices, "or") + ")"
 			}
-			c.Report(p.At, "the field %q is missing: %s", setting.PreferredName(), hint)
+			c.Report(loc.At, "the field %q is missing: %s", setting.PreferredName(), hint)
 			ok = false
 		case setting.Default != nil:
 			values[setting.Name] = setting.Default
 		case setting.Type.Kind == Object && !setting.Optional && !setting.Type.hasRequired():
-			values[setting.Name], _ = c.object(setting.Type, &syntax.Node{}, p) // Its fields have defaults.
+			values[setting.Name], _ = c.checkObject(setting.Type, &syntax.Node{}, loc) // Its fields have defaults.
 		}
 	}
 	return values, ok
 }
 
-func (c *Checker) list(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) checkList(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form != syntax.FormList {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
-	if !c.checkLength(t, len(n.Items), n, p) {
+	if !c.checkLength(t, len(n.Items), n, loc) {
 		return nil, false
 	}
 	values, ok := make([]any, 0, len(n.Items)), true
 	for i, item := range n.Items {
-		value, valid := c.Check(*t.Items, item, Location{fmt.Sprintf("%s[%d]", p.Path, i), item.At, p.Early})
+		value, valid := c.Check(*t.Items, item, Location{fmt.Sprintf("%s[%d]", loc.Path, i), item.At, loc.Early})
 		ok = ok && valid
 		values = append(values, value)
 	}
 	return values, ok
 }
 
-func (c *Checker) mapping(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) checkMapping(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form != syntax.FormMapping {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
-	if !c.checkLength(t, len(n.Fields), n, p) {
+	if !c.checkLength(t, len(n.Fields), n, loc) {
 		return nil, false
 	}
 	values, ok := make(map[string]any), true
 	for _, f := range n.Fields {
-		value, valid := c.Check(*t.Items, f.Value, p.Field(f.Name, f.At, false))
+		value, valid := c.Check(*t.Items, f.Value, loc.Field(f.Name, f.At, false))
 		ok = ok && valid
 		values[f.Name] = value
 	}
@@ -292,94 +292,94 @@ func (c *Checker) mapping(t Type, n *syntax.Node, p Location) (any, bool) {
 }
 
 // anyJSON accepts any value. References may appear at every level.
-func (c *Checker) anyJSON(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) anyJSON(t Type, n *syntax.Node, loc Location) (any, bool) {
 	switch n.Form {
 	case syntax.FormList:
-		return c.list(Type{Kind: List, Items: &t}, n, p)
+		return c.checkList(Type{Kind: List, Items: &t}, n, loc)
 	case syntax.FormMapping:
-		return c.mapping(Type{Kind: Map, Items: &t}, n, p)
+		return c.checkMapping(Type{Kind: Map, Items: &t}, n, loc)
 	case syntax.FormString:
-		return c.text(Type{Kind: Text}, n, p)
+		return c.checkString(Type{Kind: Text}, n, loc)
 	}
 	return n.Value, true
 }
 
-func (c *Checker) checkLength(t Type, count int, n *syntax.Node, p Location) bool {
+func (c *Checker) checkLength(t Type, count int, n *syntax.Node, loc Location) bool {
 	switch {
 	case count < t.AtLeast:
-		c.Report(p.spanOf(n), "%s is too short: %d entries, at least %d are needed", p.Path, count, t.AtLeast)
+		c.Report(loc.spanOf(n), "%s is too short: %d entries, at least %d are needed", loc.Path, count, t.AtLeast)
 	case t.AtMost > 0 && count > t.AtMost:
-		c.Report(p.spanOf(n), "%s is too long: %d entries, at most %d are allowed", p.Path, count, t.AtMost)
+		c.Report(loc.spanOf(n), "%s is too long: %d entries, at most %d are allowed", loc.Path, count, t.AtMost)
 	default:
 		return true
 	}
 	return false
 }
 
-func (c *Checker) text(t Type, n *syntax.Node, p Location) (any, bool) {
-	if c.Recheck && t.since != nil {
+func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) {
+	if c.Recheck && t.minEditionOf != nil {
 		// Earlier releases reject a newer choice here, and the state must not differ; see SplitConfig.Robust.
-		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool { return t.since(choice) > edition.First })
+		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool { return t.minEditionOf(choice) > edition.First })
 	}
 	text, isText := n.Value.(string)
-	free := len(t.Choices) == 0 && t.Pattern == ""
+	isFreeForm := len(t.Choices) == 0 && t.Pattern == ""
 	switch {
 	case isText:
-	case free && t.Kind == Text && (n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber):
+	case isFreeForm && t.Kind == Text && (n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber):
 		text = n.Text // A free-form string also accepts scalars such as 8080 and true.
 	case t.JSON && c.EncodeCollections && (n.Form == syntax.FormList || n.Form == syntax.FormMapping || n.Form == syntax.FormNull && c.EncodeNull):
 		text = syntax.EncodeJSON(n.Value)
 	default:
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
-	plain := text
+	unescaped := text
 	switch {
 	case c.Refer == nil:
 	case n.Literal:
 		text = expression.Escape(text)
 	default:
-		plain = expression.Unescape(text)
+		unescaped = expression.Unescape(text)
 	}
-	if len(t.Choices) > 0 && !slices.Contains(t.Choices, plain) {
-		c.Report(n.At, "%s must be %s, got %q", p.Path, t.Expectation(), syntax.Shorten(plain))
+	if len(t.Choices) > 0 && !slices.Contains(t.Choices, unescaped) {
+		c.Report(n.At, "%s must be %s, got %q", loc.Path, t.Expectation(), syntax.Shorten(unescaped))
 		return nil, false
 	}
-	if t.since != nil && !c.Recheck {
-		c.MinEdition = max(c.MinEdition, t.since(plain))
+	if t.minEditionOf != nil && !c.Recheck {
+		c.MinEdition = max(c.MinEdition, t.minEditionOf(unescaped))
 	}
-	if t.Pattern != "" && !CompiledPattern(t.Pattern).MatchString(plain) {
-		c.Report(n.At, "%s must be %s, got %q", p.Path, t.Form, syntax.Shorten(plain))
+	if t.Pattern != "" && !CompiledPattern(t.Pattern).MatchString(unescaped) {
+		c.Report(n.At, "%s must be %s, got %q", loc.Path, t.Form, syntax.Shorten(unescaped))
 		return nil, false
 	}
 	if t.Kind == File && c.Refer != nil && !n.Literal {
-		return c.rejectPath(n, p)
+		return c.rejectPath(n, loc)
 	}
 	return text, true
 }
 
 // rejectPath reports a file path that is written directly in a setting instead of being declared as an input.
-func (c *Checker) rejectPath(n *syntax.Node, p Location) (any, bool) {
-	c.Report(n.At, "%s must reference an input of type 'file', so that the run records the file's content; declare the file under 'inputs' and write ${inputs.NAME}", p.Path)
+func (c *Checker) rejectPath(n *syntax.Node, loc Location) (any, bool) {
+	c.Report(n.At, "%s must reference an input of type 'file', so that the run records the file's content; declare the file under 'inputs' and write ${inputs.NAME}", loc.Path)
 	return nil, false
 }
 
-// patterns caches compiled regular expressions, because compiling them takes longer than all other checks together.
-var patterns sync.Map // from string to *regexp.Regexp
+// patternCache caches compiled regular expressions, because compiling them takes longer than all other checks together.
+var patternCache sync.Map // from string to *regexp.Regexp
 
 // CompiledPattern is regexp.MustCompile with a cache.
 func CompiledPattern(pattern string) *regexp.Regexp {
-	if known, ok := patterns.Load(pattern); ok {
+	if known, ok := patternCache.Load(pattern); ok {
 		return known.(*regexp.Regexp)
 	}
 	compiled := regexp.MustCompile(pattern)
-	patterns.Store(pattern, compiled)
+	patternCache.Store(pattern, compiled)
 	return compiled
 }
 
 // OctalPattern matches integers with a leading zero, which YAML 1.1 reads as octal and YAML 1.2 as decimal.
 var OctalPattern = regexp.MustCompile(`^[-+]?0[0-9]+$`)
 
-func (c *Checker) number(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) checkNumber(t Type, n *syntax.Node, loc Location) (any, bool) {
 	var x float64
 	switch value := n.Value.(type) {
 	case int64:
@@ -388,11 +388,11 @@ func (c *Checker) number(t Type, n *syntax.Node, p Location) (any, bool) {
 		x = float64(value)
 	case float64:
 		if t.Kind == Integer {
-			return c.mismatch(t, n, p)
+			return c.reportMismatch(t, n, loc)
 		}
 		x = value
 	default:
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	if OctalPattern.MatchString(n.Text) {
 		c.Report(n.At, "%s is ambiguous: some YAML parsers read it as octal; remove the leading 0, or write 0o for octal", n.Text)
@@ -404,7 +404,7 @@ func (c *Checker) number(t Type, n *syntax.Node, p Location) (any, bool) {
 		c.MinEdition = max(c.MinEdition, t.ZeroSince)
 	}
 	if !t.Range.contains(x) {
-		c.Report(n.At, "%s must be %s, got %s", p.Path, t.Range, n)
+		c.Report(n.At, "%s must be %s, got %s", loc.Path, t.Range, n)
 		return nil, false
 	}
 	return n.Value, true

@@ -12,7 +12,7 @@ import (
 
 // resolve substitutes the references in n whose values are known, and type-checks the others. deferred means that the
 // value is known only after the referenced steps have ended. It returns nil after reporting a problem.
-func (c *Checker) resolve(t Type, n *syntax.Node, p Location) (resolved *syntax.Node, deferred bool) {
+func (c *Checker) resolve(t Type, n *syntax.Node, loc Location) (resolved *syntax.Node, deferred bool) {
 	text, isText := n.Value.(string)
 	if !isText || c.Refer == nil || n.Literal {
 		return n, false
@@ -26,13 +26,13 @@ func (c *Checker) resolve(t Type, n *syntax.Node, p Location) (resolved *syntax.
 		return n, false
 	}
 	if len(found) == 1 && found[0].Start == 0 && found[0].End == len(text) {
-		return c.resolveWhole(t, n, found[0], p)
+		return c.resolveWhole(t, n, found[0], loc)
 	}
-	return c.resolveEmbedded(t, n, text, found, p)
+	return c.resolveEmbedded(t, n, text, found, loc)
 }
 
 // resolveWhole resolves a string that is exactly one reference.
-func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, p Location) (*syntax.Node, bool) {
+func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, loc Location) (*syntax.Node, bool) {
 	target, ok := c.Refer(r.Path, n.At)
 	if c.OnInput != nil && r.Path[0] == "inputs" {
 		c.OnInput(r.Path[1], t)
@@ -40,11 +40,11 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, p
 	switch {
 	case !ok:
 		return nil, false
-	case p.Early && target.SameRun:
-		c.Report(n.At, "%s must be known before the run starts, so it cannot come from a step", p.Path)
+	case loc.Early && target.SameRun:
+		c.Report(n.At, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 		return nil, false
 	case !t.Kind.Accepts(target.Kind):
-		c.Report(n.At, "%s must be %s, but %s is %s", p.Path, t.Expectation(), strings.Join(r.Path, "."), WithArticle(target.Kind))
+		c.Report(n.At, "%s must be %s, but %s is %s", loc.Path, t.Expectation(), strings.Join(r.Path, "."), WithArticle(target.Kind))
 		return nil, false
 	case t.Kind == Text && target.isComposite():
 		c.MinEdition = max(c.MinEdition, edition.Names)
@@ -52,9 +52,9 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, p
 	}
 	c.MinEdition = max(c.MinEdition, t.editionFor(target.Kind))
 	switch {
-	case target.Value != nil && (p.Early || !target.FromStep):
+	case target.Value != nil && (loc.Early || !target.FromStep):
 		return target.Value, false
-	case p.Early:
+	case loc.Early:
 		c.OnPlaceholder()
 		return placeholder(t, n.At), false
 	}
@@ -70,10 +70,10 @@ func (r Referent) isComposite() bool {
 // forceString makes a reference expand to a JSON string instead of a list or mapping. It appends a space, which turns
 // it into an embedded reference and keeps the JSON valid.
 func forceString(n *syntax.Node) *syntax.Node {
-	written := *n
-	written.Text = n.Value.(string) + " "
-	written.Value = written.Text
-	return &written
+	copied := *n
+	copied.Text = n.Value.(string) + " "
+	copied.Value = copied.Text
+	return &copied
 }
 
 // placeholder returns an arbitrary value of type t, to stand in for one that is not known yet.
@@ -98,9 +98,9 @@ func placeholder(t Type, at syntax.Span) *syntax.Node {
 }
 
 // resolveEmbedded resolves references within other text.
-func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []expression.Reference, p Location) (*syntax.Node, bool) {
+func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []expression.Reference, loc Location) (*syntax.Node, bool) {
 	if t.Kind != Text && t.Kind != File && t.Kind != Size && t.Kind != JSON && t.Kind != Any {
-		c.Report(n.At, "%s must be %s, but a reference embedded in other text yields a string", p.Path, t.Expectation())
+		c.Report(n.At, "%s must be %s, but a reference embedded in other text yields a string", loc.Path, t.Expectation())
 		return nil, false
 	}
 	var result strings.Builder
@@ -113,12 +113,12 @@ func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []e
 		switch {
 		case !known:
 			ok = false
-		case p.Early && target.SameRun:
-			c.Report(at, "%s must be known before the run starts, so it cannot come from a step", p.Path)
+		case loc.Early && target.SameRun:
+			c.Report(at, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 			return nil, false
-		case target.Value != nil && (p.Early || !target.FromStep):
+		case target.Value != nil && (loc.Early || !target.FromStep):
 			result.WriteString(expression.Escape(target.Value.EmbeddedText()))
-		case p.Early:
+		case loc.Early:
 			c.OnPlaceholder()
 			return placeholder(t, n.At), false
 		default:

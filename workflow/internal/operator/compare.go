@@ -35,7 +35,7 @@ var _ = register(Operator{
 		Setting{Name: "metric", Type: OneOf(model.Accuracy, model.LogLoss, model.AreaROC, model.GroupROC, model.RMSE), Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, and auc or group_auc for ranking."},
 		Setting{Name: "confidence", Default: 0.95, Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: "Confidence level of the interval that the outputs 'low' and 'high' report."},
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
-		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: above(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
+		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
 	),
 	Outputs: []Output{
 		{Name: "better", Kind: Boolean, Doc: "Whether the new model should replace the baseline."},

@@ -55,7 +55,7 @@ type DeployConfig struct {
 // DropKeptMeasures removes the metrics and slices that were kept from the previous settings rather than specified, and
 // reports whether there were any.
 func (c *DeployConfig) DropKeptMeasures() bool {
-	before := len(c.Metrics) + len(c.Slices)
+	prevCount := len(c.Metrics) + len(c.Slices)
 	if slices.Contains(c.Keep, "metrics") {
 		c.Metrics = nil
 	}
@@ -63,7 +63,7 @@ func (c *DeployConfig) DropKeptMeasures() bool {
 		c.Slices = nil
 	}
 	c.Keep = slices.DeleteFunc(slices.Clone(c.Keep), func(name string) bool { return name == "metrics" || name == "slices" })
-	return len(c.Metrics)+len(c.Slices) < before
+	return len(c.Metrics)+len(c.Slices) < prevCount
 }
 
 // Tried reports whether the version is deployed as the candidate of a rollout, instead of replacing the current
@@ -97,11 +97,11 @@ var _ = register(Operator{
 		"min_replicas": "; write a range such as 'replicas: 1..4'", "max_replicas": "; write a range such as 'replicas: 1..4'", "strategy": "; write 'canary: {}' for a gradual rollout",
 	},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Exported}, Doc: "Model version to serve. A trained model that is not registered yet is exported first, under the name of the deployment or of the workflow."},
-		Setting{Name: "name", Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the deployment. Default: the name of the model."},
+		Setting{Name: "name", Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the deployment. Default: the name of the model."},
 		Setting{Name: "replicas", Early: true, Type: Type{Kind: Span}, Doc: "Number of processes that keep the model loaded. A range such as 1..8 enables autoscaling. With 0 (scale to zero), the model is loaded when a request arrives. Default: unchanged, or 1 for a new deployment."},
 		Setting{Name: "isolated", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the deployment in dedicated processes. By default, models share processes unless the step sets 'resources'."},
 		Setting{Name: "memory", Since: edition.Rollouts, Early: true, Type: Type{Kind: Size, Range: AtLeast(16 << 20)}, Doc: "Memory for each process, such as 2GiB. Setting it gives the deployment dedicated processes. Default: as much as its models need."},
-		Setting{Name: "traffic", Since: edition.Rollouts, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the requests to send to the candidate until it is promoted or rolled back manually."},
+		Setting{Name: "traffic", Since: edition.Rollouts, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the requests to send to the candidate until it is promoted or rolled back manually."},
 		Setting{Name: "canary", Since: edition.Rollouts, Optional: true, Type: canaryType, Doc: "Canary rollout: send the candidate an increasing fraction of the requests, and roll back automatically if it fails or is slow. Write 'canary: {}' for the default stages. Prediction quality is checked only if 'metric' is set."},
 		Setting{Name: "test", Since: edition.Rollouts, Optional: true, Type: testType, Doc: "A/B test: compare the candidate with the current version by feedback, the outcomes (such as clicks) that clients report for their predictions."},
 		Setting{Name: "shadow", Since: edition.Rollouts, Type: Type{Kind: Share, Range: Between(0, 1)}, Doc: "Shadow rollout: mirror all requests, or this fraction of them, to the candidate. Its predictions are compared with those of the current version and are not returned to clients."},
@@ -131,9 +131,9 @@ func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 	window := func(defaultValue traffic.Milliseconds) Setting {
 		return Setting{Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)}, Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. Default: " + shortDuration(defaultValue) + "."}
 	}
-	share := Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, AboveLow: true}}
+	fraction := Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, AboveLow: true}}
 	canary = ObjectOf(
-		Setting{Name: "steps", Type: Type{Kind: List, Items: &share, AtLeast: 1, AtMost: 100}, Doc: fmt.Sprintf("Fraction of the requests that the candidate receives in each stage. After the last stage, it is promoted. Default: %s.", strings.ReplaceAll(fmt.Sprint(c.Steps), " ", ", "))},
+		Setting{Name: "steps", Type: Type{Kind: List, Items: &fraction, AtLeast: 1, AtMost: 100}, Doc: fmt.Sprintf("Fraction of the requests that the candidate receives in each stage. After the last stage, it is promoted. Default: %s.", strings.ReplaceAll(fmt.Sprint(c.Steps), " ", ", "))},
 		Setting{Name: "pause", Type: Type{Kind: Duration, Range: AtLeast(0)}, Doc: "Minimum duration of each stage. Default: " + shortDuration(c.Pause) + "."},
 		Setting{Name: "requests", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: fmt.Sprintf("Minimum number of requests that the candidate must serve in each stage. Default: %d.", c.Requests)},
 		Setting{Name: "errors", Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}}, Doc: fmt.Sprintf("Maximum amount by which the candidate's error rate can exceed that of the current version. Default: %g.", c.Errors)},
@@ -147,7 +147,7 @@ func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 	test = ObjectOf(
 		metric("Feedback metric to compare, such as clicked. Default: feedback that is sent without a metric name."),
 		goal,
-		Setting{Name: "share", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: fmt.Sprintf("Fraction of the routing keys that are routed to the candidate. Default: %g, which reaches a result fastest.", t.Share)},
+		Setting{Name: "share", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: fmt.Sprintf("Fraction of the routing keys that are routed to the candidate. Default: %g, which reaches a result fastest.", t.Share)},
 		window(t.Window),
 		Setting{Name: "otherwise", Type: Type{Kind: Number}, Doc: "Value of the metric for a routing key that receives no feedback. Default: 0."},
 		Setting{Name: "margin", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Equivalence margin: the largest difference at which the versions count as equal. Default: 0, which disables the equivalence test."},
@@ -183,7 +183,7 @@ func deployRule(config map[string]any, with *syntax.Node) (setting, problem stri
 // rolloutRule rejects conflicting rollout settings. Values that come from another step are validated when the
 // deployment is created.
 func rolloutRule(config map[string]any, with *syntax.Node) (setting, problem string) {
-	if name, is := ParseName(with.Get("model").StringValue()); config["follow"] == true && (!is || name.Number() > 0) {
+	if name, isName := ParseName(with.Get("model").StringValue()); config["follow"] == true && (!isName || name.Number() > 0) {
 		return "follow", "'follow' requires a model referenced by an alias, such as digits@latest or digits@champion"
 	}
 	var used []string

@@ -20,8 +20,8 @@ var _ = register(Operator{
 	Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
 	Settings: ObjectOf(
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
-		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelForm}, Doc: "Name of the model in the registry."},
-		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasForm}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
+		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the model in the registry."},
+		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasDescription}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
 	),
 	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
 	Gang:    oneWorker, Retries: 1, rule: aliasRule,

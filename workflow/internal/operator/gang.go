@@ -22,7 +22,7 @@ var gangSettings = []Setting{
 	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time."},
 	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
-	{Name: "clip_norm", Type: Type{Kind: Number, Range: above(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
+	{Name: "clip_norm", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
 	{Name: "non_finite", Default: "fail", Type: OneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
 }
 
@@ -30,30 +30,31 @@ func gangSetting(name string) Setting {
 	return gangSettings[slices.IndexFunc(gangSettings, func(s Setting) bool { return s.Name == name })]
 }
 
-// gangRule limits the workers to leaves, the number of replicas or replica shards, and the servers to the number of
-// partitions. It lowers a default that is too large, and rejects an explicit value. of names the leaves in messages.
-func gangRule(config map[string]any, with *syntax.Node, leaves uint64, of string) (setting, problem string) {
+// gangRule limits the workers to maxWorkers, the number of replicas or replica shards, and the servers to the number of
+// partitions. It lowers a default that is too large, and rejects an explicit value. limitName names the limit in
+// messages.
+func gangRule(config map[string]any, with *syntax.Node, maxWorkers uint64, limitName string) (setting, problem string) {
 	for _, gang := range []struct {
-		role, of string
-		parts    uint64
-	}{{"workers", of, leaves}, {"servers", "partitions", syntax.ToUint64(config["partitions"])}} {
+		role, limitName string
+		parts           uint64
+	}{{"workers", limitName, maxWorkers}, {"servers", "partitions", syntax.ToUint64(config["partitions"])}} {
 		_, processes := processRange(config[gang.role])
 		if processes <= gang.parts {
 			continue
 		}
 		if with.Get(gang.role) != nil {
-			return gang.role, fmt.Sprintf("%d %s for %d %s: some would be idle; reduce %[2]s to at most %[3]d", processes, gang.role, gang.parts, gang.of)
+			return gang.role, fmt.Sprintf("%d %s for %d %s: some would be idle; reduce %[2]s to at most %[3]d", processes, gang.role, gang.parts, gang.limitName)
 		}
 		config[gang.role] = gang.parts
 	}
-	if copies, given := config["copies"]; given && syntax.ToUint64(copies) > syntax.ToUint64(config["servers"]) {
+	if copies, isSet := config["copies"]; isSet && syntax.ToUint64(copies) > syntax.ToUint64(config["servers"]) {
 		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'", syntax.ToUint64(copies), syntax.ToUint64(config["servers"]))
 	}
 	return "", ""
 }
 
 // processRange returns the minimum and maximum number of processes in a checked setting.
-func processRange(value any) (least, most uint64) {
+func processRange(value any) (lo, hi uint64) {
 	text, isRange := value.(string)
 	if !isRange {
 		return syntax.ToUint64(value), syntax.ToUint64(value)
@@ -68,9 +69,9 @@ func ExtractMaxWorkers(config map[string]any) uint32 {
 	if _, isRange := config["workers"].(string); !isRange {
 		return 0
 	}
-	least, most := processRange(config["workers"])
-	config["workers"] = least
-	return uint32(most)
+	lo, hi := processRange(config["workers"])
+	config["workers"] = lo
+	return uint32(hi)
 }
 
 // MaxGang bounds the replicas and partitions, and therefore the processes of a gang.

@@ -26,9 +26,9 @@ const WorkflowKind Kind = "workflow"
 const Latest = "latest"
 
 const (
-	orNone       = " or none"
-	AliasPattern = `^[a-z][a-z0-9_-]{0,62}$`
-	aliasForm    = "1 to 63 lower-case letters, digits, '-' and '_', beginning with a letter"
+	orNone           = " or none"
+	AliasPattern     = `^[a-z][a-z0-9_-]{0,62}$`
+	aliasDescription = "1 to 63 lower-case letters, digits, '-' and '_', beginning with a letter"
 )
 
 // ParseName parses a name. ok is false for any other string, such as a file path. A path that looks like a name must be
@@ -63,7 +63,7 @@ func CheckBase(name string) (problem string) {
 	if CompiledPattern(modelPattern).MatchString(name) {
 		return ""
 	}
-	return "a name must be " + modelForm
+	return "a name must be " + modelDescription
 }
 
 // CheckAlias validates an alias that a user assigns. It returns a problem, or "".
@@ -72,7 +72,7 @@ func CheckAlias(alias string) (problem string) {
 	case alias == Latest:
 		return "the alias 'latest' is reserved for the newest version"
 	case !CompiledPattern(AliasPattern).MatchString(alias):
-		return "an alias must be " + aliasForm
+		return "an alias must be " + aliasDescription
 	}
 	return ""
 }
@@ -80,12 +80,12 @@ func CheckAlias(alias string) (problem string) {
 // NamePatternOfSchema matches a Name in the JSON Schema.
 const NamePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$`
 
-// none is the checked value of an optional name that does not exist, such as "clicks@champion or none". The setting is
-// then omitted.
-var none any = new(struct{ int })
+// missingName is the checked value of an optional name that does not exist, such as "clicks@champion or none". The
+// setting is then omitted.
+var missingName any = new(struct{ int })
 
 // resolveName replaces a name such as clicks@3 by its value. isName reports whether n is one.
-func (c *Checker) resolveName(t Type, n *syntax.Node, p Location) (value any, ok, isName bool) {
+func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, ok, isName bool) {
 	if n.Literal && n.IsBlobRef() && !c.Recheck {
 		return c.escapeStrings(n.Value), true, true // An input whose name is already resolved.
 	}
@@ -103,15 +103,15 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, p Location) (value any, ok
 	}
 	encoded, err := c.Names(t.Kind, name)
 	if err != nil {
-		c.Report(n.At, "%s: %s", p.Path, err)
+		c.Report(n.At, "%s: %s", loc.Path, err)
 		return nil, false, true
 	}
 	if encoded == "null" {
-		return none, true, true
+		return missingName, true, true
 	}
 	value, err = syntax.DecodeJSON(encoded)
 	if err != nil {
-		c.Report(n.At, "%s: the value of %s is not JSON: %v", p.Path, name, err)
+		c.Report(n.At, "%s: the value of %s is not JSON: %v", loc.Path, name, err)
 		return nil, false, true
 	}
 	return c.escapeStrings(value), true, true
@@ -131,6 +131,6 @@ type Names func(kind Kind, name Name) (value string, err error)
 
 // modelPattern is stricter than the grammar of blob keys, and never matches a path.
 const (
-	modelPattern = `^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`
-	modelForm    = "1 to 128 letters, digits, '-', '_' and '.', beginning with a letter or digit"
+	modelPattern     = `^[A-Za-z0-9][A-Za-z0-9_.-]{0,127}$`
+	modelDescription = "1 to 128 letters, digits, '-', '_' and '.', beginning with a letter or digit"
 )

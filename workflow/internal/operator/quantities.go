@@ -42,30 +42,30 @@ func ParseSize(text string) (bytes float64, ok bool) {
 	return x * factor, err == nil && x >= 0 && x*factor < 1<<62
 }
 
-// size checks a setting of kind Size and returns its bytes as an int64.
-func (c *Checker) size(t Type, n *syntax.Node, p Location) (any, bool) {
+// checkSize checks a setting of kind Size and returns its bytes as an int64.
+func (c *Checker) checkSize(t Type, n *syntax.Node, loc Location) (any, bool) {
 	bytes, ok := ParseSize(n.Text)
 	if !ok || n.Form == syntax.FormList || n.Form == syntax.FormMapping {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	if !t.Range.contains(bytes) {
-		c.Report(n.At, "%s must be %s bytes, got %s", p.Path, t.Range, n.Text)
+		c.Report(n.At, "%s must be %s bytes, got %s", loc.Path, t.Range, n.Text)
 		return nil, false
 	}
 	return int64(bytes), true
 }
 
-// duration checks a setting of kind Duration and returns its milliseconds as an int64, which a recheck accepts.
-func (c *Checker) duration(t Type, n *syntax.Node, p Location) (any, bool) {
+// checkDuration checks a setting of kind Duration and returns its milliseconds as an int64, which a recheck accepts.
+func (c *Checker) checkDuration(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if c.Recheck && n.Form == syntax.FormInteger {
-		return c.number(t, n, p)
+		return c.checkNumber(t, n, loc)
 	}
 	d, err := c.parseDuration(n.Text)
 	if err != nil || n.Form != syntax.FormString && !(n.Form == syntax.FormInteger && d == 0) {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	if ms := float64(d.Milliseconds()); !t.Range.contains(ms) {
-		c.Report(n.At, "%s must be %s, got %s", p.Path, describeDurations(t.Range), n.Text)
+		c.Report(n.At, "%s must be %s, got %s", loc.Path, describeDurations(t.Range), n.Text)
 		return nil, false
 	}
 	return d.Milliseconds(), true
@@ -93,8 +93,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	if rest == "" {
 		return d, nil
 	}
-	more, err := time.ParseDuration(rest)
-	return d + more, err
+	remainder, err := time.ParseDuration(rest)
+	return d + remainder, err
 }
 
 // describeDurations describes a range of milliseconds, to complete "must be …".
@@ -111,11 +111,11 @@ type Replicas struct{ Least, Most int }
 
 // ParseReplicas parses a number such as 2, or a range such as 0..8. The error completes "must be …".
 func ParseReplicas(text string) (r Replicas, err error) {
-	least, most, isRange := strings.Cut(text, "..")
-	if r.Least, err = strconv.Atoi(strings.TrimSpace(least)); err == nil {
+	lo, hi, isRange := strings.Cut(text, "..")
+	if r.Least, err = strconv.Atoi(strings.TrimSpace(lo)); err == nil {
 		r.Most = r.Least
 		if isRange {
-			r.Most, err = strconv.Atoi(strings.TrimSpace(most))
+			r.Most, err = strconv.Atoi(strings.TrimSpace(hi))
 		}
 	}
 	switch {
@@ -158,13 +158,13 @@ func (r *Replicas) UnmarshalJSON(content []byte) (err error) {
 }
 
 // replicas checks a setting of kind Span.
-func (c *Checker) replicas(t Type, n *syntax.Node, p Location) (any, bool) {
+func (c *Checker) replicas(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form != syntax.FormInteger && n.Form != syntax.FormString {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	r, err := ParseReplicas(n.Text)
 	if err != nil {
-		c.Report(n.At, "%s must be %v, got %s", p.Path, err, n)
+		c.Report(n.At, "%s must be %v, got %s", loc.Path, err, n)
 		return nil, false
 	}
 	if n.Form == syntax.FormInteger && r.Least > 0 {
@@ -177,15 +177,15 @@ func (c *Checker) replicas(t Type, n *syntax.Node, p Location) (any, bool) {
 	return r.String(), true
 }
 
-// share checks a setting of kind Share, for which true means 1 and false means 0.
-func (c *Checker) share(t Type, n *syntax.Node, p Location) (any, bool) {
+// checkShare checks a setting of kind Share, for which true means 1 and false means 0.
+func (c *Checker) checkShare(t Type, n *syntax.Node, loc Location) (any, bool) {
 	switch n.Value {
 	case true:
 		return 1.0, true
 	case false:
 		return 0.0, true
 	}
-	return c.number(t, n, p)
+	return c.checkNumber(t, n, loc)
 }
 
 // wantWorkers describes the valid values of "workers", to complete "must be …".
@@ -203,17 +203,17 @@ func ParseWorkers(text string) (Replicas, error) {
 	return r, err
 }
 
-// elastic checks a setting of kind Elastic.
-func (c *Checker) elastic(t Type, n *syntax.Node, p Location) (any, bool) {
+// checkElastic checks a setting of kind Elastic.
+func (c *Checker) checkElastic(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form == syntax.FormInteger {
-		return c.number(t, n, p)
+		return c.checkNumber(t, n, loc)
 	}
 	if n.Form != syntax.FormString || !strings.Contains(n.Text, "..") {
-		return c.mismatch(t, n, p)
+		return c.reportMismatch(t, n, loc)
 	}
 	r, err := ParseWorkers(n.Text)
 	if err != nil {
-		c.Report(n.At, "%s must be %v, got %s", p.Path, err, n)
+		c.Report(n.At, "%s must be %v, got %s", loc.Path, err, n)
 		return nil, false
 	}
 	return r.String(), true

@@ -14,9 +14,9 @@ func TestReplicas(t *testing.T) {
 			t.Errorf("%s is %v (%v), want %v", text, got, err, want)
 		}
 		content, err := json.Marshal(got)
-		var again Replicas
-		if err != nil || json.Unmarshal(content, &again) != nil || again != got {
-			t.Errorf("%v is written as %s and read as %v (%v)", got, content, again, err)
+		var decoded Replicas
+		if err != nil || json.Unmarshal(content, &decoded) != nil || decoded != got {
+			t.Errorf("%v is written as %s and read as %v (%v)", got, content, decoded, err)
 		}
 	}
 	for _, text := range []string{"", "x", "-1", "5..2", "0..0", "1..", "70000"} {
@@ -43,9 +43,9 @@ func TestRecheckAcceptsCompiledValues(t *testing.T) {
 	} {
 		typ := ObjectOf(Setting{Name: "x", Type: Type{Kind: c.kind}})
 		settings := any(map[string]any{"x": c.value})
-		for _, late := range []bool{false, true, true} {
-			check := Checker{Recheck: late, Report: func(_ syntax.Span, format string, args ...any) {
-				t.Errorf("%s %v, second check %v: "+format, append([]any{c.kind, c.value, late}, args...)...)
+		for _, recheck := range []bool{false, true, true} {
+			check := Checker{Recheck: recheck, Report: func(_ syntax.Span, format string, args ...any) {
+				t.Errorf("%s %v, second check %v: "+format, append([]any{c.kind, c.value, recheck}, args...)...)
 			}}
 			checked, _ := check.Check(typ, syntax.NodeOf(settings, syntax.Span{}), Location{})
 			if got := syntax.EncodeJSON(checked); got != `{"x":`+c.want+`}` {

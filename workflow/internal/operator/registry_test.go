@@ -75,14 +75,14 @@ func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	if (want.Kind.IsArtifact() || want.Kind == Map) && typ == reflect.TypeFor[json.RawMessage]() {
 		return // It can hold one of several kinds, and is decoded later.
 	}
-	fits := false
+	matches := false
 	for _, kind := range kinds[want.Kind] {
-		fits = fits || typ.Kind() == kind
+		matches = matches || typ.Kind() == kind
 	}
-	made := map[Kind][]reflect.Type{
+	artifactTypes := map[Kind][]reflect.Type{
 		Dataset: {reflect.TypeFor[dataloader.Dataset]()}, Records: {reflect.TypeFor[dataloader.Dataset]()}, Model: {reflect.TypeFor[model.Trained](), reflect.TypeFor[model.Exported]()},
 	}
-	if !fits || want.Kind.IsArtifact() && !slices.Contains(made[want.Kind], typ) {
+	if !matches || want.Kind.IsArtifact() && !slices.Contains(artifactTypes[want.Kind], typ) {
 		t.Errorf("%s: the setting has the kind %s, but the field has the type %v", path, want.Kind, typ)
 		return
 	}

@@ -106,8 +106,9 @@ type Type struct {
 	// Free lets an object have extension fields whose names start with "x-". They are ignored, and can hold YAML
 	// anchors.
 	Free bool
-	// since returns the first edition that accepts a value of a string setting. It is nil if all editions accept all.
-	since func(text string) edition.Edition
+	// minEditionOf returns the first edition that accepts a value of a string setting. It is nil if all editions accept
+	// all.
+	minEditionOf func(text string) edition.Edition
 }
 
 // FreePrefix starts the name of an extension field; see Type.Free.
@@ -153,16 +154,16 @@ type Range struct {
 // AtLeast returns the range [low, ∞).
 func AtLeast(low float64) Range { return Range{Low: low, HasLow: true} }
 
-// above returns the range (low, ∞).
-func above(low float64) Range { return Range{Low: low, HasLow: true, AboveLow: true} }
+// greaterThan returns the range (low, ∞).
+func greaterThan(low float64) Range { return Range{Low: low, HasLow: true, AboveLow: true} }
 
 // Between returns the range [low, high].
 func Between(low, high float64) Range {
 	return Range{Low: low, High: high, HasLow: true, HasHigh: true}
 }
 
-// inside returns the range (low, high).
-func inside(low, high float64) Range {
+// openInterval returns the range (low, high).
+func openInterval(low, high float64) Range {
 	return Range{Low: low, High: high, HasLow: true, HasHigh: true, AboveLow: true, BelowHigh: true}
 }
 

@@ -79,7 +79,7 @@ var _ = register(Operator{
 		Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
 		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
 		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: OneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
-		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
 		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
 		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
@@ -157,8 +157,8 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 
 // validationRule rejects fractions that leave no training data, unless they come from another step.
 func validationRule(config map[string]any) (setting, problem string) {
-	validation, given := config["validation"].(float64)
-	if holdout, known := config["holdout"].(float64); given && known && validation+holdout >= 1 {
+	validation, isSet := config["validation"].(float64)
+	if holdout, known := config["holdout"].(float64); isSet && known && validation+holdout >= 1 {
 		return "validation", fmt.Sprintf("'validation' and 'holdout' add up to %v, which leaves no training data; reduce one of them", validation+holdout)
 	}
 	return "", ""
@@ -198,7 +198,7 @@ func missingRule(config map[string]any) (setting, problem string) {
 }
 
 // normalizeType is the type of the setting "normalize".
-var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, since: func(text string) edition.Edition {
+var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, minEditionOf: func(text string) edition.Edition {
 	if text == "robust" {
 		return edition.RobustScaling
 	}

@@ -134,7 +134,7 @@ var readSetting = Setting{
 }
 
 // formulaType is the type of a setting that holds a formula.
-var formulaType = Type{Kind: Text, since: func(text string) edition.Edition {
+var formulaType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
 	f, err := formula.Parse(edition.Newest, text)
 	if err != nil {
 		return edition.First // formulaRule reports it.
@@ -171,8 +171,8 @@ func formulaProblem(text string, kind formula.Kind) string {
 // hasFixedColumns reports whether the format of a file declares the columns of all its records in one place.
 func hasFixedColumns(file string) bool {
 	name := strings.ToLower(file)
-	for _, ending := range []string{".gz", ".zst", ".bz2"} {
-		name = strings.TrimSuffix(name, ending)
+	for _, extension := range []string{".gz", ".zst", ".bz2"} {
+		name = strings.TrimSuffix(name, extension)
 	}
 	return slices.Contains([]string{".csv", ".tsv", ".parquet"}, path.Ext(name))
 }

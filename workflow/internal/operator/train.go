@@ -68,11 +68,11 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := parallelRule(config, with); problem != "" {
 		return setting, problem
 	}
-	leaves, of := syntax.ToUint64(config["replicas"]), "replicas"
+	maxWorkers, limitName := syntax.ToUint64(config["replicas"]), "replicas"
 	if shards := syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]); shards > 1 {
-		leaves, of = leaves*shards, "replica shards"
+		maxWorkers, limitName = maxWorkers*shards, "replica shards"
 	}
-	if setting, problem := gangRule(config, with, leaves, of); problem != "" {
+	if setting, problem := gangRule(config, with, maxWorkers, limitName); problem != "" {
 		return setting, problem
 	}
 	if setting, problem := modelRule(config["model"]); problem != "" {
@@ -148,21 +148,21 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 		setting, mode string
 		fallback      int
 	}{{"average_every", training.ModeLocal, defaultAverageEvery}, {"staleness", training.ModeSSP, defaultStaleness}} {
-		_, given := config[specific.setting]
+		_, isSet := config[specific.setting]
 		switch {
-		case given && mode != specific.mode:
+		case isSet && mode != specific.mode:
 			return specific.setting, "'" + specific.setting + "' applies only to mode '" + specific.mode + "'"
-		case !given && mode == specific.mode:
+		case !isSet && mode == specific.mode:
 			config[specific.setting] = specific.fallback
 		}
 	}
 	if config["codec"] == "topk" && mode != training.ModeSSP && mode != training.ModeAsync {
 		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; change the mode, or use codec 'fp16', 'bf16' or 'int8'"
 	}
-	_, clips := config["clip_norm"]
+	_, hasClipNorm := config["clip_norm"]
 	switch mode {
 	case training.ModeLocal:
-		if clips {
+		if hasClipNorm {
 			return "clip_norm", "clip_norm is not supported in mode 'local', which has no global gradient"
 		}
 		switch name := optimizer["name"]; name {
@@ -170,11 +170,11 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 			return "optimizer.name", name.(string) + " accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
 		}
 	case training.ModeSSP, training.ModeAsync:
-		_, doubles := config["double_after"]
+		_, hasDoubleAfter := config["double_after"]
 		switch {
-		case doubles:
+		case hasDoubleAfter:
 			return "double_after", "speculate_after has no effect in mode '" + mode + "', where workers do not wait for each other"
-		case clips:
+		case hasClipNorm:
 			return "clip_norm", "clip_norm is not supported in mode '" + mode + "', which has no global gradient"
 		case config["non_finite"] == "skip":
 			return "non_finite", "'non_finite: skip' is not supported in mode '" + mode + "', where the partitions are updated independently"

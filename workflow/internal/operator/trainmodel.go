@@ -30,7 +30,7 @@ var layerType = ObjectOf(
 	Setting{Name: "units", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of outputs of a dense layer, or of output channels of a conv2d layer. Required for both."},
 	Setting{Name: "activation", Type: OneOf("relu", "tanh", "sigmoid", "none"), Doc: "Activation function of a dense or conv2d layer. Default: relu."},
 	Setting{Name: "size", Type: Type{Kind: Integer, Range: Between(1, 1<<14)}, Doc: "Side length of the square kernel of a conv2d or max_pool layer. Required for both."},
-	Setting{Name: "rate", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the values that a dropout layer sets to 0."},
+	Setting{Name: "rate", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the values that a dropout layer sets to 0."},
 	Setting{Name: "rank", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "For a cross layer with many inputs: rank of a low-rank factorization of its weight matrix."},
 )
 
@@ -41,8 +41,8 @@ func modelRule(config any) (setting, problem string) {
 	if err := json.Unmarshal([]byte(syntax.EncodeJSON(config)), &spec); err != nil {
 		return "", ""
 	}
-	if of, isMap := config.(map[string]any); isMap && spec.Program != nil && spec.Class != "" {
-		of["class"] = moduleOf(spec.Class)
+	if settings, isMap := config.(map[string]any); isMap && spec.Program != nil && spec.Class != "" {
+		settings["class"] = moduleOf(spec.Class)
 	}
 	err := spec.Validate()
 	if err == nil {
@@ -78,7 +78,7 @@ var parallelType = ObjectOf(
 func parallelRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	parallel := config["model_parallel"].(map[string]any)
 	shards := syntax.ToUint64(parallel["shards"])
-	if given := with.Get("model_parallel"); given != nil && len(given.Fields) > 0 && given.Get("shards") == nil {
+	if node := with.Get("model_parallel"); node != nil && len(node.Fields) > 0 && node.Get("shards") == nil {
 		return "model_parallel", "model_parallel requires the number of shards; for example, add 'shards: 2'"
 	}
 	if shards == 1 {
@@ -90,11 +90,11 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 	if parallel["split"] == model.SplitPipeline && parallel["micro_batches"] == nil {
 		parallel["micro_batches"] = defaultMicroBatches
 	}
-	_, doubles := config["double_after"]
+	_, hasDoubleAfter := config["double_after"]
 	switch mode, replicas, partitions := config["mode"], syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"]); {
 	case mode != training.ModeSync:
 		return "model_parallel.shards", fmt.Sprintf("model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
-	case doubles:
+	case hasDoubleAfter:
 		return "double_after", "speculate_after is not supported with model_parallel, because another worker cannot compute a sharded replica; remove speculate_after"
 	case replicas*shards > MaxGang:
 		return "model_parallel.shards", fmt.Sprintf("%d replicas with %d shards each exceed the limit of %d", replicas, shards, MaxGang)

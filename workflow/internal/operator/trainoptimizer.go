@@ -15,12 +15,12 @@ var optimizerType = optimizerOf("sgd", "momentum", "adagrad", "adam", "ftrl")
 func optimizerOf(names ...string) Type {
 	return ObjectOf(
 		Setting{Name: "name", Required: true, Type: OneOf(names...), Doc: "Optimization algorithm."},
-		Setting{Name: "rate", Alias: "learning_rate", Required: true, Type: Type{Kind: Number, Range: above(0)}, Doc: "Learning rate."},
-		Setting{Name: "momentum", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Momentum factor, for the momentum optimizer only. Default: 0.9."},
-		Setting{Name: "beta1", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "For adam: decay rate of the running mean of the gradient. Default: 0.9."},
-		Setting{Name: "beta2", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "For adam: decay rate of the running mean of the squared gradient. Default: 0.999."},
-		Setting{Name: "epsilon", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Term that prevents division by zero. Default: 1e-10 for adagrad, 1e-8 for adam."},
-		Setting{Name: "beta", Type: Type{Kind: Number, Range: above(0)}, Doc: "For ftrl: smoothing term that limits the initial learning rates. Default: 1."},
+		Setting{Name: "rate", Alias: "learning_rate", Required: true, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate."},
+		Setting{Name: "momentum", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Momentum factor, for the momentum optimizer only. Default: 0.9."},
+		Setting{Name: "beta1", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For adam: decay rate of the running mean of the gradient. Default: 0.9."},
+		Setting{Name: "beta2", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For adam: decay rate of the running mean of the squared gradient. Default: 0.999."},
+		Setting{Name: "epsilon", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Term that prevents division by zero. Default: 1e-10 for adagrad, 1e-8 for adam."},
+		Setting{Name: "beta", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "For ftrl: smoothing term that limits the initial learning rates. Default: 1."},
 		Setting{Name: "l1", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "L1 regularization strength, which drives unimportant parameters to exactly 0. For ftrl, a parameter stays 0 until its accumulated gradient exceeds this value. Default: 0."},
 		Setting{Name: "l2", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "L2 regularization strength: the weight of half the sum of the squared parameters in the loss. Default: 0."},
 		Setting{Name: "weight_decay", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Decoupled weight decay: in each training step, every parameter decays toward 0 by this value times the learning rate, regardless of its gradient. With adam, this is AdamW."},
@@ -32,7 +32,7 @@ var scheduleType = ObjectOf(
 	Setting{Name: "name", Default: "constant", Type: OneOf("constant", "step", "cosine", "inverse_sqrt"), Doc: "Decay of the learning rate after the warmup."},
 	Setting{Name: "warm_up", Type: Type{Kind: Integer, Range: Between(0, 1<<31)}, Doc: "Warmup: number of training steps over which the learning rate rises linearly to its full value."},
 	Setting{Name: "steps", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "For the 'step' schedule: number of training steps between decays. For the 'cosine' schedule: number of training steps until the learning rate reaches 0, by default the length of the training job."},
-	Setting{Name: "factor", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "For the 'step' schedule: factor by which the learning rate is multiplied at each decay. Default: 0.1."},
+	Setting{Name: "factor", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For the 'step' schedule: factor by which the learning rate is multiplied at each decay. Default: 0.1."},
 )
 
 // optimizerRule fills in the defaults of an optimizer, and rejects settings that it does not have. It skips an
@@ -44,21 +44,21 @@ func optimizerRule(optimizer map[string]any) (setting, problem string) {
 		return "", ""
 	}
 	for _, setting := range []string{"momentum", "beta1", "beta2", "epsilon", "beta"} {
-		_, given := optimizer[setting]
-		defaultValue, has := defaults[setting]
+		_, isSet := optimizer[setting]
+		defaultValue, supported := defaults[setting]
 		switch {
-		case given && !has:
+		case isSet && !supported:
 			return "optimizer." + setting, optim.UnsupportedSetting(name, setting)
-		case has && !given:
+		case supported && !isSet:
 			optimizer[setting] = defaultValue
 		}
 	}
 	schedule, _ := optimizer["schedule"].(map[string]any)
-	_, given := schedule["steps"]
+	_, isSet := schedule["steps"]
 	switch kind := schedule["name"]; {
-	case kind == "step" && !given:
+	case kind == "step" && !isSet:
 		return "optimizer.schedule", "the 'step' schedule requires 'steps', the number of training steps between decays of the learning rate"
-	case (kind == "constant" || kind == "inverse_sqrt") && given:
+	case (kind == "constant" || kind == "inverse_sqrt") && isSet:
 		return "optimizer.schedule.steps", fmt.Sprintf("the '%s' schedule does not support 'steps'; only the 'step' and 'cosine' schedules do", kind)
 	case kind != "step" && schedule["factor"] != nil:
 		return "optimizer.schedule.factor", "'factor' applies only to the 'step' schedule"

@@ -94,7 +94,7 @@ func ExactKey(key string) (column string, ok bool) {
 }
 
 // keyType is the type of a key of unique, group or join.
-var keyType = Type{Kind: Text, since: func(text string) edition.Edition {
+var keyType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
 	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '=' }) {
 		if strings.HasPrefix(strings.TrimSpace(key), "exact(") {
 			return edition.ExactKeys
@@ -121,7 +121,7 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
-		Setting{Name: "sample", Type: Type{Kind: Number, Range: inside(0, 1)}, Doc: "Fraction of the records to keep, sampled with the workflow's seed."},
+		Setting{Name: "sample", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to keep, sampled with the workflow's seed."},
 		Setting{Name: "join", Type: Type{Kind: List, Items: &joinType, AtMost: 20}, Doc: "Tables to join."},
 		Setting{Name: "new", Type: Type{Kind: Map, Items: &formulaType, AtMost: 1000}, Doc: "Columns to add or replace, as formulas: {total: price * quantity, month: month(date)}. Formulas can use other new columns. With 'group', they can use aggregate functions such as sum(total) and count(). See docs/reference/expressions.md."},
 		Setting{Name: "where", Type: formulaType, Doc: "Filter: keep the records for which this formula is true, such as total > 0 and city != \"Rome\"."},

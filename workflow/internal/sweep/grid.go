@@ -24,7 +24,7 @@ type dimension struct {
 	Values any    `json:"values"`
 }
 
-var wholeRange = sync.OnceValue(func() *regexp.Regexp {
+var integerRangePattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
 })
 
@@ -37,12 +37,12 @@ func EnumerateValues(values any) ([]any, error) {
 		}
 		return values, nil
 	case string:
-		ends := wholeRange().FindStringSubmatch(values)
-		if ends == nil {
+		bounds := integerRangePattern().FindStringSubmatch(values)
+		if bounds == nil {
 			break
 		}
-		first, _ := strconv.ParseInt(ends[1], 10, 64) // 18 digits always fit.
-		last, _ := strconv.ParseInt(ends[2], 10, 64)
+		first, _ := strconv.ParseInt(bounds[1], 10, 64) // 18 digits always fit.
+		last, _ := strconv.ParseInt(bounds[2], 10, 64)
 		if last < first {
 			return nil, fmt.Errorf("%s ends before it begins", values)
 		}
@@ -100,10 +100,10 @@ func combinations(each any) ([]any, error) {
 			return nil, fmt.Errorf("%d combinations or more; each may have %d", count, MaxRuns)
 		}
 		var next []any
-		for _, before := range found {
+		for _, partial := range found {
 			for _, value := range values {
 				combination := map[string]any{d.Name: value}
-				maps.Copy(combination, before.(map[string]any))
+				maps.Copy(combination, partial.(map[string]any))
 				next = append(next, combination)
 			}
 		}

@@ -18,8 +18,8 @@ import (
 // log-uniformly.
 type Interval struct {
 	low, high float64
-	// whole is set if both bounds are integers. The samples are then integers, and include high.
-	whole, log bool
+	// isInteger is set if both bounds are integers. The samples are then integers, and include high.
+	isInteger, log bool
 }
 
 var intervalForm = regexp.MustCompile(`^(log\()?\s*([-+0-9.eE]+?)\s*\.\.\s*([-+0-9.eE]+)\s*(\))?$`)
@@ -34,7 +34,7 @@ func ParseInterval(text string) (i Interval, ok bool, err error) {
 	i.low, lowErr = strconv.ParseFloat(parts[2], 64)
 	i.high, highErr = strconv.ParseFloat(parts[3], 64)
 	i.log = parts[1] != ""
-	i.whole = !strings.ContainsAny(parts[2]+parts[3], ".eE") && math.Abs(i.low) < 1<<53 && math.Abs(i.high) < 1<<53
+	i.isInteger = !strings.ContainsAny(parts[2]+parts[3], ".eE") && math.Abs(i.low) < 1<<53 && math.Abs(i.high) < 1<<53
 	switch {
 	case lowErr != nil || highErr != nil:
 		return i, false, nil
@@ -46,22 +46,22 @@ func ParseInterval(text string) (i Interval, ok bool, err error) {
 	return i, true, nil
 }
 
-// At returns the quantile of the interval at share, from 0 to 1. The result must be identical on every architecture, so
+// At returns the quantile of the interval at q, from 0 to 1. The result must be identical on every architecture, so
 // it uses the logarithm and exponential of package kernel, and the conversions prevent fused multiply-add.
-func (i Interval) At(share float64) json.Number {
+func (i Interval) At(q float64) json.Number {
 	low, high := i.low, i.high
-	if i.whole {
+	if i.isInteger {
 		high++
 	}
-	x := low + float64(share*(high-low))
+	x := low + float64(q*(high-low))
 	if i.log {
-		ends := []float32{float32(low), float32(high)}
-		kernel.Log(ends, ends)
-		exponent := []float32{float32(float64(ends[0]) + float64(share*float64(ends[1]-ends[0])))}
+		bounds := []float32{float32(low), float32(high)}
+		kernel.Log(bounds, bounds)
+		exponent := []float32{float32(float64(bounds[0]) + float64(q*float64(bounds[1]-bounds[0])))}
 		kernel.Exp(exponent, exponent)
 		x = float64(exponent[0])
 	}
-	if i.whole {
+	if i.isInteger {
 		return json.Number(strconv.FormatFloat(math.Floor(min(max(x, i.low), i.high)), 'f', 0, 64))
 	}
 	return json.Number(strconv.FormatFloat(min(max(x, i.low), i.high), 'g', 4, 64)) // Four digits are enough, and easier to read.
@@ -71,19 +71,19 @@ func (i Interval) At(share float64) json.Number {
 // variables have finite lists, it samples without replacement.
 func sample(each any, count int, seed uint64, step string) ([]any, error) {
 	dimensions := DimensionsOf(each)
-	plain := dimensions == nil
-	if plain {
+	isSingleVariable := dimensions == nil
+	if isSingleVariable {
 		dimensions = []dimension{{Name: "each", Values: each}}
 	}
-	pools := make([]domain, len(dimensions))
+	domains := make([]domain, len(dimensions))
 	total := uint64(1) // number of combinations; 0 if there is an interval or the product overflows
 	for i, d := range dimensions {
 		var err error
-		if pools[i], err = domainOf(d.Values); err != nil {
+		if domains[i], err = domainOf(d.Values); err != nil {
 			return nil, fmt.Errorf("%s: %w", d.Name, err)
 		}
-		over, product := bits.Mul64(total, uint64(len(pools[i].list)))
-		if total = product; over > 0 {
+		overflow, product := bits.Mul64(total, uint64(len(domains[i].list)))
+		if total = product; overflow > 0 {
 			total = 0
 		}
 	}
@@ -100,16 +100,16 @@ func sample(each any, count int, seed uint64, step string) ([]any, error) {
 				continue
 			}
 			seen[rest] = true
-			for j := len(pools) - 1; j >= 0; j-- {
-				length := uint64(len(pools[j].list))
-				combination[dimensions[j].Name], rest = pools[j].list[rest%length], rest/length
+			for j := len(domains) - 1; j >= 0; j-- {
+				length := uint64(len(domains[j].list))
+				combination[dimensions[j].Name], rest = domains[j].list[rest%length], rest/length
 			}
 		} else {
-			for j, p := range pools {
-				combination[dimensions[j].Name] = p.pick(random.Uint64(key, i*uint64(len(pools))+uint64(j)))
+			for j, d := range domains {
+				combination[dimensions[j].Name] = d.pick(random.Uint64(key, i*uint64(len(domains))+uint64(j)))
 			}
 		}
-		if plain {
+		if isSingleVariable {
 			drawn = append(drawn, combination["each"])
 		} else {
 			drawn = append(drawn, combination)
@@ -126,7 +126,7 @@ type domain struct {
 
 func domainOf(values any) (domain, error) {
 	if text, ok := values.(string); ok {
-		if i, ok, err := ParseInterval(text); ok && (err != nil || !i.whole || i.log || i.high-i.low >= MaxRuns) {
+		if i, ok, err := ParseInterval(text); ok && (err != nil || !i.isInteger || i.log || i.high-i.low >= MaxRuns) {
 			return domain{interval: i}, err
 		}
 	}
@@ -138,10 +138,10 @@ func domainOf(values any) (domain, error) {
 }
 
 // pick maps a uniformly random number to a value.
-func (p domain) pick(draw uint64) any {
+func (p domain) pick(u uint64) any {
 	if p.list != nil {
-		index, _ := bits.Mul64(draw, uint64(len(p.list)))
+		index, _ := bits.Mul64(u, uint64(len(p.list)))
 		return p.list[index]
 	}
-	return p.interval.At(float64(draw>>11) / (1 << 53))
+	return p.interval.At(float64(u>>11) / (1 << 53))
 }

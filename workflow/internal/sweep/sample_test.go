@@ -35,7 +35,7 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 	// The median of many samples is close to the middle of the interval, or of its logarithms.
 	for _, test := range []struct {
 		each              string
-		low, middle, high float64
+		low, median, high float64
 	}{
 		{`"0.001..0.3"`, 0.001, 0.15, 0.3},
 		{`"log(0.001..0.3)"`, 0.001, 0.0173, 0.3},
@@ -43,9 +43,9 @@ func TestSearchDrawsFromListsAndIntervals(t *testing.T) {
 		{`"-5000..5000"`, -5000, 0, 5000},
 	} {
 		drawn := numbers(test.each, 1000)
-		middle := drawn[500]
-		if drawn[0] < test.low || drawn[999] > test.high || middle < test.middle-(test.high-test.low)/10 || middle > test.middle+(test.high-test.low)/10 {
-			t.Errorf("%s: minimum %v, median %v, maximum %v", test.each, drawn[0], middle, drawn[999])
+		median := drawn[500]
+		if drawn[0] < test.low || drawn[999] > test.high || median < test.median-(test.high-test.low)/10 || median > test.median+(test.high-test.low)/10 {
+			t.Errorf("%s: minimum %v, median %v, maximum %v", test.each, drawn[0], median, drawn[999])
 		}
 	}
 	// A small grid is sampled without replacement, and deterministically.

@@ -16,13 +16,13 @@ type parseCache struct {
 	sources []string         // oldest first
 }
 
-var parsed = parseCache{roots: make(map[string]*Node)}
+var defaultCache = parseCache{roots: make(map[string]*Node)}
 
 // get returns the cached tree for the source of p, or else the result of parse.
-func (s *parseCache) get(p *Reporter, parse func(*Reporter) *Node) *Node {
-	s.mu.Lock()
-	root := s.roots[p.Source]
-	s.mu.Unlock()
+func (c *parseCache) get(p *Reporter, parse func(*Reporter) *Node) *Node {
+	c.mu.Lock()
+	root := c.roots[p.Source]
+	c.mu.Unlock()
 	if root != nil {
 		return root
 	}
@@ -30,15 +30,15 @@ func (s *parseCache) get(p *Reporter, parse func(*Reporter) *Node) *Node {
 	if root == nil || p.Err() != nil || len(p.Source) > maxCachedSourceBytes {
 		return root
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.roots[p.Source] == nil {
-		s.sources = append(s.sources, p.Source)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.roots[p.Source] == nil {
+		c.sources = append(c.sources, p.Source)
 	}
-	s.roots[p.Source] = root
-	if len(s.sources) > maxCachedSources {
-		delete(s.roots, s.sources[0])
-		s.sources = s.sources[1:]
+	c.roots[p.Source] = root
+	if len(c.sources) > maxCachedSources {
+		delete(c.roots, c.sources[0])
+		c.sources = c.sources[1:]
 	}
 	return root
 }

@@ -15,12 +15,12 @@ func SetValue(source string, path []string, value string) (string, bool) {
 	if err != nil || before == nil {
 		return "", false
 	}
-	wanted := NodeOf(decoded, Span{})
-	if found := before.AtPath(path); found != nil && found.Equal(wanted) {
+	want := NodeOf(decoded, Span{})
+	if found := before.AtPath(path); found != nil && found.Equal(want) {
 		return source, true
 	}
 	candidates := candidateEdits(source, before, path, value)
-	if wanted.Form >= FormList {
+	if want.Form >= FormList {
 		value = EncodeJSON(decoded) // wanted has the keys in this order.
 		candidates = append(candidateEdits(source, before, path, value), replaceCollection(source, before, path, value)...)
 	}
@@ -28,7 +28,7 @@ func SetValue(source string, path []string, value string) (string, bool) {
 		// Accept a candidate only if it parses to the new value with everything else unchanged.
 		p := NewReporter("", changed)
 		after := Parse(p)
-		if p.Err() == nil && after.AtPath(path).Equal(wanted) && after.equalExcept(before, path) {
+		if p.Err() == nil && after.AtPath(path).Equal(want) && after.equalExcept(before, path) {
 			return changed, true
 		}
 	}
@@ -73,21 +73,21 @@ func candidateEdits(source string, root *Node, path []string, value string) (cha
 		if len(n.Fields) == 0 {
 			return nil
 		}
-		written := toFlowYAML(value)
-		for _, around := range slices.Backward(path[i+1:]) {
-			written = "{" + around + ": " + written + "}"
+		encoded := toFlowYAML(value)
+		for _, parent := range slices.Backward(path[i+1:]) {
+			encoded = "{" + parent + ": " + encoded + "}"
 		}
-		written = name + ": " + written
+		encoded = name + ": " + encoded
 		first := n.Fields[0]
 		line := []rune(p.line(first.At))
 		indent := strings.Repeat(" ", first.At.Column-1)
 		if v := first.Value; v.At.Line == first.At.Line && v.Form != FormNull && v.Form < FormList {
 			end := endOfScalar(line, v.At.Column-1, v.At.Width)
-			edit(first.At.Line, end, end, ", "+written)
-			edit(first.At.Line, len(line), len(line), "\n"+indent+written)
+			edit(first.At.Line, end, end, ", "+encoded)
+			edit(first.At.Line, len(line), len(line), "\n"+indent+encoded)
 		}
-		edit(first.At.Line, first.At.Column-1, first.At.Column-1, written+", ")
-		edit(first.At.Line, first.At.Column-1, first.At.Column-1, written+"\n"+indent)
+		edit(first.At.Line, first.At.Column-1, first.At.Column-1, encoded+", ")
+		edit(first.At.Line, first.At.Column-1, first.At.Column-1, encoded+"\n"+indent)
 		return changed
 	}
 	from := n.At.Column - 1
@@ -116,8 +116,8 @@ func endOfScalar(line []rune, from, width int) int {
 	return len(line)
 }
 
-// unquoted matches strings that need no quotes in YAML.
-var unquoted = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_./@-]*$`)
+// plainScalarPattern matches strings that need no quotes in YAML.
+var plainScalarPattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_./@-]*$`)
 
 // yamlWords are such strings that some YAML parsers read as booleans or null.
 var yamlWords = []string{"true", "false", "yes", "no", "on", "off", "null", "y", "n"}
@@ -135,7 +135,7 @@ func toFlowYAML(value string) string {
 		if part == "," || part == ":" {
 			return part + " "
 		}
-		if text := strings.Trim(part, `"`); unquoted.MatchString(text) && !slices.Contains(yamlWords, strings.ToLower(text)) {
+		if text := strings.Trim(part, `"`); plainScalarPattern.MatchString(text) && !slices.Contains(yamlWords, strings.ToLower(text)) {
 			return text
 		}
 		return part

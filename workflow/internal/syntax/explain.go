@@ -16,8 +16,8 @@ func explainSyntax(lines []string, at Span, message string) (Span, string) {
 	if line := lines[at.Line-1]; strings.Contains(line[:indentation(line)], "\t") {
 		return at, "YAML does not allow tabs for indentation; use spaces"
 	}
-	if began, quote, found := unclosedQuote(lines); found {
-		return began, fmt.Sprintf("the string that starts here has no closing %c", quote)
+	if quotePos, quote, found := unclosedQuote(lines); found {
+		return quotePos, fmt.Sprintf("the string that starts here has no closing %c", quote)
 	}
 	if reference, text, found := unquotedReference(lines, at); found {
 		return reference, fmt.Sprintf(`a reference inside { } or [ ] must be quoted: "%s"`, text)
@@ -36,9 +36,9 @@ func indentation(line string) int { return len(line) - len(strings.TrimLeft(line
 
 // scalarScanner tracks quotes, comments and brackets across lines, just accurately enough to find common mistakes.
 type scalarScanner struct {
-	quote byte // the open quote, or 0
-	began Span // position of the open quote
-	depth int  // of { } and [ ]
+	quote    byte // the open quote, or 0
+	quotePos Span // position of the open quote
+	depth    int  // of { } and [ ]
 }
 
 // scan calls visit for each character outside of quotes and comments.
@@ -52,7 +52,7 @@ func (s *scalarScanner) scan(number int, line string, visit func(offset int)) {
 				s.quote = 0
 			}
 		case (c == '"' || c == '\'') && opensString(line[:i]):
-			s.quote, s.began = c, Span{number, utf8.RuneCountInString(line[:i]) + 1, 1}
+			s.quote, s.quotePos = c, Span{number, utf8.RuneCountInString(line[:i]) + 1, 1}
 		case c == '#' && (i == 0 || line[i-1] == ' ' || line[i-1] == '\t'):
 			return
 		default:
@@ -67,11 +67,11 @@ func (s *scalarScanner) scan(number int, line string, visit func(offset int)) {
 	}
 }
 
-// opensString reports whether a quote after before starts a quoted string. Within a plain scalar, as in don't, it is an
+// opensString reports whether a quote after prefix starts a quoted string. Within a plain scalar, as in don't, it is an
 // ordinary character.
-func opensString(before string) bool {
-	before = strings.TrimRight(before, " \t")
-	return before == "" || strings.ContainsRune("{[,:-?", rune(before[len(before)-1]))
+func opensString(prefix string) bool {
+	prefix = strings.TrimRight(prefix, " \t")
+	return prefix == "" || strings.ContainsRune("{[,:-?", rune(prefix[len(prefix)-1]))
 }
 
 // unquotedReference finds the last unquoted "${…}" inside brackets, if it is on the line where the parser gave up.
@@ -108,33 +108,33 @@ func unclosedQuote(lines []string) (began Span, quote byte, found bool) {
 				continue // a multi-line string
 			}
 		}
-		return s.began, s.quote, true
+		return s.quotePos, s.quote, true
 	}
 	return Span{}, 0, false
 }
 
 // explainIndentation finds a wrongly indented line: the one where the parser gave up, or the next.
 func explainIndentation(lines []string, at Span, message string) (Span, string) {
-	above := 0 // number of the last line that is not blank or a comment
+	prevLine := 0 // number of the last line that is not blank or a comment
 	for number := 1; number <= len(lines) && number <= at.Line+1; number++ {
 		line := lines[number-1]
-		begin := indentation(line)
-		if begin == len(line) || line[begin] == '#' {
+		indent := indentation(line)
+		if indent == len(line) || line[indent] == '#' {
 			continue
 		}
-		if number >= at.Line && above > 0 {
-			position := Span{number, begin + 1, utf8.RuneCountInString(line[begin:])}
-			switch before := lines[above-1]; {
-			case begin > indentation(before) && !strings.HasSuffix(strings.TrimRight(before, " \t"), ":"):
-				return position, fmt.Sprintf("this line is indented deeper than line %d, which already has a value; align the two lines", above)
-			case begin < indentation(before):
-				if shallower, deeper := columnsAround(lines[:above], begin); deeper > begin {
+		if number >= at.Line && prevLine > 0 {
+			position := Span{number, indent + 1, utf8.RuneCountInString(line[indent:])}
+			switch before := lines[prevLine-1]; {
+			case indent > indentation(before) && !strings.HasSuffix(strings.TrimRight(before, " \t"), ":"):
+				return position, fmt.Sprintf("this line is indented deeper than line %d, which already has a value; align the two lines", prevLine)
+			case indent < indentation(before):
+				if shallower, deeper := columnsAround(lines[:prevLine], indent); deeper > indent {
 					return position, fmt.Sprintf("inconsistent indentation: this line starts in column %d, but the lines above start in column %d or %d",
-						begin+1, shallower+1, deeper+1)
+						indent+1, shallower+1, deeper+1)
 				}
 			}
 		}
-		above = number
+		prevLine = number
 	}
 	return at, message
 }
@@ -145,16 +145,16 @@ func columnsAround(lines []string, begin int) (shallower, deeper int) {
 	deeper = -1
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
-		switch local := indentation(line); {
-		case local == len(line) || line[local] == '#':
-		case local > begin:
-			if deeper < 0 || local < deeper {
-				deeper = local
+		switch indent := indentation(line); {
+		case indent == len(line) || line[indent] == '#':
+		case indent > begin:
+			if deeper < 0 || indent < deeper {
+				deeper = indent
 			}
-		case local == begin:
+		case indent == begin:
 			return begin, begin
 		default:
-			return local, deeper
+			return indent, deeper
 		}
 	}
 	return begin, begin

@@ -196,8 +196,8 @@ func (n *Node) Subspan(text string, start, end int) Span {
 // findInBlock returns the position of a part of a folded or escaped string, after skipping skip earlier occurrences. If
 // the part is spelled differently in the file, it returns the position of the whole string.
 func (n *Node) findInBlock(part string, skip int) Span {
-	const most = 200 // lines
-	for i, line := range n.block[:min(len(n.block), most)] {
+	const maxLines = 200 // lines
+	for i, line := range n.block[:min(len(n.block), maxLines)] {
 		for from := 0; part != ""; skip-- {
 			found := strings.Index(line[from:], part)
 			if found < 0 {

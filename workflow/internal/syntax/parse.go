@@ -26,8 +26,8 @@ const (
 	maxNodes = 20_000
 )
 
-// exponent matches numbers such as 1e-3, which the YAML parser reads as strings.
-var exponent = regexp.MustCompile(`^[-+]?[0-9]+[eE][-+]?[0-9]+$`)
+// exponentPattern matches numbers such as 1e-3, which the YAML parser reads as strings.
+var exponentPattern = regexp.MustCompile(`^[-+]?[0-9]+[eE][-+]?[0-9]+$`)
 
 // converter converts the parser's tree to nodes, and reports YAML features that a spec must not use.
 type converter struct {
@@ -38,11 +38,11 @@ type converter struct {
 }
 
 // offsetOf returns the offset of a string's value from its position; see Node.
-func (r *converter) offsetOf(at Span, text string) int {
-	if at.Line > len(r.lines) {
+func (c *converter) offsetOf(at Span, text string) int {
+	if at.Line > len(c.lines) {
 		return -1
 	}
-	line := []rune(r.lines[at.Line-1])
+	line := []rune(c.lines[at.Line-1])
 	for lead := range 2 {
 		if from := at.Column - 1 + lead; from <= len(line) && strings.HasPrefix(string(line[from:]), text) {
 			return lead
@@ -52,10 +52,10 @@ func (r *converter) offsetOf(at Span, text string) int {
 }
 
 // linesFrom returns the lines of the file from the given one on.
-func (r *converter) linesFrom(line int) []string { return r.lines[min(line-1, len(r.lines)):] }
+func (c *converter) linesFrom(line int) []string { return c.lines[min(line-1, len(c.lines)):] }
 
 // Parse parses the source of p and reports problems to p. It returns nil if nothing usable could be parsed.
-func Parse(p *Reporter) *Node { return parsed.get(p, parseText) }
+func Parse(p *Reporter) *Node { return defaultCache.get(p, parseText) }
 
 func parseText(p *Reporter) *Node {
 	source, report := p.Source, p.Report
@@ -70,12 +70,12 @@ func parseText(p *Reporter) *Node {
 	}
 	file, err := parseYAML(source)
 	if err != nil {
-		var located yaml.Error
-		if !errors.As(err, &located) || located.GetToken() == nil {
+		var yamlErr yaml.Error
+		if !errors.As(err, &yamlErr) || yamlErr.GetToken() == nil {
 			report(start, "%v", err)
 			return nil
 		}
-		at, message := explainSyntax(p.Lines, spanOf(located.GetToken()), located.GetMessage())
+		at, message := explainSyntax(p.Lines, spanOf(yamlErr.GetToken()), yamlErr.GetMessage())
 		report(at, "%s", message)
 		return nil
 	}
@@ -86,8 +86,8 @@ func parseText(p *Reporter) *Node {
 	if len(file.Docs) > 1 {
 		report(spanOf(file.Docs[1].Start), "a workflow file must contain one YAML document; a second one starts here")
 	}
-	r := &converter{report: report, lines: p.Lines, anchors: make(map[string]*Node)}
-	return r.read(file.Docs[0].Body, 0)
+	c := &converter{report: report, lines: p.Lines, anchors: make(map[string]*Node)}
+	return c.read(file.Docs[0].Body, 0)
 }
 
 // parseYAML parses untrusted input. It turns a panic of the parser into an error, so that a spec cannot crash a
@@ -102,15 +102,15 @@ func parseYAML(source string) (file *ast.File, err error) {
 	if len(tokens) > MaxTokens {
 		return nil, fmt.Errorf("the file has %d YAML tokens; the limit is %d", len(tokens), MaxTokens)
 	}
-	if deepest := nesting(tokens); deepest > maxDepth {
-		return nil, fmt.Errorf("the file is nested %d levels deep; the limit is %d", deepest, maxDepth)
+	if depth := nestingDepth(tokens); depth > maxDepth {
+		return nil, fmt.Errorf("the file is nested %d levels deep; the limit is %d", depth, maxDepth)
 	}
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
 }
 
-// nesting returns the maximum depth of brackets plus lists that start on one line. Each level of indentation needs a
-// line, so that kind of nesting needs no limit before parsing.
-func nesting(tokens token.Tokens) int {
+// nestingDepth returns the maximum depth of brackets plus lists that start on one line. Each level of indentation needs
+// a line, so that kind of nesting needs no limit before parsing.
+func nestingDepth(tokens token.Tokens) int {
 	deepest, brackets, lists, line := 0, 0, 0, 0
 	for _, t := range tokens {
 		if t.Position.Line != line {
@@ -141,27 +141,27 @@ func spanOf(t *token.Token) Span {
 }
 
 // read converts a subtree. It returns nil after reporting a problem.
-func (r *converter) read(from ast.Node, depth int) *Node {
+func (c *converter) read(from ast.Node, depth int) *Node {
 	if from == nil {
 		return &Node{At: Span{1, 1, 1}, Size: 1}
 	}
 	at := spanOf(from.GetToken())
 	if depth > maxDepth {
-		r.report(at, "nested deeper than %d levels", maxDepth)
+		c.report(at, "nested deeper than %d levels", maxDepth)
 		return nil
 	}
-	n := r.convert(from, at, depth)
+	n := c.convert(from, at, depth)
 	if n == nil {
 		return nil
 	}
-	if r.size++; r.size > maxNodes {
-		r.report(at, "the file has more than %d values after YAML aliases are expanded", maxNodes)
+	if c.size++; c.size > maxNodes {
+		c.report(at, "the file has more than %d values after YAML aliases are expanded", maxNodes)
 		return nil
 	}
 	return n
 }
 
-func (r *converter) convert(from ast.Node, at Span, depth int) *Node {
+func (c *converter) convert(from ast.Node, at Span, depth int) *Node {
 	n := &Node{At: at, Text: from.GetToken().Value, Size: 1}
 	switch from := from.(type) {
 	case *ast.NullNode:
@@ -173,50 +173,50 @@ func (r *converter) convert(from ast.Node, at Span, depth int) *Node {
 	case *ast.FloatNode:
 		n.Form, n.Value = FormNumber, from.Value
 		if math.IsInf(from.Value, 0) {
-			r.report(at, "%s is too large", n.Text)
+			c.report(at, "%s is too large", n.Text)
 			return nil
 		}
 	case *ast.StringNode:
-		n.Form, n.Value, n.Offset = FormString, from.Value, r.offsetOf(at, from.Value)
-		if exponent.MatchString(from.Value) && from.Token.Type == token.StringType {
+		n.Form, n.Value, n.Offset = FormString, from.Value, c.offsetOf(at, from.Value)
+		if exponentPattern.MatchString(from.Value) && from.Token.Type == token.StringType {
 			n.Form, n.Value = parseNumber(json.Number(from.Value))
 		}
-		n.block, n.blockLine = r.linesFrom(at.Line), at.Line
+		n.block, n.blockLine = c.linesFrom(at.Line), at.Line
 	case *ast.LiteralNode:
 		n.Form, n.Value, n.Text, n.Offset = FormString, from.Value.Value, from.Value.Value, -1
-		n.block, n.blockLine = r.linesFrom(at.Line+1), at.Line+1 // The value starts on the line after "|" or ">".
+		n.block, n.blockLine = c.linesFrom(at.Line+1), at.Line+1 // The value starts on the line after "|" or ">".
 	case *ast.SequenceNode:
 		n.Form = FormList
 		for _, item := range from.Values {
-			if child := r.read(item, depth+1); child != nil {
+			if child := c.read(item, depth+1); child != nil {
 				n.Items = append(n.Items, child)
 				n.Size += child.Size
 			}
 		}
 	case *ast.MappingNode:
-		r.mapping(n, from.Values, depth)
+		c.mapping(n, from.Values, depth)
 	case *ast.MappingValueNode:
-		r.mapping(n, []*ast.MappingValueNode{from}, depth)
+		c.mapping(n, []*ast.MappingValueNode{from}, depth)
 	case *ast.AnchorNode:
-		if n = r.read(from.Value, depth+1); n != nil {
-			r.anchors[from.Name.GetToken().Value] = n
+		if n = c.read(from.Value, depth+1); n != nil {
+			c.anchors[from.Name.GetToken().Value] = n
 		}
 	case *ast.AliasNode:
 		name := from.Value.GetToken().Value
-		if n = r.anchors[name]; n == nil {
-			r.report(at, "YAML alias *%s: no anchor &%s is defined before it", name, name)
+		if n = c.anchors[name]; n == nil {
+			c.report(at, "YAML alias *%s: no anchor &%s is defined before it", name, name)
 			return nil
 		}
-		r.size += n.Size
+		c.size += n.Size
 	default:
-		r.report(at, "%s is not supported in a workflow file", n.Text)
+		c.report(at, "%s is not supported in a workflow file", n.Text)
 		return nil
 	}
 	return n
 }
 
 // mapping converts fields in source order. Explicit keys override those that are merged with "<<".
-func (r *converter) mapping(n *Node, values []*ast.MappingValueNode, depth int) {
+func (c *converter) mapping(n *Node, values []*ast.MappingValueNode, depth int) {
 	n.Form = FormMapping
 	if len(values) > 0 {
 		n.At = spanOf(values[0].Key.GetToken())
@@ -226,7 +226,7 @@ func (r *converter) mapping(n *Node, values []*ast.MappingValueNode, depth int) 
 	for _, value := range values {
 		key := keyToken(value.Key)
 		at := spanOf(key)
-		child := r.read(value.Value, depth+1)
+		child := c.read(value.Value, depth+1)
 		if child == nil {
 			// The problem is reported. Keep the key, so that it is not also reported as missing.
 			child = &Node{At: at, Size: 1, Form: FormNull, Value: Invalid}
@@ -234,7 +234,7 @@ func (r *converter) mapping(n *Node, values []*ast.MappingValueNode, depth int) 
 		n.Size += child.Size
 		if value.Key.IsMergeKey() {
 			if child.Form != FormMapping {
-				r.report(at, `"<<" requires an alias of a mapping, got %s`, child)
+				c.report(at, `"<<" requires an alias of a mapping, got %s`, child)
 			}
 			merged = append(merged, child.Fields...)
 			continue
@@ -242,15 +242,15 @@ func (r *converter) mapping(n *Node, values []*ast.MappingValueNode, depth int) 
 		if child.Form == FormNull && child.Value == nil {
 			child = &Node{At: at, Size: 1} // An empty value has no position.
 		}
-		if line, twice := lines[key.Value]; twice {
-			r.report(at, "duplicate key %q; it is first defined on line %d", key.Value, line)
+		if line, isDuplicate := lines[key.Value]; isDuplicate {
+			c.report(at, "duplicate key %q; it is first defined on line %d", key.Value, line)
 			continue
 		}
 		lines[key.Value] = at.Line
 		n.Fields = append(n.Fields, Field{key.Value, at, child})
 	}
 	for _, f := range merged {
-		if _, given := lines[f.Name]; !given {
+		if _, exists := lines[f.Name]; !exists {
 			lines[f.Name] = f.At.Line
 			n.Fields = append(n.Fields, f)
 		}

@@ -96,7 +96,7 @@ func (p *Reporter) Err() error {
 			reported.Message = fmt.Sprintf("%d more problems not shown", len(list)-i)
 			return append(result, reported)
 		}
-		reported.Excerpt, reported.Fix = p.excerpt(problem.at), p.fix(problem)
+		reported.Excerpt, reported.Fix = p.excerpt(problem.at), p.suggestFix(problem)
 		result = append(result, reported)
 	}
 	return result
@@ -104,13 +104,13 @@ func (p *Reporter) Err() error {
 
 // excerpt returns the line of a position with a marker below it. A long line is cut to the part around the position.
 func (p *Reporter) excerpt(at Span) string {
-	const before, limit = 60, 120
+	const leadingContext, limit = 60, 120
 	line := []rune(p.line(at))
 	start := min(at.Column-1, len(line))
 	width := max(min(at.Width, len(line)-start), 1)
 	if start > limit-20 {
-		line = append([]rune("…"), line[start-before:]...)
-		start = before + 1
+		line = append([]rune("…"), line[start-leadingContext:]...)
+		start = leadingContext + 1
 	}
 	if len(line) > limit {
 		line = append(line[:limit:limit], '…')
@@ -127,20 +127,20 @@ func (p *Reporter) excerpt(at Span) string {
 	return fmt.Sprintf("  %s | %s\n  %s | %s%s", number, string(line), strings.Repeat(" ", len(number)), string(indent), strings.Repeat("^", width))
 }
 
-// suggested extracts the wrong name and the correction from a message that ends with a suggestion.
-var suggested = regexp.MustCompile(`"([^"\\]+)"[^"]* \(did you mean "([^"\\]+)"\?\)$`)
+// suggestionPattern extracts the wrong name and the correction from a message that ends with a suggestion.
+var suggestionPattern = regexp.MustCompile(`"([^"\\]+)"[^"]* \(did you mean "([^"\\]+)"\?\)$`)
 
-// fix returns a replacement for the text that a problem marks, or "".
-func (p *Reporter) fix(problem locatedProblem) string {
-	names := suggested.FindStringSubmatch(problem.message)
+// suggestFix returns a replacement for the text that a problem marks, or "".
+func (p *Reporter) suggestFix(problem locatedProblem) string {
+	names := suggestionPattern.FindStringSubmatch(problem.message)
 	line := []rune(p.line(problem.at))
 	from := problem.at.Column - 1
 	if names == nil || from+problem.at.Width > len(line) {
 		return ""
 	}
-	written := string(line[from : from+problem.at.Width])
-	if strings.Count(written, names[1]) != 1 {
+	marked := string(line[from : from+problem.at.Width])
+	if strings.Count(marked, names[1]) != 1 {
 		return ""
 	}
-	return strings.Replace(written, names[1], names[2], 1)
+	return strings.Replace(marked, names[1], names[2], 1)
 }

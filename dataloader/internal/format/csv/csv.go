@@ -110,10 +110,10 @@ func (c *Reader) surplusAdvice(fields []string) string {
 
 // readFields returns the fields of the next non-empty line. The slice is valid until the next call.
 func (c *Reader) readFields() ([]string, error) {
-	before := c.scanner.firstLine
+	prevLine := c.scanner.firstLine
 	fields, err := c.scanner.read()
 	if err == nil {
-		if !c.scanner.valid && (c.Header == nil || c.Edition.Has(edition.EqualValues)) {
+		if !c.scanner.isValidUTF8 && (c.Header == nil || c.Edition.Has(edition.EqualValues)) {
 			c.utf8.Convert(fields, c.scanner.firstLine)
 		}
 		return fields, nil
@@ -127,7 +127,7 @@ func (c *Reader) readFields() ([]string, error) {
 	if errors.Is(err, errLongRecord) {
 		return nil, c.Errorf(0, "%w", err)
 	}
-	return nil, fmt.Errorf("%s, after line %d: %w", c.Name, before, err)
+	return nil, fmt.Errorf("%s, after line %d: %w", c.Name, prevLine, err)
 }
 
 // Errorf implements tabular.RecordReader.

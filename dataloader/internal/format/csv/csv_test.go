@@ -20,7 +20,7 @@ func FuzzCSV(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, content string) {
-		r, err := NewReader("fuzz.csv", strings.NewReader(content), newest, tabular.FileOptions{})
+		r, err := NewReader("fuzz.csv", strings.NewReader(content), newestRules, tabular.FileOptions{})
 		if err != nil {
 			return
 		}
@@ -59,7 +59,7 @@ func BenchmarkRead(b *testing.B) {
 	b.SetBytes(int64(len(content)))
 	b.ReportAllocs()
 	for b.Loop() {
-		r, err := NewReader("a.csv", strings.NewReader(content), newest, tabular.FileOptions{})
+		r, err := NewReader("a.csv", strings.NewReader(content), newestRules, tabular.FileOptions{})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -72,8 +72,8 @@ func BenchmarkRead(b *testing.B) {
 	}
 }
 
-// newest holds the rules of new runs.
-var newest = tabular.Rules{Edition: edition.Newest}
+// newestRules holds the rules of new runs.
+var newestRules = tabular.Rules{Edition: edition.Newest}
 
 // tableCSV returns CSV text in which x is the index of the record and the class y is its parity.
 func tableCSV(records int) string {

@@ -18,21 +18,21 @@ import (
 func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (c *Reader, err error) {
 	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options)}, options: options}
 	lenient := rules.Edition.Has(edition.LooseText)
-	given := rules.GivenHeader
-	if given == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
-		given = rules.Requested
+	givenHeader := rules.GivenHeader
+	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
+		givenHeader = rules.Requested
 	}
-	if len(given) > 0 {
+	if len(givenHeader) > 0 {
 		c.scanner.lenient = lenient
-		return c, c.useHeader(given)
+		return c, c.useHeader(givenHeader)
 	}
 	if options.Separator != "" {
 		c.scanner.separator, c.scanner.lenient = options.Separator[0], lenient
 	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient); err != nil {
 		return nil, err
 	}
-	first, below := c.scanner.peek(c.scanner.separator)
-	if given != nil {
+	first, second := c.scanner.peek(c.scanner.separator)
+	if givenHeader != nil {
 		for i := range first {
 			first[i] = "column" + strconv.Itoa(i+1)
 		}
@@ -44,7 +44,7 @@ func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular
 		return nil, err
 	}
 	if lenient {
-		columns = trimTrailingColumns(columns, below)
+		columns = trimTrailingColumns(columns, second)
 	}
 	c.Layout, err = tabular.NewLayout(name, columns)
 	return c, err

@@ -26,42 +26,42 @@ type scanner struct {
 	err       error // the error that ended in
 	buffer    []byte
 
-	text  string // the current chunk
-	valid bool   // The whole chunk is valid UTF-8.
-	at    int    // offset of the next record
-	quote int    // offset of the next quote, or len(text)
+	text        string // the current chunk
+	isValidUTF8 bool   // The whole chunk is valid UTF-8.
+	pos         int    // offset of the next record
+	nextQuote   int    // offset of the next quote, or len(text)
 
 	line      int // number of lines consumed
 	firstLine int // line on which the last record starts
 	fields    []string
-	widest    int // most fields in a record after the first, among those that peek examined
+	maxFields int // most fields in a record after the first, among those that peek examined
 	// State for records that contain quotes.
 	secondLine int   // offset of the record's second line
 	lines      []int // starting line of each field; empty if the record has no quotes
 	unquoted   []byte
-	ends       []int // end offsets of the fields in unquoted
+	fieldEnds  []int // end offsets of the fields in unquoted
 }
 
-// errMore reports that the chunk ends in the middle of a record.
-var errMore = errors.New("more text is needed")
+// errNeedMore reports that the chunk ends in the middle of a record.
+var errNeedMore = errors.New("more text is needed")
 
 // read returns the fields of the next non-empty line. The slice is valid until the next call; its strings remain valid.
 // After the last record, the error is io.EOF. After a *csv.ParseError or errLongRecord, reading can continue with the
 // next line. Read errors and errLongLine are fatal.
-func (r *scanner) read() ([]string, error) {
+func (s *scanner) read() ([]string, error) {
 	for {
-		line := r.line
-		fields, err := r.parseRecord()
+		line := s.line
+		fields, err := s.parseRecord()
 		if err == nil {
 			return fields, nil
 		}
-		r.line = line
-		if err == errMore {
-			if err = r.fill(); err == nil {
+		s.line = line
+		if err == errNeedMore {
+			if err = s.fill(); err == nil {
 				continue
 			}
 		}
-		if !r.skipLine() && err == errLongRecord {
+		if !s.skipLine() && err == errLongRecord {
 			err = errLongLine
 		}
 		return nil, err
@@ -69,101 +69,101 @@ func (r *scanner) read() ([]string, error) {
 }
 
 // lineOf returns the line on which a field of the last record starts.
-func (r *scanner) lineOf(field int) int {
-	if field < len(r.lines) {
-		return r.lines[field]
+func (s *scanner) lineOf(field int) int {
+	if field < len(s.lines) {
+		return s.lines[field]
 	}
-	return r.firstLine
+	return s.firstLine
 }
 
 // skipLine skips the first line of a malformed record, because the next line may start a valid one. It reports whether
 // the whole line was in the chunk.
-func (r *scanner) skipLine() bool {
+func (s *scanner) skipLine() bool {
 	for {
-		line, size, err := r.nextLine(r.text[r.at:])
-		r.at += size
-		if r.firstLine = r.line; err != nil || line != "" {
+		line, size, err := s.nextLine(s.text[s.pos:])
+		s.pos += size
+		if s.firstLine = s.line; err != nil || line != "" {
 			return err == nil
 		}
 	}
 }
 
 // fill reads the next chunk, which starts with the unconsumed part of the current one.
-func (r *scanner) fill() error {
-	rest := len(r.text) - r.at
-	if r.err != nil {
-		return r.err // The read failed in the middle of a record.
+func (s *scanner) fill() error {
+	rest := len(s.text) - s.pos
+	if s.err != nil {
+		return s.err // The read failed in the middle of a record.
 	}
-	if rest == len(r.buffer) {
+	if rest == len(s.buffer) {
 		if rest >= tabular.MaxRecordBytes {
 			return errLongRecord
 		}
-		r.buffer = make([]byte, max(2*rest, tabular.BufferBytes))
+		s.buffer = make([]byte, max(2*rest, tabular.BufferBytes))
 	}
-	n := copy(r.buffer, r.text[r.at:])
-	for n < len(r.buffer) && r.err == nil { // io.ReadFull would make a short last chunk indistinguishable from a truncated archive.
+	n := copy(s.buffer, s.text[s.pos:])
+	for n < len(s.buffer) && s.err == nil { // io.ReadFull would make a short last chunk indistinguishable from a truncated archive.
 		var read int
-		read, r.err = r.in.Read(r.buffer[n:])
+		read, s.err = s.in.Read(s.buffer[n:])
 		n += read
 	}
-	r.text, r.at = string(r.buffer[:n]), 0
-	r.valid = utf8.ValidString(r.text)
-	r.findQuote(0)
+	s.text, s.pos = string(s.buffer[:n]), 0
+	s.isValidUTF8 = utf8.ValidString(s.text)
+	s.findQuote(0)
 	return nil
 }
 
-func (r *scanner) findQuote(from int) {
-	r.quote = len(r.text)
-	if i := strings.IndexByte(r.text[from:], '"'); i >= 0 {
-		r.quote = from + i
+func (s *scanner) findQuote(from int) {
+	s.nextQuote = len(s.text)
+	if i := strings.IndexByte(s.text[from:], '"'); i >= 0 {
+		s.nextQuote = from + i
 	}
 }
 
 // nextLine returns the first line of text without its terminator. size includes the terminator.
-func (r *scanner) nextLine(text string) (line string, size int, err error) {
+func (s *scanner) nextLine(text string) (line string, size int, err error) {
 	end := strings.IndexByte(text, '\n')
 	switch {
 	case end >= 0:
 		line, size = text[:end], end+1
-	case r.err == nil || !errors.Is(r.err, io.EOF):
-		return "", 0, errMore
+	case s.err == nil || !errors.Is(s.err, io.EOF):
+		return "", 0, errNeedMore
 	case text == "":
 		return "", 0, io.EOF
 	default:
 		line, size = text, len(text)
 	}
-	r.line++
+	s.line++
 	return strings.TrimSuffix(line, "\r"), size, nil
 }
 
-// parseRecord parses the next record of the chunk. It returns errMore if the record is incomplete.
-func (r *scanner) parseRecord() ([]string, error) {
-	at := r.at
-	line, size, err := r.nextLine(r.text[at:])
+// parseRecord parses the next record of the chunk. It returns errNeedMore if the record is incomplete.
+func (s *scanner) parseRecord() ([]string, error) {
+	pos := s.pos
+	line, size, err := s.nextLine(s.text[pos:])
 	for err == nil && line == "" {
-		at += size
-		line, size, err = r.nextLine(r.text[at:])
+		pos += size
+		line, size, err = s.nextLine(s.text[pos:])
 	}
 	if err != nil {
 		return nil, err
 	}
-	r.firstLine, r.lines, r.fields = r.line, r.lines[:0], r.fields[:0]
-	if r.quote < at {
-		r.findQuote(at)
+	s.firstLine, s.lines, s.fields = s.line, s.lines[:0], s.fields[:0]
+	if s.nextQuote < pos {
+		s.findQuote(pos)
 	}
-	if r.quote < at+size {
-		r.secondLine = at + size
-		return r.parseQuoted(cursor{line: line, rest: line, end: at + size})
+	if s.nextQuote < pos+size {
+		s.secondLine = pos + size
+		return s.parseQuoted(cursor{line: line, rest: line, end: pos + size})
 	}
-	r.at = at + size
-	separator := r.separator
+	s.pos = pos + size
+	separator := s.separator
 	for {
 		end := strings.IndexByte(line, separator)
 		if end < 0 {
-			r.fields = append(r.fields, line)
-			return r.fields, nil
+			s.fields = append(s.fields, line)
+			return s.fields, nil
 		}
-		r.fields = append(r.fields, line[:end])
+		s.fields = append(s.fields, line[:end])
 		line = line[end+1:]
 	}
 }
@@ -176,86 +176,86 @@ type cursor struct {
 
 // parseQuoted parses a record that contains quotes. A quoted field may contain separators, line breaks and doubled
 // quotes.
-func (r *scanner) parseQuoted(s cursor) ([]string, error) {
-	r.unquoted, r.ends = r.unquoted[:0], r.ends[:0]
+func (s *scanner) parseQuoted(c cursor) ([]string, error) {
+	s.unquoted, s.fieldEnds = s.unquoted[:0], s.fieldEnds[:0]
 	for last := false; !last; {
-		r.lines = append(r.lines, r.line)
-		if text := strings.TrimLeft(s.rest, " "); r.lenient && strings.HasPrefix(text, `"`) {
-			s.rest = text
+		s.lines = append(s.lines, s.line)
+		if text := strings.TrimLeft(c.rest, " "); s.lenient && strings.HasPrefix(text, `"`) {
+			c.rest = text
 		}
-		read := r.plainField
-		if strings.HasPrefix(s.rest, `"`) {
-			read = r.quotedField
+		read := s.plainField
+		if strings.HasPrefix(c.rest, `"`) {
+			read = s.quotedField
 		}
 		var err error
-		if last, err = read(&s); err != nil {
+		if last, err = read(&c); err != nil {
 			return nil, err
 		}
-		r.ends = append(r.ends, len(r.unquoted))
+		s.fieldEnds = append(s.fieldEnds, len(s.unquoted))
 	}
-	r.at = s.end
-	text, start := string(r.unquoted), 0
-	for _, end := range r.ends {
-		r.fields = append(r.fields, text[start:end])
+	s.pos = c.end
+	text, start := string(s.unquoted), 0
+	for _, end := range s.fieldEnds {
+		s.fields = append(s.fields, text[start:end])
 		start = end
 	}
-	return r.fields, nil
+	return s.fields, nil
 }
 
 // parseError returns an error at an offset in the unparsed part of the line.
-func (r *scanner) parseError(s *cursor, offset int, err error) error {
-	return &csv.ParseError{StartLine: r.firstLine, Line: r.line, Column: len(s.line) - len(s.rest) + offset + 1, Err: err}
+func (s *scanner) parseError(c *cursor, offset int, err error) error {
+	return &csv.ParseError{StartLine: s.firstLine, Line: s.line, Column: len(c.line) - len(c.rest) + offset + 1, Err: err}
 }
 
-func (r *scanner) plainField(s *cursor) (last bool, err error) {
-	field, rest, more := s.rest, "", false
-	if end := strings.IndexByte(s.rest, r.separator); end >= 0 {
-		field, rest, more = s.rest[:end], s.rest[end+1:], true
+func (s *scanner) plainField(c *cursor) (last bool, err error) {
+	field, rest, more := c.rest, "", false
+	if end := strings.IndexByte(c.rest, s.separator); end >= 0 {
+		field, rest, more = c.rest[:end], c.rest[end+1:], true
 	}
-	if i := strings.IndexByte(field, '"'); i >= 0 && !r.lenient {
-		return false, r.parseError(s, i, csv.ErrBareQuote)
+	if i := strings.IndexByte(field, '"'); i >= 0 && !s.lenient {
+		return false, s.parseError(c, i, csv.ErrBareQuote)
 	}
-	r.unquoted, s.rest = append(r.unquoted, field...), rest
+	s.unquoted, c.rest = append(s.unquoted, field...), rest
 	return !more, nil
 }
 
-func (r *scanner) quotedField(s *cursor) (last bool, err error) {
-	raw, start := s.rest, len(r.unquoted) // whole is the field's raw text while it is on a single line.
-	s.rest = s.rest[1:]
+func (s *scanner) quotedField(c *cursor) (last bool, err error) {
+	raw, start := c.rest, len(s.unquoted) // whole is the field's raw text while it is on a single line.
+	c.rest = c.rest[1:]
 	for {
-		i := strings.IndexByte(s.rest, '"')
+		i := strings.IndexByte(c.rest, '"')
 		if i < 0 { // The field continues on the next line.
-			line, size, err := r.nextLine(r.text[s.end:])
+			line, size, err := s.nextLine(s.text[c.end:])
 			if errors.Is(err, io.EOF) {
-				err = r.parseError(s, len(s.rest), csv.ErrQuote)
+				err = s.parseError(c, len(c.rest), csv.ErrQuote)
 			}
 			if err != nil {
 				return false, err
 			}
-			r.unquoted = append(append(r.unquoted, s.rest...), '\n')
-			s.line, s.rest, s.end, raw = line, line, s.end+size, ""
+			s.unquoted = append(append(s.unquoted, c.rest...), '\n')
+			c.line, c.rest, c.end, raw = line, line, c.end+size, ""
 			continue
 		}
-		r.unquoted = append(r.unquoted, s.rest[:i]...)
-		after := s.rest[i+1:]
-		if r.lenient && strings.HasPrefix(after, " ") {
-			if text := strings.TrimLeft(after, " "); text == "" || text[0] == r.separator {
+		s.unquoted = append(s.unquoted, c.rest[:i]...)
+		after := c.rest[i+1:]
+		if s.lenient && strings.HasPrefix(after, " ") {
+			if text := strings.TrimLeft(after, " "); text == "" || text[0] == s.separator {
 				after = text
 			}
 		}
 		switch {
 		case after == "":
 			return true, nil
-		case after[0] == r.separator:
-			s.rest = after[1:]
+		case after[0] == s.separator:
+			c.rest = after[1:]
 			return false, nil
 		case after[0] == '"':
-			r.unquoted, s.rest = append(r.unquoted, '"'), after[1:]
-		case r.lenient && raw != "":
-			r.unquoted = r.unquoted[:start]
-			return r.fieldWithStrayQuotes(s, raw, len(raw)-len(after)), nil
+			s.unquoted, c.rest = append(s.unquoted, '"'), after[1:]
+		case s.lenient && raw != "":
+			s.unquoted = s.unquoted[:start]
+			return s.fieldWithStrayQuotes(c, raw, len(raw)-len(after)), nil
 		default:
-			return false, r.parseError(s, i, csv.ErrQuote)
+			return false, s.parseError(c, i, csv.ErrQuote)
 		}
 	}
 }
@@ -263,26 +263,26 @@ func (r *scanner) quotedField(s *cursor) (last bool, err error) {
 // fieldWithStrayQuotes parses a field that starts with a quote and contains another that is neither doubled nor final,
 // as in "27" monitor" or "Big Boy" burger. The field ends at the first separator after that quote, or at the end of the
 // line. Its quotes are literal, except for a pair that encloses the whole field.
-func (r *scanner) fieldWithStrayQuotes(s *cursor, raw string, within int) (last bool) {
-	end := strings.IndexByte(raw[within:], r.separator)
+func (s *scanner) fieldWithStrayQuotes(c *cursor, raw string, searchFrom int) (last bool) {
+	end := strings.IndexByte(raw[searchFrom:], s.separator)
 	if last = end < 0; last {
 		end = len(raw)
 	} else {
-		end += within
-		s.rest = raw[end+1:]
+		end += searchFrom
+		c.rest = raw[end+1:]
 	}
 	text := raw[:end]
-	if bare, enclosed := strings.CutSuffix(strings.TrimRight(text, " "), `"`); enclosed {
-		text = bare[1:]
+	if inner, enclosed := strings.CutSuffix(strings.TrimRight(text, " "), `"`); enclosed {
+		text = inner[1:]
 	}
-	r.unquoted = append(r.unquoted, text...)
+	s.unquoted = append(s.unquoted, text...)
 	return last
 }
 
 // rewind moves back to the second line of the last record, because an unclosed quote may have merged many records into
 // one. It does nothing if the record had a single line.
-func (r *scanner) rewind() {
-	if r.line > r.firstLine {
-		r.at, r.line = r.secondLine, r.firstLine
+func (s *scanner) rewind() {
+	if s.line > s.firstLine {
+		s.pos, s.line = s.secondLine, s.firstLine
 	}
 }

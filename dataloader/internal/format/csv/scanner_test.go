@@ -56,11 +56,11 @@ func compareFields(t *testing.T, content string, separator byte) {
 // compareLenient checks that lenient quoting parses valid CSV identically, and terminates on any other input.
 func compareLenient(t *testing.T, content string, separator byte) {
 	strict := scanner{separator: separator, in: strings.NewReader(content)}
-	loose := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), lenient: true}
+	lenient := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), lenient: true}
 	isStandard := true
 	for {
 		want, wantErr := strict.read()
-		got, err := loose.read()
+		got, err := lenient.read()
 		isStandard = isStandard && (wantErr == nil || errors.Is(wantErr, io.EOF))
 		if isStandard && (!slices.Equal(got, want) || !errors.Is(err, wantErr)) {
 			t.Fatalf("%q, %v; with strict quotes %q, %v", got, err, want, wantErr)
@@ -93,25 +93,25 @@ func TestRecordsCrossChunks(t *testing.T) {
 		want = append(want, field)
 		fmt.Fprintf(&text, "plain,%s\r\n", `"`+strings.ReplaceAll(field, `"`, `""`)+`"`)
 	}
-	r := scanner{separator: ',', in: strings.NewReader(text.String())}
+	s := scanner{separator: ',', in: strings.NewReader(text.String())}
 	for i, field := range want {
-		fields, err := r.read()
-		if err != nil || len(fields) != 2 || fields[1] != field || r.lineOf(0) != 2*i+1 {
-			t.Fatalf("record %d on line %d: %.100q, %v", i, r.lineOf(0), fields, err)
+		fields, err := s.read()
+		if err != nil || len(fields) != 2 || fields[1] != field || s.lineOf(0) != 2*i+1 {
+			t.Fatalf("record %d on line %d: %.100q, %v", i, s.lineOf(0), fields, err)
 		}
 	}
-	if _, err := r.read(); !errors.Is(err, io.EOF) {
+	if _, err := s.read(); !errors.Is(err, io.EOF) {
 		t.Errorf("after the last record: %v", err)
 	}
 }
 
 func TestScannerReturnsReadError(t *testing.T) {
-	broken := errors.New("broken")
-	r := scanner{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(broken))}
+	readErr := errors.New("broken")
+	r := scanner{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(readErr))}
 	if fields, err := r.read(); err != nil || len(fields) != 2 {
 		t.Errorf("complete record: %q, %v", fields, err)
 	}
-	if fields, err := r.read(); !errors.Is(err, broken) {
+	if fields, err := r.read(); !errors.Is(err, readErr) {
 		t.Errorf("incomplete record: %q, %v", fields, err)
 	}
 }
@@ -169,7 +169,7 @@ func TestUnclosedQuoteInvalidatesOneRecord(t *testing.T) {
 		if name != "alone" {
 			content += "\"table\",5\n"
 		}
-		r, err := NewReader("a.csv", strings.NewReader(content), newest, tabular.FileOptions{})
+		r, err := NewReader("a.csv", strings.NewReader(content), newestRules, tabular.FileOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,15 +22,15 @@ const separators = dialect.Separators
 // An ambiguous header is an error: two other candidates split it, or a semicolon or tab yields as many names as a
 // comma. A vertical bar next to commas is not ambiguous, because names such as genre=a|b are common. Quoted text is
 // never split.
-func detectSeparator(name string, r *scanner, lenient bool) (byte, error) {
-	names, found, below := r.trySeparators()
-	if r.lenient = lenient; len(found) == 0 && lenient { // A name may contain a stray quote.
-		names, found, below = r.trySeparators()
+func detectSeparator(name string, s *scanner, lenient bool) (byte, error) {
+	names, found, second := s.trySeparators()
+	if s.lenient = lenient; len(found) == 0 && lenient { // A name may contain a stray quote.
+		names, found, second = s.trySeparators()
 	}
 	switch {
-	case len(found) == 0 && below > 1:
-		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; for a single column with decimal commas, set read: {separator: \";\"}", name, below)
-	case len(found) == 0 && r.isSpaceSeparated():
+	case len(found) == 0 && second > 1:
+		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; for a single column with decimal commas, set read: {separator: \";\"}", name, second)
+	case len(found) == 0 && s.isSpaceSeparated():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in a,b,c", name)
 	case len(found) == 0:
 		return ',', nil // The file has one column, or a malformed header, which readHeader reports.
@@ -50,24 +50,24 @@ func detectSeparator(name string, r *scanner, lenient bool) (byte, error) {
 
 // trySeparators splits the header with each candidate. It returns the number of names for each, the candidates that
 // yield more than one, and the most fields in any of the next records.
-func (r *scanner) trySeparators() (names map[byte]int, found []byte, below int) {
+func (s *scanner) trySeparators() (names map[byte]int, found []byte, below int) {
 	names = make(map[byte]int, len(separators))
 	for _, separator := range []byte(separators) {
-		header, _ := r.peek(separator)
+		header, _ := s.peek(separator)
 		if names[separator] = len(header); len(header) > 1 {
 			found = append(found, separator)
 		}
-		below = max(below, r.widest)
+		below = max(below, s.maxFields)
 	}
 	return names, found, below
 }
 
 // separatorFor returns the candidate that splits the first record into one field per column.
-func separatorFor(name string, r *scanner, columns []string, candidates string) (byte, error) {
+func separatorFor(name string, s *scanner, columns []string, candidates string) (byte, error) {
 	found := 0
 	for _, separator := range []byte(candidates) {
-		fields, _ := r.peek(separator)
-		if more := len(fields) - len(columns); more == 0 || more > 0 && r.lenient && !slices.ContainsFunc(fields[len(columns):], tabular.IsNonBlank) {
+		fields, _ := s.peek(separator)
+		if extra := len(fields) - len(columns); extra == 0 || extra > 0 && s.lenient && !slices.ContainsFunc(fields[len(columns):], tabular.IsNonBlank) {
 			if len(columns) > 1 && slices.Equal(fields, columns) {
 				return 0, fmt.Errorf("%s: the file already has a header line; do not specify the column names again", name)
 			}
@@ -76,31 +76,31 @@ func separatorFor(name string, r *scanner, columns []string, candidates string) 
 		found = max(found, len(fields))
 	}
 	switch {
-	case found == 0 && strings.TrimSpace(r.text) == "":
+	case found == 0 && strings.TrimSpace(s.text) == "":
 		return 0, &tabular.EmptyFileError{Text: name + " is empty"}
-	case r.isSpaceSeparated():
+	case s.isSpaceSeparated():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in 1,2,3", name)
 	}
-	const listed = 8
-	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s", name, found, len(columns), strings.Join(columns[:min(len(columns), listed)], ", "))
+	const maxListed = 8
+	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s", name, found, len(columns), strings.Join(columns[:min(len(columns), maxListed)], ", "))
 }
 
 // firstLineHasAny reports whether the first line contains one of the names, with any separator. It ignores case: such a
 // line is still a header, and binding the columns then reports the mismatch.
-func (r *scanner) firstLineHasAny(names []string) bool {
+func (s *scanner) firstLineHasAny(names []string) bool {
 	isName := func(field string) bool {
 		field = strings.TrimSpace(field)
 		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, field) })
 	}
 	return slices.ContainsFunc([]byte(separators), func(separator byte) bool {
-		first, _ := r.peek(separator)
+		first, _ := s.peek(separator)
 		return slices.ContainsFunc(first, isName)
 	})
 }
 
 // isSpaceSeparated reports whether the first two lines of the chunk look like space-separated columns of numbers.
-func (r *scanner) isSpaceSeparated() bool {
-	first, rest, _ := strings.Cut(strings.TrimSpace(r.text[r.at:]), "\n")
+func (s *scanner) isSpaceSeparated() bool {
+	first, rest, _ := strings.Cut(strings.TrimSpace(s.text[s.pos:]), "\n")
 	second, _, _ := strings.Cut(rest, "\n")
 	values := strings.Fields(second)
 	isNumber := func(value string) bool { _, err := tabular.ParseNumber(value); return err == nil }
@@ -116,32 +116,32 @@ const peekedRecords = 10
 
 // peek returns the fields of the first record and of the next non-blank one, using the given separator. A record that
 // cannot be parsed yields nil. The scanner stays positioned before the first record.
-func (r *scanner) peek(separator byte) (first, second []string) {
-	r.separator = separator
-	fields, err := r.parseRecord()
-	for errors.Is(err, errMore) && r.fill() == nil {
-		r.line = 0
-		fields, err = r.parseRecord()
+func (s *scanner) peek(separator byte) (first, second []string) {
+	s.separator = separator
+	fields, err := s.parseRecord()
+	for errors.Is(err, errNeedMore) && s.fill() == nil {
+		s.line = 0
+		fields, err = s.parseRecord()
 	}
-	quote := r.quote // still the chunk's first quote
+	quote := s.nextQuote // still the chunk's first quote
 	if err == nil {
 		first = slices.Clone(fields)
-		r.widest = 0
+		s.maxFields = 0
 		for range peekedRecords {
-			if fields, err = r.parseRecord(); err != nil {
+			if fields, err = s.parseRecord(); err != nil {
 				break
 			}
-			if r.widest = max(r.widest, len(fields)); second == nil && slices.ContainsFunc(fields, tabular.IsNonBlank) {
+			if s.maxFields = max(s.maxFields, len(fields)); second == nil && slices.ContainsFunc(fields, tabular.IsNonBlank) {
 				second = slices.Clone(fields)
 			}
 		}
 	}
-	r.at, r.line, r.quote = 0, 0, quote
+	s.pos, s.line, s.nextQuote = 0, 0, quote
 	return first, second
 }
 
 // IsTSV reports whether a file name has the extension of tab-separated text.
 func IsTSV(name string) bool {
-	bare, _ := tabular.CutCompression(strings.ToLower(name))
-	return strings.HasSuffix(bare, ".tsv")
+	base, _ := tabular.CutCompression(strings.ToLower(name))
+	return strings.HasSuffix(base, ".tsv")
 }

@@ -34,7 +34,7 @@ func TestSeparatorIsDetectedFromHeader(t *testing.T) {
 		{"a.csv", "a,b,,\n1,2,,\n", "a/b"},
 		{"a.csv", "{\"a\": 1, \"b\": 2}\n", "a.csv contains JSON"},
 	} {
-		r, err := NewReader(c.name, tabular.ToUTF8(bufio.NewReader(strings.NewReader(c.content))), newest, tabular.FileOptions{})
+		r, err := NewReader(c.name, tabular.ToUTF8(bufio.NewReader(strings.NewReader(c.content))), newestRules, tabular.FileOptions{})
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%q: error %v, want %q", c.content, err, c.want)

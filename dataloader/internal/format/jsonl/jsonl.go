@@ -20,7 +20,7 @@ import (
 // source decodes one JSON object per record.
 type source struct {
 	tabular.LineReader
-	at     int // offset of the next byte to parse in the line
+	pos    int // offset of the next byte to parse in the line
 	column int // 1-based position of the syntax error in the line, or 0
 	// lenient accepts NaN as a missing value, and Infinity as a string that is not a finite number. Many programs write
 	// both. See edition.MissingMarkers.
@@ -52,7 +52,7 @@ func (s *source) Position() string {
 }
 
 func (s *source) Next() error {
-	s.at, s.column = 0, 0
+	s.pos, s.column = 0, 0
 	if s.array == nil {
 		return s.LineReader.Next()
 	}
@@ -65,7 +65,7 @@ func (s *source) Next() error {
 
 // errorf returns a syntax error and records its column for Position.
 func (s *source) errorf(format string, args ...any) error {
-	s.column = s.at + 1
+	s.column = s.pos + 1
 	return fmt.Errorf(format, args...)
 }
 
@@ -105,25 +105,25 @@ func (s *source) Decode(r *tabular.RowReader) error {
 			return s.errorf("expected a comma or } after the value of field %s", tabular.Excerpt(name))
 		}
 	}
-	if s.skipSpace(); s.at < len(s.Line) {
+	if s.skipSpace(); s.pos < len(s.Line) {
 		return s.errorf("unexpected text after the object")
 	}
 	return nil
 }
 
 func (s *source) skipSpace() {
-	for s.at < len(s.Line) {
-		if c := s.Line[s.at]; c != ' ' && c != '\t' && c != '\r' {
+	for s.pos < len(s.Line) {
+		if c := s.Line[s.pos]; c != ' ' && c != '\t' && c != '\r' {
 			return
 		}
-		s.at++
+		s.pos++
 	}
 }
 
 // nextIs skips white space and reports whether the next byte is c.
 func (s *source) nextIs(c byte) bool {
 	s.skipSpace()
-	return s.at < len(s.Line) && s.Line[s.at] == c
+	return s.pos < len(s.Line) && s.Line[s.pos] == c
 }
 
 // accept skips white space and consumes the next byte if it is c.
@@ -131,7 +131,7 @@ func (s *source) accept(c byte) bool {
 	if !s.nextIs(c) {
 		return false
 	}
-	s.at++
+	s.pos++
 	return true
 }
 
@@ -145,7 +145,7 @@ func (s *source) parseValue() (tabular.Value, error) {
 	case s.nextIs('{'):
 		return s.skipNested()
 	}
-	rest := s.Line[s.at:]
+	rest := s.Line[s.pos:]
 	end := strings.IndexAny(rest, ",}] \t\r\n")
 	if end < 0 {
 		end = len(rest)
@@ -165,44 +165,44 @@ func (s *source) parseValue() (tabular.Value, error) {
 	default:
 		return tabular.Value{}, s.errorf("%s is not a JSON value", tabular.Excerpt(token))
 	}
-	s.at += end
+	s.pos += end
 	return value, nil
 }
 
 // parseString parses a string. If it has no escapes, the result is a substring of the line.
 func (s *source) parseString() (string, error) {
-	rest := s.Line[s.at:]
-	plain, end := true, 1
+	rest := s.Line[s.pos:]
+	isPlain, end := true, 1
 	for end < len(rest) && rest[end] != '"' {
 		if rest[end] == '\\' {
 			end++
 		}
-		plain = plain && end < len(rest) && rest[end] >= ' ' && rest[end-1] != '\\'
+		isPlain = isPlain && end < len(rest) && rest[end] >= ' ' && rest[end-1] != '\\'
 		end++
 	}
 	if end >= len(rest) {
 		return "", s.errorf("unterminated string")
 	}
-	if text := rest[1:end]; plain && utf8.ValidString(text) {
-		s.at += end + 1
+	if text := rest[1:end]; isPlain && utf8.ValidString(text) {
+		s.pos += end + 1
 		return text, nil
 	}
 	var text string
 	if err := json.Unmarshal([]byte(rest[:end+1]), &text); err != nil {
 		return "", s.errorf("%s is not a valid JSON string: %w", tabular.Excerpt(rest[1:end]), err)
 	}
-	s.at += end + 1
+	s.pos += end + 1
 	return text, nil
 }
 
 // parseList parses an array of scalars. An array that contains arrays or objects is skipped as nested.
 func (s *source) parseList() (tabular.Value, error) {
-	start := s.at
+	start := s.pos
 	s.accept('[')
 	var values []string
 	for more := !s.accept(']'); more; {
 		if s.nextIs('[') || s.nextIs('{') {
-			s.at = start
+			s.pos = start
 			return s.skipNested()
 		}
 		value, err := s.parseValue()
@@ -220,13 +220,13 @@ func (s *source) parseList() (tabular.Value, error) {
 // skipNested skips an object or a nested array.
 func (s *source) skipNested() (tabular.Value, error) {
 	var value json.RawMessage
-	decoder := json.NewDecoder(strings.NewReader(s.Line[s.at:]))
+	decoder := json.NewDecoder(strings.NewReader(s.Line[s.pos:]))
 	if err := decoder.Decode(&value); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			err = errors.New("unclosed bracket")
 		}
 		return tabular.Value{}, s.errorf("%w", err)
 	}
-	s.at += int(decoder.InputOffset())
+	s.pos += int(decoder.InputOffset())
 	return tabular.Value{Kind: tabular.Nested}, nil
 }

@@ -24,12 +24,12 @@ import (
 // source decodes one line per record.
 type source struct {
 	tabular.LineReader
-	columns []int // column index of f0, f1, …, or unresolved
-	started bool  // query, list and bits are set.
-	query   int   // index of the qid column, or -1
-	list    int   // index of the features column, or -1
-	indexes []byte
-	bits    int // width of a feature index; see edition.WideIndexes
+	columns   []int // column index of f0, f1, …, or unresolved
+	started   bool  // query, list and indexBits are set.
+	query     int   // index of the qid column, or -1
+	list      int   // index of the features column, or -1
+	indexes   []byte
+	indexBits int // width of a feature index; see edition.WideIndexes
 }
 
 // Names of the columns other than f0, f1, ….
@@ -66,8 +66,8 @@ func (s *source) Decode(r *tabular.RowReader) error {
 		return err
 	}
 	if !s.started {
-		if s.bits = 63; r.Edition.Has(edition.WideIndexes) {
-			s.bits = 64
+		if s.indexBits = 63; r.Edition.Has(edition.WideIndexes) {
+			s.indexBits = 64
 		}
 		s.started, s.query, s.list = true, r.Index(QueryColumn), r.Index(IndexesColumn)
 	}
@@ -136,7 +136,7 @@ func (s *source) addIndex(text, value string) error {
 }
 
 func (s *source) parseIndex(text string) (uint64, error) {
-	index, err := strconv.ParseUint(text, 10, s.bits)
+	index, err := strconv.ParseUint(text, 10, s.indexBits)
 	if err != nil {
 		return 0, fmt.Errorf("invalid feature index %s: expected a non-negative integer", tabular.Excerpt(text))
 	}

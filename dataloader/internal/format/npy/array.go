@@ -94,10 +94,10 @@ func (a *array) readHeader() (string, error) {
 		if _, err := io.ReadFull(a.Content, head[10:]); err != nil {
 			return "", a.ReadError(err, "the header")
 		}
-		if wide := binary.LittleEndian.Uint32(head[8:]); wide > maxHeaderBytes {
-			return "", fmt.Errorf("%s: the header is too large: got %d bytes, the limit is %d MiB", a.Name, wide, maxHeaderBytes>>20)
+		if length32 := binary.LittleEndian.Uint32(head[8:]); length32 > maxHeaderBytes {
+			return "", fmt.Errorf("%s: the header is too large: got %d bytes, the limit is %d MiB", a.Name, length32, maxHeaderBytes>>20)
 		} else {
-			length = int(wide)
+			length = int(length32)
 		}
 	}
 	header := make([]byte, length)
@@ -168,12 +168,12 @@ var errScalar = errors.New("the array is a scalar; expected at least one dimensi
 
 // parseStructType parses the fields of a structured type, such as ('x', '<f4'), ('y', '<i8').
 func parseStructType(descr string) (items []item, err error) {
-	described := fieldPattern.FindAllStringSubmatch(descr, tabular.MaxColumns+1)
-	if len(described) != strings.Count(descr, "(") || len(described) == 0 {
+	matches := fieldPattern.FindAllStringSubmatch(descr, tabular.MaxColumns+1)
+	if len(matches) != strings.Count(descr, "(") || len(matches) == 0 {
 		return nil, fmt.Errorf("structured type [%.80s] is not supported; all fields must be scalars", descr)
 	}
 	values := 0
-	for _, d := range described {
+	for _, d := range matches {
 		descr, isPadding := d[2], d[1] == "" && strings.HasPrefix(d[2], "|V")
 		if isPadding {
 			descr = "|S" + descr[2:] // a byte string of the same size
@@ -197,13 +197,13 @@ func parseStructType(descr string) (items []item, err error) {
 
 // parseDtype parses an element type such as <f4: byte order, kind and size.
 func parseDtype(descr string) (dtype, error) {
-	unsupported := fmt.Errorf("element type %s is not supported; use numbers, booleans or strings", tabular.Excerpt(descr))
+	errUnsupported := fmt.Errorf("element type %s is not supported; use numbers, booleans or strings", tabular.Excerpt(descr))
 	if len(descr) < 3 {
-		return dtype{}, unsupported
+		return dtype{}, errUnsupported
 	}
 	size, err := strconv.Atoi(descr[2:])
 	if err != nil || size < 1 || size > maxItemBytes {
-		return dtype{}, unsupported
+		return dtype{}, errUnsupported
 	}
 	var order binary.ByteOrder = binary.LittleEndian
 	if descr[0] == '>' {
@@ -220,7 +220,7 @@ func parseDtype(descr string) (dtype, error) {
 		t.decode = func(b []byte) tabular.Value { return tabular.Value{Kind: tabular.String, Str: utf32Text(b, order)} }
 	default:
 		if t.decode = numberDecoders(order)[descr[1:]]; t.decode == nil {
-			return dtype{}, unsupported
+			return dtype{}, errUnsupported
 		}
 	}
 	return t, nil
@@ -245,9 +245,9 @@ func numberDecoders(order binary.ByteOrder) map[string]func([]byte) tabular.Valu
 			}
 		},
 		"f2": func(b []byte) tabular.Value {
-			wide := [1]float32{}
-			kernel.FromFloat16(wide[:], []uint16{order.Uint16(b)})
-			return tabular.Value{Kind: tabular.Float32, Float: float64(wide[0])}
+			f32 := [1]float32{}
+			kernel.FromFloat16(f32[:], []uint16{order.Uint16(b)})
+			return tabular.Value{Kind: tabular.Float32, Float: float64(f32[0])}
 		},
 		"f4": func(b []byte) tabular.Value {
 			return tabular.Value{Kind: tabular.Float32, Float: float64(math.Float32frombits(order.Uint32(b)))}
@@ -295,6 +295,6 @@ type element struct {
 }
 
 func (e *element) value(record int) tabular.Value {
-	at := e.offset + record*e.stride
-	return e.decode(e.array.buffer[at : at+e.size])
+	pos := e.offset + record*e.stride
+	return e.decode(e.array.buffer[pos : pos+e.size])
 }

@@ -39,21 +39,21 @@ type columnReader struct {
 	constant *tabular.Constant // set instead of leaf for a column that the file does not store
 	elements *listElements     // set for a list column, whose pages it reads
 
-	stored chunk // the column chunk of the current row group
-	pages  *parquet.FilePages
-	page   parquet.Page // nil before the first page
-	left   int          // unread values in the current page
-	unread int64        // values in later pages
+	chunk          chunk // the column chunk of the current row group
+	pages          *parquet.FilePages
+	page           parquet.Page // nil before the first page
+	pageRemaining  int          // unread values in the current page
+	chunkRemaining int64        // values in later pages
 	// The rest of the current page is in one of three forms.
-	entries []int32 // dictionary indexes
-	numbers []byte  // packed little-endian numbers
-	others  parquet.ValueReader
+	entries       []int32 // dictionary indexes
+	packedNumbers []byte  // packed little-endian numbers
+	valueReader   parquet.ValueReader
 
-	dictionary parquet.Dictionary
-	converted  []uint64      // words of each dictionary entry
-	known      []bool        // which entries have been converted
-	cache      tabular.Cache // for values that are not in a dictionary
-	bits       [tabular.BlockRows]uint64
+	dictionary      parquet.Dictionary
+	dictionaryWords []uint64      // words of each dictionary entry
+	known           []bool        // which entries have been converted
+	cache           tabular.Cache // for values that are not in a dictionary
+	bits            [tabular.BlockRows]uint64
 
 	values  []parquet.Value
 	scratch []byte
@@ -91,59 +91,59 @@ func (r *Reader) float16Type(leaf int) format.LogicalTypeValue {
 }
 
 func (c *columnReader) metadata(r *Reader) *format.ColumnMetaData {
-	return &r.stored.RowGroups[r.group].Columns[c.leaf.Index()].MetaData
+	return &r.storedMetadata.RowGroups[r.group].Columns[c.leaf.Index()].MetaData
 }
 
 // load reads the column chunk of the current row group and validates its page headers. It returns the memory needed to
 // decode it.
-func (c *columnReader) load(r *Reader) (decoded int64, err error) {
+func (c *columnReader) load(r *Reader) (decodedBytes int64, err error) {
 	defer recoverCorruption(&err)
 	if c.elements != nil {
-		c.elements.rows = r.left
+		c.elements.rows = r.groupRemaining
 		return c.elements.load(r)
 	}
-	first, size, err := chunkRange(c.metadata(r), r.in.Size())
+	offset, size, err := chunkRange(c.metadata(r), r.in.Size())
 	if err != nil {
 		return 0, err
 	}
-	c.stored.offset, c.stored.data = first, sparse.Resize(c.stored.data, int(size))
-	if _, err := r.in.ReadAt(c.stored.data, first); err != nil && !errors.Is(err, io.EOF) {
+	c.chunk.offset, c.chunk.data = offset, sparse.Resize(c.chunk.data, int(size))
+	if _, err := r.in.ReadAt(c.chunk.data, offset); err != nil && !errors.Is(err, io.EOF) {
 		return 0, err
 	}
 	entryBytes := int64(8*c.width + 1)
 	if r.Categories.HasLists() && !c.isFeature {
 		entryBytes += listBytes
 	}
-	c.unread, decoded, err = c.stored.checkPages(entryBytes)
-	if err != nil && c.stored.omittedBytes() > 0 {
-		rest := make([]byte, c.stored.omittedBytes())
-		if n, _ := r.in.ReadAt(rest, first+size); n == len(rest) { // Otherwise keep the first error.
-			c.stored.data = append(c.stored.data, rest...)
-			c.unread, decoded, err = c.stored.checkPages(entryBytes)
+	c.chunkRemaining, decodedBytes, err = c.chunk.checkPages(entryBytes)
+	if err != nil && c.chunk.omittedBytes() > 0 {
+		rest := make([]byte, c.chunk.omittedBytes())
+		if n, _ := r.in.ReadAt(rest, offset+size); n == len(rest) { // Otherwise keep the first error.
+			c.chunk.data = append(c.chunk.data, rest...)
+			c.chunkRemaining, decodedBytes, err = c.chunk.checkPages(entryBytes)
 		}
 	}
 	if err != nil {
 		return 0, err
 	}
 	if codec := c.metadata(r).Codec; isLZ4(codec) {
-		if err := c.stored.inflate(codec == format.Lz4, r.checkMemory); err != nil {
+		if err := c.chunk.inflate(codec == format.Lz4, r.checkMemory); err != nil {
 			return 0, err
 		}
-		decoded += int64(len(c.stored.data))
+		decodedBytes += int64(len(c.chunk.data))
 	}
-	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.stored.data)) // Repairs may have enlarged the chunk.
+	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.chunk.data)) // Repairs may have enlarged the chunk.
 	// A list column has one value per element, and one for each empty list.
-	if isList := c.leaf.MaxRepetitionLevel() > 0; c.unread != r.left && !(isList && c.unread > r.left) {
-		return 0, fmt.Errorf("corrupt Parquet file: the row group has %d rows, but the column has %d values", r.left, c.unread)
+	if isList := c.leaf.MaxRepetitionLevel() > 0; c.chunkRemaining != r.groupRemaining && !(isList && c.chunkRemaining > r.groupRemaining) {
+		return 0, fmt.Errorf("corrupt Parquet file: the row group has %d rows, but the column has %d values", r.groupRemaining, c.chunkRemaining)
 	}
 	column, ok := r.file.RowGroups()[r.group].ColumnChunks()[c.leaf.Index()].(*parquet.FileColumnChunk)
 	if !ok {
 		return 0, errors.New("the column is not in the file")
 	}
 	c.release()
-	c.pages = column.PagesFrom(&c.stored)
+	c.pages = column.PagesFrom(&c.chunk)
 	c.clearRetained()
-	return decoded, nil
+	return decodedBytes, nil
 }
 
 // listBytes is the approximate memory of a short entry in columnReader.lists.
@@ -166,7 +166,7 @@ func (c *columnReader) release() {
 	if c.page != nil {
 		parquet.Release(c.page)
 	}
-	c.page, c.left, c.entries, c.numbers, c.others = nil, 0, nil, nil, nil
+	c.page, c.pageRemaining, c.entries, c.packedNumbers, c.valueReader = nil, 0, nil, nil, nil
 }
 
 // readWords decodes the next rows into c.words and lists invalid values in c.invalid. An error means that the file is
@@ -184,7 +184,7 @@ func (c *columnReader) readWords(rows int) (err error) {
 		c.readConstant(rows)
 	}
 	for c.done < rows {
-		for c.left == 0 {
+		for c.pageRemaining == 0 {
 			if err := c.nextPage(); err != nil {
 				return err
 			}
@@ -192,20 +192,20 @@ func (c *columnReader) readWords(rows int) (err error) {
 		if c.entries == nil && c.cache.Keys == nil {
 			c.cache = tabular.NewCache(c.width)
 		}
-		n := min(c.left, rows-c.done)
+		n := min(c.pageRemaining, rows-c.done)
 		words := c.words[c.done*c.width : (c.done+n)*c.width]
 		switch {
 		case c.entries != nil:
 			c.readEntries(words, c.entries[:n])
 			c.entries = c.entries[n:]
-		case c.numbers != nil:
+		case c.packedNumbers != nil:
 			c.readNumbers(words, n)
 		default:
 			if err := c.readOthers(words, n); err != nil {
 				return err
 			}
 		}
-		c.left -= n
+		c.pageRemaining -= n
 		c.done += n
 	}
 	return nil
@@ -223,8 +223,8 @@ func (c *columnReader) nextPage() error {
 	if err != nil {
 		return fmt.Errorf("the file is damaged: %w", err)
 	}
-	c.page, c.left = page, int(page.NumValues())
-	c.unread -= page.NumValues()
+	c.page, c.pageRemaining = page, int(page.NumValues())
+	c.chunkRemaining -= page.NumValues()
 	switch dictionary := page.Dictionary(); {
 	case dictionary != nil:
 		c.useDictionary(dictionary)
@@ -235,9 +235,9 @@ func (c *columnReader) nextPage() error {
 		}
 	case page.NumNulls() == 0 && numberBytes(c.leaf.Type().Kind()) > 0:
 		data := page.Data()
-		c.numbers, _ = data.Data()
+		c.packedNumbers, _ = data.Data()
 	default:
-		c.others = page.Values()
+		c.valueReader = page.Values()
 	}
 	return nil
 }
@@ -248,17 +248,17 @@ func (c *columnReader) useDictionary(dictionary parquet.Dictionary) {
 		return
 	}
 	c.dictionary = dictionary
-	c.converted = sparse.Resize(c.converted, (dictionary.Len()+1)*c.width)
+	c.dictionaryWords = sparse.Resize(c.dictionaryWords, (dictionary.Len()+1)*c.width)
 	c.known = sparse.Resize(c.known, dictionary.Len()+1)
 	clear(c.known)
 }
 
 // withNulls expands entries to one per definition level, inserting missing for each null.
-func withNulls(entries []int32, levels []byte, present byte, missing int32) []int32 {
+func withNulls(entries []int32, levels []byte, presentLevel byte, missing int32) []int32 {
 	all := make([]int32, len(levels))
 	for i, level := range levels {
 		all[i] = missing
-		if level == present {
+		if level == presentLevel {
 			all[i], entries = entries[0], entries[1:]
 		}
 	}
@@ -273,7 +273,7 @@ func (c *columnReader) readEntries(words []uint64, entries []int32) {
 			if int(entry) < c.dictionary.Len() {
 				v = c.dictionary.Index(entry)
 			}
-			if err := c.convert(&v, c.converted[int(entry)*c.width:][:c.width]); err != nil {
+			if err := c.convert(&v, c.dictionaryWords[int(entry)*c.width:][:c.width]); err != nil {
 				c.reject(i, err)
 				continue
 			}
@@ -282,12 +282,12 @@ func (c *columnReader) readEntries(words []uint64, entries []int32) {
 	}
 	if c.width == 1 {
 		for i, entry := range entries {
-			words[i] = c.converted[entry]
+			words[i] = c.dictionaryWords[entry]
 		}
 		return
 	}
 	for i, entry := range entries {
-		copy(words[i*c.width:(i+1)*c.width], c.converted[int(entry)*c.width:])
+		copy(words[i*c.width:(i+1)*c.width], c.dictionaryWords[int(entry)*c.width:])
 	}
 }
 
@@ -306,8 +306,8 @@ func numberBytes(kind parquet.Kind) int {
 func (c *columnReader) readNumbers(words []uint64, rows int) {
 	kind := c.leaf.Type().Kind()
 	size := numberBytes(kind)
-	data := c.numbers[:rows*size]
-	c.numbers = c.numbers[rows*size:]
+	data := c.packedNumbers[:rows*size]
+	c.packedNumbers = c.packedNumbers[rows*size:]
 	if c.isFeature && c.isPlain() && !c.layout.Markers.HasNumbers() {
 		for index := 0; index < rows; index++ {
 			read, err := plainFeatures(words[index:], data[index*size:], kind, c.isUnsigned())
@@ -328,13 +328,13 @@ func (c *columnReader) readNumbers(words []uint64, rows int) {
 		}
 	}
 	seen := c.cache.Keys
-	var single *[tabular.CacheSlots]uint64 // the cache's words, in the common case of one word per value
+	var cachedWords *[tabular.CacheSlots]uint64 // the cache's words, in the common case of one word per value
 	if c.width == 1 {
-		single = (*[tabular.CacheSlots]uint64)(c.cache.Words)
+		cachedWords = (*[tabular.CacheSlots]uint64)(c.cache.Words)
 	}
 	for i, number := range numbers {
-		if entry := tabular.SlotOf(number); single != nil && seen[entry] == number {
-			words[i] = single[entry]
+		if entry := tabular.SlotOf(number); cachedWords != nil && seen[entry] == number {
+			words[i] = cachedWords[entry]
 			continue
 		}
 		known, ok := c.cache.Find(number, nil)
@@ -390,7 +390,7 @@ func (c *columnReader) isAllowedMissing(word uint64) bool {
 func (c *columnReader) readOthers(words []uint64, rows int) error {
 	c.values = sparse.Resize(c.values, rows)
 	for read := 0; read < rows; {
-		n, end := c.others.ReadValues(c.values[:rows-read])
+		n, end := c.valueReader.ReadValues(c.values[:rows-read])
 		for i := range c.values[:n] {
 			if err := c.convertCached(&c.values[i], words[read*c.width:(read+1)*c.width]); err != nil {
 				c.reject(read, err)
@@ -406,8 +406,8 @@ func (c *columnReader) readOthers(words []uint64, rows int) error {
 
 // convertCached is convert with a cache.
 func (c *columnReader) convertCached(v *parquet.Value, words []uint64) error {
-	number, text, common := cacheKey(v)
-	if !common {
+	number, text, cacheable := cacheKey(v)
+	if !cacheable {
 		return c.convert(v, words)
 	}
 	known, ok := c.cache.Find(number, text)

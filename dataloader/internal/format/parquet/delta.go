@@ -45,17 +45,17 @@ func (r *Reader) readLeaf(leaf *parquet.Column) (rows [][]string, err error) {
 	defer c.release()
 	total, values := int64(0), make([]parquet.Value, tabular.BlockRows)
 	for group, description := range r.file.Metadata().RowGroups {
-		if r.group, r.left = group, description.NumRows; r.left == 0 {
+		if r.group, r.groupRemaining = group, description.NumRows; r.groupRemaining == 0 {
 			continue
 		}
-		needed, err := c.load(r)
-		if err = errors.Join(err, r.checkMemory(needed)); err != nil {
+		neededBytes, err := c.load(r)
+		if err = errors.Join(err, r.checkMemory(neededBytes)); err != nil {
 			return nil, err
 		}
-		if total += c.unread; total > maxCheckpointValues {
+		if total += c.chunkRemaining; total > maxCheckpointValues {
 			return nil, fmt.Errorf("too many values in the Delta Lake checkpoint column: the limit is %d; compact the table with OPTIMIZE", maxCheckpointValues)
 		}
-		for c.unread > 0 {
+		for c.chunkRemaining > 0 {
 			if err := c.nextPage(); err != nil {
 				return nil, err
 			}

@@ -32,9 +32,9 @@ func maxGroupBytes() int64 {
 	return tabular.MaxLoadedBytes
 }
 
-// openFooter reads the footer, which describes all columns and row groups. stored is the metadata as written; that of
-// file may have been rewritten for the library (see decodeFooter).
-func openFooter(in tabular.Input) (file *parquet.File, stored *format.FileMetaData, err error) {
+// openFooter reads the footer, which describes all columns and row groups. storedMetadata is the metadata as written;
+// that of file may have been rewritten for the library (see decodeFooter).
+func openFooter(in tabular.Input) (file *parquet.File, storedMetadata *format.FileMetaData, err error) {
 	defer recoverCorruption(&err)
 	size := in.Size()
 	tail := make([]byte, 8) // footer length and magic number
@@ -97,21 +97,21 @@ func (c *chunk) ReadAt(p []byte, offset int64) (int, error) {
 }
 
 // chunkRange returns the offset and size of a column chunk, after checking that it is inside the file.
-func chunkRange(column *format.ColumnMetaData, fileBytes int64) (first, size int64, err error) {
-	first, size = column.DataPageOffset, column.TotalCompressedSize
-	first = cmp.Or(column.DictionaryPageOffset, first)
-	if first < 0 || size < 0 || first > fileBytes || size > fileBytes-first {
-		return 0, 0, fmt.Errorf("corrupt Parquet file: the column's byte range %d to %d is outside the file (%d bytes)", first, first+size, fileBytes)
+func chunkRange(column *format.ColumnMetaData, fileBytes int64) (offset, size int64, err error) {
+	offset, size = column.DataPageOffset, column.TotalCompressedSize
+	offset = cmp.Or(column.DictionaryPageOffset, offset)
+	if offset < 0 || size < 0 || offset > fileBytes || size > fileBytes-offset {
+		return 0, 0, fmt.Errorf("corrupt Parquet file: the column's byte range %d to %d is outside the file (%d bytes)", offset, offset+size, fileBytes)
 	}
-	return first, size, nil
+	return offset, size, nil
 }
 
 // checkPages validates the headers of all pages in the chunk and fixes empty pages. It returns the number of values,
 // and the memory needed to decode the dictionary and the largest page. entryBytes is the caller's overhead per
 // dictionary entry.
-func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) {
+func (c *chunk) checkPages(entryBytes int64) (values, decodedBytes int64, err error) {
 	const valueBytes = 8 // minimum decoded size, however well the page compresses
-	var largest, dictionary int64
+	var maxPageBytes, dictionaryBytes int64
 	var empty []emptyPage
 	for rest := c.data; len(rest) > 0; {
 		var header format.PageHeader
@@ -133,7 +133,7 @@ func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) 
 			if header.DictionaryPageHeader.V.NumValues > header.UncompressedPageSize { // Each value takes at least one byte.
 				return 0, 0, fmt.Errorf("corrupt Parquet file: a dictionary page of %d bytes is too small for its %d declared values", header.UncompressedPageSize, header.DictionaryPageHeader.V.NumValues)
 			}
-			dictionary += int64(header.UncompressedPageSize) + (valueBytes+entryBytes)*int64(header.DictionaryPageHeader.V.NumValues)
+			dictionaryBytes += int64(header.UncompressedPageSize) + (valueBytes+entryBytes)*int64(header.DictionaryPageHeader.V.NumValues)
 			continue
 		case header.DataPageHeader.Valid:
 			count = int64(header.DataPageHeader.V.NumValues)
@@ -144,9 +144,9 @@ func (c *chunk) checkPages(entryBytes int64) (values, decoded int64, err error) 
 			return 0, 0, fmt.Errorf("corrupt Parquet file: a page declares a negative number of values (%d)", count)
 		}
 		values += count
-		largest = max(largest, int64(header.UncompressedPageSize)+valueBytes*count)
+		maxPageBytes = max(maxPageBytes, int64(header.UncompressedPageSize)+valueBytes*count)
 	}
-	return values, largest + dictionary, c.fixEmptyPages(empty)
+	return values, maxPageBytes + dictionaryBytes, c.fixEmptyPages(empty)
 }
 
 // decodeThrift decodes the struct at the start of b into target and returns its encoded length.
@@ -185,7 +185,7 @@ func thriftLength(b []byte, kind byte, depth int) (int, error) {
 	if depth > maxThriftDepth {
 		return 0, fmt.Errorf("more than %d levels of nesting", maxThriftDepth)
 	}
-	fixed := map[byte]int{thriftTrue: 1, thriftFalse: 1, thriftByte: 1, thriftDouble: 8}
+	fixedSizes := map[byte]int{thriftTrue: 1, thriftFalse: 1, thriftByte: 1, thriftDouble: 8}
 	switch kind {
 	case thriftInt16, thriftInt32, thriftInt64:
 		_, n := binary.Uvarint(b)
@@ -204,7 +204,7 @@ func thriftLength(b []byte, kind byte, depth int) (int, error) {
 	case thriftStruct:
 		return thriftStructLength(b, depth)
 	}
-	n, known := fixed[kind]
+	n, known := fixedSizes[kind]
 	if !known || n > len(b) {
 		return 0, errThrift // Parquet metadata contains no maps.
 	}
@@ -215,50 +215,50 @@ func thriftListLength(b []byte, depth int) (int, error) {
 	if len(b) == 0 {
 		return 0, errThrift
 	}
-	at, size, kind := 1, uint64(b[0]>>4), b[0]&0xf
+	pos, size, kind := 1, uint64(b[0]>>4), b[0]&0xf
 	if size == 0xf {
 		var n int
 		if size, n = binary.Uvarint(b[1:]); n <= 0 {
 			return 0, errThrift
 		}
-		at += n
+		pos += n
 	}
-	if size > uint64(len(b)-at) {
+	if size > uint64(len(b)-pos) {
 		return 0, errThrift
 	}
 	for range size {
-		n, err := thriftLength(b[at:], kind, depth+1)
+		n, err := thriftLength(b[pos:], kind, depth+1)
 		if err != nil {
 			return 0, err
 		}
-		at += n
+		pos += n
 	}
-	return at, nil
+	return pos, nil
 }
 
 func thriftStructLength(b []byte, depth int) (int, error) {
-	for at := 0; at < len(b); {
-		head := b[at]
-		at++
+	for pos := 0; pos < len(b); {
+		head := b[pos]
+		pos++
 		if head == 0 { // stop field
-			return at, nil
+			return pos, nil
 		}
 		if head>>4 == 0 { // long form: the field id follows
-			_, n := binary.Uvarint(b[at:])
+			_, n := binary.Uvarint(b[pos:])
 			if n <= 0 {
 				return 0, errThrift
 			}
-			at += n
+			pos += n
 		}
 		kind := head & 0xf
 		if kind == thriftTrue || kind == thriftFalse {
 			continue // A boolean's value is in its type code.
 		}
-		n, err := thriftLength(b[at:], kind, depth+1)
+		n, err := thriftLength(b[pos:], kind, depth+1)
 		if err != nil {
 			return 0, err
 		}
-		at += n
+		pos += n
 	}
 	return 0, errThrift
 }

@@ -26,15 +26,15 @@ import (
 // lists.
 type listElements struct {
 	columnReader
-	present int   // lowest definition level at which an entry is an element, possibly null
-	rows    int64 // unread rows in the current row group
-	// separate means that each element is converted to term values independently. Otherwise the elements are strings,
+	presentLevel int   // lowest definition level at which an entry is an element, possibly null
+	rows         int64 // unread rows in the current row group
+	// perElement means that each element is converted to term values independently. Otherwise the elements are strings,
 	// which are joined as in a CSV file.
-	separate bool
+	perElement bool
 
 	// State of the list that is being read, if any.
 	started bool
-	first   bool     // The list has no element yet.
+	isEmpty bool     // The list has no element yet.
 	joined  []byte   // the list as a string
 	values  []uint64 // words of the finished lists and then of this one, each preceded by its length
 	start   int      // offset of this list in values
@@ -84,13 +84,13 @@ func hasOnlyKeys(column *parquet.Column) bool {
 	return len(fields) == 1 && len(fields[0].Columns()) == 1
 }
 
-func nestedError(what string) error {
-	return fmt.Errorf("contains %s, but only scalars and lists of scalars are supported; list the column under 'ignore'", what)
+func nestedError(description string) error {
+	return fmt.Errorf("contains %s, but only scalars and lists of scalars are supported; list the column under 'ignore'", description)
 }
 
 // newListElements returns a reader for the elements of a list column.
 func newListElements(r *Reader, index int, repeated, leaf *parquet.Column) *listElements {
-	l := &listElements{columnReader: columnReader{index: index, width: 1}, present: repeated.MaxDefinitionLevel()}
+	l := &listElements{columnReader: columnReader{index: index, width: 1}, presentLevel: repeated.MaxDefinitionLevel()}
 	l.setLeaf(r, leaf)
 	l.decodeAsStrings()
 	return l
@@ -116,17 +116,17 @@ func (c *columnReader) readLists(rows int) error {
 	c.words, c.invalid, c.done = sparse.Resize(c.words, rows*c.width), c.invalid[:0], 0
 	c.lists, c.strings, l.values = c.lists[:0], c.strings[:0], l.values[:0]
 	for missing := rows; ; {
-		if l.left == 0 && l.unread > 0 {
+		if l.pageRemaining == 0 && l.chunkRemaining > 0 {
 			if err := l.nextPage(); err != nil {
 				return err
 			}
 			continue
 		}
 		entries, started := 0, 0
-		if l.left > 0 {
+		if l.pageRemaining > 0 {
 			repetition := l.page.RepetitionLevels()
-			repetition = repetition[len(repetition)-l.left:]
-			entries, started = rowsAhead(repetition[:min(l.left, tabular.BlockRows)], missing)
+			repetition = repetition[len(repetition)-l.pageRemaining:]
+			entries, started = rowsAhead(repetition[:min(l.pageRemaining, tabular.BlockRows)], missing)
 		}
 		if entries == 0 { // The next list belongs to the next block, or there is none.
 			break
@@ -137,7 +137,7 @@ func (c *columnReader) readLists(rows int) error {
 		missing -= started
 	}
 	c.endList()
-	if l.rows -= int64(rows); c.done < rows || l.rows == 0 && l.left+int(l.unread) > 0 {
+	if l.rows -= int64(rows); c.done < rows || l.rows == 0 && l.pageRemaining+int(l.chunkRemaining) > 0 {
 		return errors.New("the file is damaged: row count mismatch between the column and its row group")
 	}
 	return nil
@@ -147,7 +147,7 @@ func (c *columnReader) readLists(rows int) error {
 func (c *columnReader) readElements(entries int) error {
 	l := c.elements
 	repetition, definition := l.page.RepetitionLevels(), l.page.DefinitionLevels()
-	from := len(repetition) - l.left
+	from := len(repetition) - l.pageRemaining
 	if err := l.readWords(entries); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (c *columnReader) readElements(entries int) error {
 		}
 		if len(invalid) > 0 && invalid[0].row == i {
 			l.err, invalid = invalid[0].err, invalid[1:]
-		} else if int(definition[from+i]) >= l.present {
+		} else if int(definition[from+i]) >= l.presentLevel {
 			l.add(word)
 		}
 	}
@@ -169,7 +169,7 @@ func (c *columnReader) readElements(entries int) error {
 }
 
 func (l *listElements) beginList() {
-	l.started, l.first, l.err = true, true, nil
+	l.started, l.isEmpty, l.err = true, true, nil
 	l.joined = l.joined[:0]
 	l.start = len(l.values)
 	l.values = append(l.values, 0)
@@ -185,7 +185,7 @@ func (l *listElements) add(word uint64) {
 		l.values = append(l.values, word)
 		return
 	}
-	if l.separate {
+	if l.perElement {
 		values := l.lists[word][1:]
 		if len(l.values)-l.start+len(values) > model.MaxListValues+1 {
 			l.err = fmt.Errorf("the list has more than %d values", model.MaxListValues)
@@ -199,11 +199,11 @@ func (l *listElements) add(word uint64) {
 		l.err = fmt.Errorf("the list is larger than %d MiB", tabular.MaxRecordBytes>>20)
 		return
 	}
-	if !l.first {
+	if !l.isEmpty {
 		l.joined = append(l.joined, tabular.ListSeparator...)
 	}
 	l.joined = append(l.joined, text...)
-	l.first = false
+	l.isEmpty = false
 }
 
 // endList computes the words of the current list, if there is one.
@@ -217,11 +217,11 @@ func (c *columnReader) endList() {
 	err := l.err
 	if c.isVector {
 		err = cmp.Or(err, c.endVector(words))
-	} else if l.separate {
-		own := l.values[l.start:]
-		own[0] = uint64(len(own) - 1)
+	} else if l.perElement {
+		listValues := l.values[l.start:]
+		listValues[0] = uint64(len(listValues) - 1)
 		words[0] = uint64(len(c.lists))
-		c.lists = append(c.lists, own)
+		c.lists = append(c.lists, listValues)
 	} else {
 		if err != nil { // The words are unused, but must be valid until the record is dropped.
 			l.joined = l.joined[:0]
@@ -244,10 +244,10 @@ func (r *Reader) vectorLength(column int) (int, error) {
 	if err != nil || repeated == nil || !r.hasFractions(elements) {
 		return 0, nil // Reading the column reports any error.
 	}
-	first := &Reader{in: r.in, file: r.file, stored: r.stored, maxBytes: r.maxBytes, group: -1}
-	first.Layout = tabular.Layout{Rules: r.Rules, Name: r.Name, Header: r.Header, Label: -1, Projection: []int{column}, Categories: new(model.Keys)}
+	probe := &Reader{in: r.in, file: r.file, storedMetadata: r.storedMetadata, maxBytes: r.maxBytes, group: -1}
+	probe.Layout = tabular.Layout{Rules: r.Rules, Name: r.Name, Header: r.Header, Label: -1, Projection: []int{column}, Categories: new(model.Keys)}
 	for {
-		values, err := first.ReadStrings()
+		values, err := probe.ReadStrings()
 		if errors.Is(err, io.EOF) {
 			return 0, nil
 		}
@@ -275,12 +275,12 @@ func (r *Reader) hasFractions(leaf *parquet.Column) bool {
 
 // vectorReader returns the reader of the vector that contains an element, creating it if necessary.
 func (r *Reader) vectorReader(part tabular.VectorElement, isOptional bool) *columnReader {
-	i := slices.IndexFunc(r.numbers, func(c *columnReader) bool { return c.isVector && c.index == part.Column })
+	i := slices.IndexFunc(r.featureColumns, func(c *columnReader) bool { return c.isVector && c.index == part.Column })
 	if i < 0 {
-		i = len(r.numbers)
-		r.numbers = append(r.numbers, &columnReader{index: part.Column, isVector: true, isOptional: true})
+		i = len(r.featureColumns)
+		r.featureColumns = append(r.featureColumns, &columnReader{index: part.Column, isVector: true, isOptional: true})
 	}
-	c := r.numbers[i]
+	c := r.featureColumns[i]
 	c.width = max(c.width, part.Index+1)
 	c.isOptional = c.isOptional && isOptional
 	return c

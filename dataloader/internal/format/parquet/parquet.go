@@ -22,21 +22,21 @@ import (
 // groups from 0, as other tools do.
 type Reader struct {
 	tabular.Layout
-	in       tabular.Input
-	file     *parquet.File
-	stored   *format.FileMetaData // see openFooter
-	maxBytes int64                // memory limit for a row group
+	in             tabular.Input
+	file           *parquet.File
+	storedMetadata *format.FileMetaData // see openFooter
+	maxBytes       int64                // memory limit for a row group
 
-	numbers     []*columnReader // feature columns; a vector column provides several features
-	sources     []featureSource // one per feature
-	terms       []*columnReader // categorical columns, in the order of model.Keys
-	labelColumn *columnReader   // nil if the label is numeric
-	values      [][]uint64      // words of each column in terms
-	stringRows  *stringRows     // nil unless ReadStrings is used
+	featureColumns []*columnReader // feature columns; a vector column provides several features
+	sources        []featureSource // one per feature
+	termColumns    []*columnReader // categorical columns, in the order of model.Keys
+	labelColumn    *columnReader   // nil if the label is numeric
+	values         [][]uint64      // words of each column in terms
+	stringRows     *stringRows     // nil unless ReadStrings is used
 
-	group int   // index of the current row group
-	row   int64 // index in the file of the next row
-	left  int64 // unread rows in the current row group
+	group          int   // index of the current row group
+	row            int64 // index in the file of the next row
+	groupRemaining int64 // unread rows in the current row group
 }
 
 // featureSource locates a feature: a column, and the index of a word in each of its rows.
@@ -47,7 +47,7 @@ type featureSource struct {
 
 // NewReader reads the footer of a file. name is used in messages. The caller binds the layout next.
 func NewReader(name string, in tabular.Input) (*Reader, error) {
-	file, stored, err := openFooter(in)
+	file, storedMetadata, err := openFooter(in)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -55,7 +55,7 @@ func NewReader(name string, in tabular.Input) (*Reader, error) {
 	for _, column := range file.Root().Columns() {
 		names = append(names, column.Name())
 	}
-	r := &Reader{in: in, file: file, stored: stored, maxBytes: maxGroupBytes(), group: -1}
+	r := &Reader{in: in, file: file, storedMetadata: storedMetadata, maxBytes: maxGroupBytes(), group: -1}
 	r.Layout, err = tabular.NewLayout(name, names)
 	r.Layout.VectorLength = r.vectorLength
 	return r, err
@@ -71,12 +71,12 @@ func (r *Reader) errorAt(column int, row int64, err error) error {
 
 // ReadBlock implements tabular.Reader. It decodes column by column, and a block never spans row groups.
 func (r *Reader) ReadBlock(b *tabular.Block) error {
-	for r.left == 0 {
+	for r.groupRemaining == 0 {
 		if err := r.nextGroup(); err != nil {
 			return err
 		}
 	}
-	rows := int(min(r.left, tabular.BlockRows))
+	rows := int(min(r.groupRemaining, tabular.BlockRows))
 	for _, c := range r.activeColumns() {
 		if err := c.readWords(rows); err != nil {
 			return r.errorAt(c.index, r.row+int64(c.done), err)
@@ -84,7 +84,7 @@ func (r *Reader) ReadBlock(b *tabular.Block) error {
 	}
 	r.fillBlock(b, rows)
 	err := r.dropInvalid(b)
-	r.left -= int64(rows)
+	r.groupRemaining -= int64(rows)
 	r.row += int64(rows)
 	return err
 }
@@ -140,7 +140,7 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 		r.appendListKeys(b)
 		return
 	}
-	for i, c := range r.terms {
+	for i, c := range r.termColumns {
 		r.values[i] = c.words
 	}
 	b.Keys = r.Categories.AppendRows(b.Keys, rows, r.values)
@@ -149,7 +149,7 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 // appendListKeys computes the keys of a block whose categories may be lists.
 func (r *Reader) appendListKeys(b *tabular.Block) {
 	for row := range b.Rows {
-		for i, c := range r.terms {
+		for i, c := range r.termColumns {
 			r.Categories.Restore(i, c.lists[c.words[row]])
 		}
 		b.Keys = r.Categories.Append(b.Keys)
@@ -168,39 +168,39 @@ func (r *Reader) nextGroup() error {
 	if r.group++; r.group == len(groups) {
 		return io.EOF
 	}
-	if r.left = groups[r.group].NumRows; r.left == 0 { // The chunks of an empty group may have invalid offsets.
+	if r.groupRemaining = groups[r.group].NumRows; r.groupRemaining == 0 { // The chunks of an empty group may have invalid offsets.
 		return nil
 	}
 	columns := slices.DeleteFunc(slices.Clone(r.activeColumns()), func(c *columnReader) bool { return c.constant != nil })
-	var stored int64
+	var storedBytes int64
 	for _, c := range columns {
 		_, size, err := chunkRange(c.metadata(r), r.in.Size())
 		if err != nil {
 			return r.groupError(c, err)
 		}
-		stored += size
+		storedBytes += size
 	}
-	if err := r.checkMemory(stored); err != nil {
+	if err := r.checkMemory(storedBytes); err != nil {
 		return err
 	}
 	for _, c := range columns {
-		decoded, err := c.load(r)
+		decodedBytes, err := c.load(r)
 		if err != nil {
 			return r.groupError(c, err)
 		}
-		stored += decoded
+		storedBytes += decodedBytes
 	}
-	return r.checkMemory(stored)
+	return r.checkMemory(storedBytes)
 }
 
 func (r *Reader) groupError(c *columnReader, err error) error {
 	return fmt.Errorf("%s, row group %d, column %s: %w", r.Name, r.group, r.Header[c.index], err)
 }
 
-func (r *Reader) checkMemory(needed int64) error {
-	if needed > r.maxBytes {
+func (r *Reader) checkMemory(neededBytes int64) error {
+	if neededBytes > r.maxBytes {
 		return fmt.Errorf("%s: row group %d needs %d MiB of memory, the limit is %d MiB; write the file with smaller row groups, or raise this step's resources.memory",
-			r.Name, r.group, needed>>20, r.maxBytes>>20)
+			r.Name, r.group, neededBytes>>20, r.maxBytes>>20)
 	}
 	return nil
 }
@@ -217,15 +217,15 @@ func (r *Reader) initColumns() error {
 		if r.stringRows != nil {
 			c.decodeAsStrings()
 		}
-		r.numbers = append(r.numbers, c)
+		r.featureColumns = append(r.featureColumns, c)
 		r.sources = append(r.sources, featureSource{c, 0})
 	}
 	for i := range r.Categories.NumColumns() {
 		c := &columnReader{index: r.Categories.Place(i)}
 		r.decodeAsTerms(c, i)
-		r.terms = append(r.terms, c)
+		r.termColumns = append(r.termColumns, c)
 	}
-	r.values = make([][]uint64, len(r.terms))
+	r.values = make([][]uint64, len(r.termColumns))
 	if r.Label >= 0 {
 		r.labelColumn = &columnReader{index: r.Label, width: 1}
 		r.decodeAsClasses(r.labelColumn)
@@ -235,9 +235,9 @@ func (r *Reader) initColumns() error {
 			return fmt.Errorf("%s: column %s: %w", r.Name, r.Header[c.index], err)
 		}
 	}
-	for i, c := range r.terms {
+	for i, c := range r.termColumns {
 		if c.elements != nil && r.Separable[i] {
-			c.elements.separate = true
+			c.elements.perElement = true
 			r.decodeAsTerms(&c.elements.columnReader, i)
 		}
 	}
@@ -329,7 +329,7 @@ func (r *Reader) resolveColumn(c *columnReader) error {
 
 // activeColumns returns the readers of all selected columns.
 func (r *Reader) activeColumns() []*columnReader {
-	all := append(r.numbers[:len(r.numbers):len(r.numbers)], r.terms...)
+	all := append(r.featureColumns[:len(r.featureColumns):len(r.featureColumns)], r.termColumns...)
 	if r.labelColumn != nil {
 		all = append(all, r.labelColumn)
 	}

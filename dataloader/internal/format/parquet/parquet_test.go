@@ -28,21 +28,21 @@ func FuzzParquet(f *testing.F) {
 
 // The test corrupts random bytes of valid files. Their pages have checksums, as those of most writers do.
 func TestDamagedParquetFiles(t *testing.T) {
-	for i, whole := range parquetFiles(t) {
+	for i, valid := range parquetFiles(t) {
 		rng := rand.New(rand.NewPCG(uint64(i), 1))
 		for range 500 {
-			damaged := bytes.Clone(whole)
+			corrupt := bytes.Clone(valid)
 			for range 1 + rng.IntN(3) {
-				damaged[rng.IntN(len(damaged))] = byte(rng.Uint32())
+				corrupt[rng.IntN(len(corrupt))] = byte(rng.Uint32())
 			}
-			checkParquet(t, damaged)
+			checkParquet(t, corrupt)
 		}
 	}
 }
 
 func BenchmarkRead(b *testing.B) {
 	content := numbersInGroups(b, 30_000, -1, 10_000)
-	var into tabular.Block
+	var block tabular.Block
 	b.ReportAllocs()
 	for b.Loop() {
 		r, err := NewReader("a.parquet", memoryFile{bytes.NewReader(content)})
@@ -54,7 +54,7 @@ func BenchmarkRead(b *testing.B) {
 		}
 		r.Classify = func(string) (int32, error) { return 0, nil }
 		for err == nil {
-			err = r.ReadBlock(&into)
+			err = r.ReadBlock(&block)
 		}
 		if !errors.Is(err, io.EOF) {
 			b.Fatal(err)
@@ -210,7 +210,7 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 	t.Helper()
 	schema := parquet.NewSchema("lists", parquet.Group{"tags": tags, "label": parquet.Leaf(parquet.DoubleType)})
 	leaf, _ := schema.Lookup(schema.Columns()[1]...)
-	present := leaf.Node.Optional()
+	isOptional := leaf.Node.Optional()
 	var content bytes.Buffer
 	w := parquet.NewWriter(&content, append([]parquet.WriterOption{schema, parquet.PageBufferSize(300), parquet.MaxRowsPerRowGroup(400)}, options...)...)
 	for i, list := range lists {
@@ -219,11 +219,11 @@ func listFile(t testing.TB, tags parquet.Node, lists [][]string, options ...parq
 			row = append(row, parquet.ByteArrayValue([]byte(text)).Level(min(j, 1), leaf.MaxDefinitionLevel, 1))
 		}
 		if len(list) == 0 {
-			empty := leaf.MaxDefinitionLevel - 1
-			if present {
-				empty--
+			emptyLevel := leaf.MaxDefinitionLevel - 1
+			if isOptional {
+				emptyLevel--
 			}
-			row = append(row, parquet.NullValue().Level(0, empty, 1))
+			row = append(row, parquet.NullValue().Level(0, emptyLevel, 1))
 		}
 		if _, err := w.WriteRows([]parquet.Row{row}); err != nil {
 			t.Fatal(err)

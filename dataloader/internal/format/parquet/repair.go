@@ -33,8 +33,8 @@ func addMissingValues(b []byte, path []int) (fixed []byte) {
 			return append(fixed, 0)
 		}
 		if id += int(head >> 4); head>>4 == 0 {
-			long, size := binary.Varint(b[1:])
-			id, n = int(long), n+size
+			fieldID, size := binary.Varint(b[1:])
+			id, n = int(fieldID), n+size
 		}
 		kind, size := head&0xf, 0
 		if kind != thriftTrue && kind != thriftFalse {
@@ -75,10 +75,10 @@ func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []b
 	if err != nil {
 		return nil, nil, err
 	}
-	plain, changed := *metadata, false
-	plain.RowGroups = slices.Clone(plain.RowGroups)
-	for i := range plain.RowGroups {
-		group := &plain.RowGroups[i]
+	patched, changed := *metadata, false
+	patched.RowGroups = slices.Clone(patched.RowGroups)
+	for i := range patched.RowGroups {
+		group := &patched.RowGroups[i]
 		if !slices.ContainsFunc(group.Columns, func(c format.ColumnChunk) bool { return isLZ4(c.MetaData.Codec) }) {
 			continue
 		}
@@ -90,7 +90,7 @@ func decodeFooter(footer []byte) (metadata *format.FileMetaData, replacement []b
 		}
 	}
 	if changed {
-		replacement, err = thrift.Marshal(new(thrift.CompactProtocol), &plain)
+		replacement, err = thrift.Marshal(new(thrift.CompactProtocol), &patched)
 	}
 	return metadata, replacement, err
 }
@@ -118,19 +118,19 @@ func (f patchedFile) ReadAt(p []byte, offset int64) (int, error) {
 // omittedBytes returns the size of the dictionary page header if the chunk's last page is short by exactly that much,
 // or else 0. parquet-mr before 1.2.9 excluded that header from the chunk size (PARQUET-816).
 func (c *chunk) omittedBytes() int {
-	omitted, at := 0, 0
-	for at < len(c.data) {
+	omitted, pos := 0, 0
+	for pos < len(c.data) {
 		var header format.PageHeader
-		n, err := decodeThrift(c.data[at:], &header)
+		n, err := decodeThrift(c.data[pos:], &header)
 		if err != nil || header.CompressedPageSize < 0 {
 			return 0
 		}
-		if at == 0 && header.DictionaryPageHeader.Valid {
+		if pos == 0 && header.DictionaryPageHeader.Valid {
 			omitted = n
 		}
-		at += n + int(header.CompressedPageSize)
+		pos += n + int(header.CompressedPageSize)
 	}
-	if at-len(c.data) != omitted {
+	if pos-len(c.data) != omitted {
 		return 0
 	}
 	return omitted
@@ -138,16 +138,16 @@ func (c *chunk) omittedBytes() int {
 
 // inflate decompresses all pages of an LZ4 chunk that checkPages has accepted.
 func (c *chunk) inflate(framed bool, checkMemory func(needed int64) error) error {
-	var plain []byte
+	var decompressed []byte
 	for rest := c.data; len(rest) > 0; {
 		var header format.PageHeader
 		n, err := decodeThrift(rest, &header)
 		if err != nil {
 			return err
 		}
-		page, levels := rest[n:n+int(header.CompressedPageSize)], 0
+		page, levelBytes := rest[n:n+int(header.CompressedPageSize)], 0
 		rest = rest[n+len(page):]
-		if err := checkMemory(int64(len(c.data)+len(plain)) + int64(header.UncompressedPageSize)); err != nil {
+		if err := checkMemory(int64(len(c.data)+len(decompressed)) + int64(header.UncompressedPageSize)); err != nil {
 			return err
 		}
 		if header.CRC != 0 && uint32(header.CRC) != crc32.ChecksumIEEE(page) {
@@ -155,24 +155,24 @@ func (c *chunk) inflate(framed bool, checkMemory func(needed int64) error) error
 		}
 		v2 := header.DataPageHeaderV2
 		if v2.Valid { // The levels of a version 2 page are never compressed.
-			if levels = int(v2.V.RepetitionLevelsByteLength) + int(v2.V.DefinitionLevelsByteLength); levels < 0 || levels > len(page) {
-				return fmt.Errorf("corrupt Parquet file: a page of %d bytes declares %d bytes of repetition and definition levels", len(page), levels)
+			if levelBytes = int(v2.V.RepetitionLevelsByteLength) + int(v2.V.DefinitionLevelsByteLength); levelBytes < 0 || levelBytes > len(page) {
+				return fmt.Errorf("corrupt Parquet file: a page of %d bytes declares %d bytes of repetition and definition levels", len(page), levelBytes)
 			}
 		}
-		values := page[levels:]
+		values := page[levelBytes:]
 		if !v2.Valid || !v2.V.IsCompressed.Valid || v2.V.IsCompressed.V {
-			if values, err = lz4page.Decode(values, int(header.UncompressedPageSize)-levels, framed); err != nil {
+			if values, err = lz4page.Decode(values, int(header.UncompressedPageSize)-levelBytes, framed); err != nil {
 				return err
 			}
 		}
-		header.CRC, header.CompressedPageSize = 0, int32(levels+len(values))
+		header.CRC, header.CompressedPageSize = 0, int32(levelBytes+len(values))
 		encoded, err := thrift.Marshal(new(thrift.CompactProtocol), &header)
 		if err != nil {
 			return err
 		}
-		plain = append(append(append(plain, encoded...), page[:levels]...), values...)
+		decompressed = append(append(append(decompressed, encoded...), page[:levelBytes]...), values...)
 	}
-	c.data = plain
+	c.data = decompressed
 	return nil
 }
 

@@ -18,20 +18,20 @@ import (
 	reader "github.com/weir-ml/weir/dataloader/internal/format/parquet"
 )
 
-// withChangedFooter returns a Parquet file with modified metadata. edit is applied to the encoded footer.
-func withChangedFooter(t *testing.T, file []byte, change func(*format.FileMetaData), edit *strings.Replacer) []byte {
+// withChangedFooter returns a Parquet file with modified metadata. replacer is applied to the encoded footer.
+func withChangedFooter(t *testing.T, file []byte, mutate func(*format.FileMetaData), replacer *strings.Replacer) []byte {
 	t.Helper()
 	start := len(file) - 8 - int(binary.LittleEndian.Uint32(file[len(file)-8:]))
 	var metadata format.FileMetaData
 	if _, err := reader.DecodeThrift(file[start:], &metadata); err != nil {
 		t.Fatal(err)
 	}
-	change(&metadata)
+	mutate(&metadata)
 	encoded, err := thrift.Marshal(new(thrift.CompactProtocol), &metadata)
 	if err != nil {
 		t.Fatal(err)
 	}
-	footer := []byte(edit.Replace(string(encoded)))
+	footer := []byte(replacer.Replace(string(encoded)))
 	return slices.Concat(file[:start], binary.LittleEndian.AppendUint32(footer, uint32(len(footer))), []byte(reader.Magic))
 }
 
@@ -124,12 +124,12 @@ func withEmptyPages(t *testing.T, content []byte) (rewritten []byte, pages int) 
 	for g := range metadata.RowGroups {
 		for i := range metadata.RowGroups[g].Columns {
 			column := &metadata.RowGroups[g].Columns[i].MetaData
-			first, size, err := reader.ChunkRange(column, int64(len(content)))
+			offset, size, err := reader.ChunkRange(column, int64(len(content)))
 			if err != nil {
 				t.Fatal(err)
 			}
 			var chunk []byte
-			for rest := content[first : first+size]; len(rest) > 0; {
+			for rest := content[offset : offset+size]; len(rest) > 0; {
 				var header format.PageHeader
 				n, err := reader.DecodeThrift(rest, &header)
 				if err != nil {
@@ -147,7 +147,7 @@ func withEmptyPages(t *testing.T, content []byte) (rewritten []byte, pages int) 
 			if len(chunk) > int(size) {
 				t.Fatalf("the chunk has grown from %d to %d bytes", size, len(chunk))
 			}
-			column.TotalCompressedSize = int64(copy(rewritten[first:], chunk))
+			column.TotalCompressedSize = int64(copy(rewritten[offset:], chunk))
 		}
 	}
 	return withFooter(t, rewritten, metadata), pages
@@ -160,8 +160,8 @@ func TestPagesWithoutValues(t *testing.T) {
 		Y    int64
 	}
 	x, city := 1.5, "Oslo"
-	var whole bytes.Buffer
-	w := parquet.NewGenericWriter[record](&whole, parquet.DataPageVersion(2), parquet.Compression(&parquet.Snappy))
+	var buf bytes.Buffer
+	w := parquet.NewGenericWriter[record](&buf, parquet.DataPageVersion(2), parquet.Compression(&parquet.Snappy))
 	for group := range 2 {
 		rows := make([]record, 50)
 		for i := range rows {
@@ -179,13 +179,13 @@ func TestPagesWithoutValues(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	content, pages := withEmptyPages(t, whole.Bytes())
+	content, pages := withEmptyPages(t, buf.Bytes())
 	if pages != 2 {
 		t.Fatalf("%d pages have no value, want 2", pages)
 	}
 	d := dataloader.Description{Files: []dataloader.File{{Path: "a.parquet"}}, Label: "Y", Categories: []string{"City"}, Missing: map[string]string{"X": "0"}, Normalize: "none", Holdout: 0.5}
 	var tables [2]*dataloader.Table
-	for i, content := range [][]byte{whole.Bytes(), content} {
+	for i, content := range [][]byte{buf.Bytes(), content} {
 		train, _, err := dataloader.Describe(t.Context(), openBytes(content), d)
 		if err != nil {
 			t.Fatal(err)

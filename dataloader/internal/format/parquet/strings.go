@@ -51,7 +51,7 @@ func (r *Reader) ReadStrings() ([]string, error) {
 			return nil, err
 		}
 	}
-	for _, c := range r.numbers {
+	for _, c := range r.featureColumns {
 		t.fields[c.index] = c.strings[c.words[t.next]]
 	}
 	t.next++
@@ -70,13 +70,13 @@ func (r *Reader) WrapError(column int, err error) error {
 }
 
 func (r *Reader) fillStringRows(t *stringRows) error {
-	for r.left == 0 {
+	for r.groupRemaining == 0 {
 		if err := r.nextGroup(); err != nil {
 			return err
 		}
 	}
-	t.rows, t.next = int(min(r.left, tabular.BlockRows)), 0
-	for _, c := range r.numbers {
+	t.rows, t.next = int(min(r.groupRemaining, tabular.BlockRows)), 0
+	for _, c := range r.featureColumns {
 		if err := c.readWords(t.rows); err != nil {
 			return r.errorAt(c.index, r.row+int64(c.done), err)
 		}
@@ -84,7 +84,7 @@ func (r *Reader) fillStringRows(t *stringRows) error {
 			return r.errorAt(c.index, r.row+int64(c.invalid[0].row), c.invalid[0].err)
 		}
 	}
-	r.left -= int64(t.rows)
+	r.groupRemaining -= int64(t.rows)
 	r.row += int64(t.rows)
 	return nil
 }

@@ -50,9 +50,9 @@ func (c *columnReader) number(v *parquet.Value) (float32, error) {
 		return 0, nil
 	case parquet.Int32, parquet.Int64:
 		if c.isUnsigned() {
-			return float32(unsigned(v)), nil
+			return float32(unsignedValue(v)), nil
 		}
-		return float32(signed(v)), nil
+		return float32(signedValue(v)), nil
 	case parquet.Float:
 		return tabular.Finite(float64(v.Float()))
 	case parquet.Double:
@@ -81,14 +81,14 @@ func (c *columnReader) isUnsigned() bool {
 	return ok && !integer.IsSigned
 }
 
-func signed(v *parquet.Value) int64 {
+func signedValue(v *parquet.Value) int64 {
 	if v.Kind() == parquet.Int32 {
 		return int64(v.Int32())
 	}
 	return v.Int64()
 }
 
-func unsigned(v *parquet.Value) uint64 {
+func unsignedValue(v *parquet.Value) uint64 {
 	if v.Kind() == parquet.Int32 {
 		return uint64(v.Uint32())
 	}
@@ -115,10 +115,10 @@ func (c *columnReader) exactText(v *parquet.Value) string {
 		if !logical.IsAdjustedToUTC {
 			layout = tabular.LocalTimeLayout
 		}
-		return instant(signed(v), logical.Unit).Format(layout)
+		return unixTime(signedValue(v), logical.Unit).Format(layout)
 	}
 	if logical, ok := c.logical.(*format.TimeType); ok {
-		return instant(signed(v), logical.Unit).Format("15:04:05.999999999")
+		return unixTime(signedValue(v), logical.Unit).Format("15:04:05.999999999")
 	}
 	if v.Kind() == parquet.Int96 {
 		return int96Time(v.Bytes()).Format(time.RFC3339Nano)
@@ -144,16 +144,16 @@ func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
 	hasTypes := c.edition.Has(edition.ParquetTypes)
 	switch logical := c.logical.(type) {
 	case *format.DateType:
-		return time.Unix(24*60*60*signed(v), 0).UTC().AppendFormat(b, time.DateOnly)
+		return time.Unix(24*60*60*signedValue(v), 0).UTC().AppendFormat(b, time.DateOnly)
 	case *format.TimestampType:
 		if logical.IsAdjustedToUTC && c.edition.Has(edition.Times) {
-			return instant(signed(v), logical.Unit).AppendFormat(b, time.RFC3339)
+			return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.RFC3339)
 		}
-		return instant(signed(v), logical.Unit).AppendFormat(b, time.DateTime)
+		return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.DateTime)
 	case *format.TimeType:
-		return instant(signed(v), logical.Unit).AppendFormat(b, time.TimeOnly)
+		return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.TimeOnly)
 	case *format.DecimalType:
-		return appendDecimal(b, unscaled(v), int(logical.Scale))
+		return appendDecimal(b, unscaledValue(v), int(logical.Scale))
 	case *format.Float16Type:
 		if hasTypes {
 			return model.AppendFloat(b, float16Value(v), 32)
@@ -168,9 +168,9 @@ func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
 		return strconv.AppendBool(b, v.Boolean())
 	case parquet.Int32, parquet.Int64:
 		if c.isUnsigned() {
-			return strconv.AppendUint(b, unsigned(v), 10)
+			return strconv.AppendUint(b, unsignedValue(v), 10)
 		}
-		return strconv.AppendInt(b, signed(v), 10)
+		return strconv.AppendInt(b, signedValue(v), 10)
 	case parquet.Float:
 		return model.AppendFloat(b, float64(v.Float()), 32)
 	case parquet.Double:
@@ -200,9 +200,9 @@ func appendBytes(b []byte, v *parquet.Value) []byte {
 // int96Time decodes the timestamps of Spark, Hive and Impala: nanoseconds within the day, followed by the Julian day
 // number.
 func int96Time(b []byte) time.Time {
-	const epoch = 2_440_588 // 1970-01-01
+	const unixEpochJulianDay = 2_440_588 // 1970-01-01
 	nanoseconds, day := int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint32(b[8:]))
-	return time.Unix((day-epoch)*24*60*60, nanoseconds).UTC()
+	return time.Unix((day-unixEpochJulianDay)*24*60*60, nanoseconds).UTC()
 }
 
 // float16Value decodes a half-precision number.
@@ -211,22 +211,22 @@ func float16Value(v *parquet.Value) float64 {
 	if len(b) != 2 {
 		return math.NaN()
 	}
-	var wide [1]float32
-	kernel.FromFloat16(wide[:], []uint16{binary.LittleEndian.Uint16(b)})
-	return float64(wide[0])
+	var f32 [1]float32
+	kernel.FromFloat16(f32[:], []uint16{binary.LittleEndian.Uint16(b)})
+	return float64(f32[0])
 }
 
-// instant returns the time that is the given number of units after the Unix epoch.
-func instant(units int64, unit format.TimeUnit) time.Time {
+// unixTime returns the time that is the given number of units after the Unix epoch.
+func unixTime(units int64, unit format.TimeUnit) time.Time {
 	duration := unit.Value.Duration()
-	second := int64(time.Second / duration)
-	return time.Unix(units/second, units%second*int64(duration)).UTC()
+	unitsPerSecond := int64(time.Second / duration)
+	return time.Unix(units/unitsPerSecond, units%unitsPerSecond*int64(duration)).UTC()
 }
 
-// unscaled returns the unscaled integer value of a decimal.
-func unscaled(v *parquet.Value) *big.Int {
+// unscaledValue returns the unscaled integer value of a decimal.
+func unscaledValue(v *parquet.Value) *big.Int {
 	if kind := v.Kind(); kind == parquet.Int32 || kind == parquet.Int64 {
-		return big.NewInt(signed(v))
+		return big.NewInt(signedValue(v))
 	}
 	bytes := v.ByteArray() // big-endian, in two's complement
 	x := new(big.Int).SetBytes(bytes)

@@ -36,11 +36,11 @@ func TestMapsWithoutValues(t *testing.T) {
 		Genres []string `parquet:",list"`
 		Y      int64
 	}
-	var whole bytes.Buffer
-	if err := parquet.Write(&whole, []record{{[]string{"comedy", "drama"}, 0}, {[]string{"drama"}, 1}, {nil, 0}, {[]string{"war"}, 1}}); err != nil {
+	var buf bytes.Buffer
+	if err := parquet.Write(&buf, []record{{[]string{"comedy", "drama"}, 0}, {[]string{"drama"}, 1}, {nil, 0}, {[]string{"war"}, 1}}); err != nil {
 		t.Fatal(err)
 	}
-	file, err := parquet.OpenFile(bytes.NewReader(whole.Bytes()), int64(whole.Len()))
+	file, err := parquet.OpenFile(bytes.NewReader(buf.Bytes()), int64(buf.Len()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestMapsWithoutValues(t *testing.T) {
 	}
 	var values []string
 	d := dataloader.Dataset{Files: []dataloader.File{{Path: "a.parquet"}}}
-	err = dataloader.ReadTexts(t.Context(), openBytes(withFooter(t, whole.Bytes(), metadata)), d, []string{"Genres"}, func(fields []string) error {
+	err = dataloader.ReadTexts(t.Context(), openBytes(withFooter(t, buf.Bytes(), metadata)), d, []string{"Genres"}, func(fields []string) error {
 		values = append(values, fields[0])
 		return nil
 	})

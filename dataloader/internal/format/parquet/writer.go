@@ -39,16 +39,16 @@ func NewWriter(fields []tabular.Field, markers model.Markers) *Writer {
 	for i, f := range fields {
 		columns[i] = namedField{parquet.Optional(nodeOf(&f)), f.Name}
 	}
-	e := &Writer{fields: fields, markers: markers, schema: parquet.NewSchema("table", orderedGroup{fields: columns})}
-	e.startSection()
-	return e
+	w := &Writer{fields: fields, markers: markers, schema: parquet.NewSchema("table", orderedGroup{fields: columns})}
+	w.startSection()
+	return w
 }
 
 // startSection starts a new in-memory file.
-func (e *Writer) startSection() {
-	e.content.Reset()
-	e.bytes = 0
-	e.writer = parquet.NewGenericWriter[any](&e.content, e.schema, parquet.Compression(&parquet.Zstd), parquet.DataPageVersion(1))
+func (w *Writer) startSection() {
+	w.content.Reset()
+	w.bytes = 0
+	w.writer = parquet.NewGenericWriter[any](&w.content, w.schema, parquet.Compression(&parquet.Zstd), parquet.DataPageVersion(1))
 }
 
 // orderedGroup is a group that preserves the order of its columns. parquet.Group sorts them by name.
@@ -57,9 +57,9 @@ type orderedGroup struct {
 	fields []parquet.Field
 }
 
-func (t orderedGroup) Fields() []parquet.Field { return t.fields }
+func (g orderedGroup) Fields() []parquet.Field { return g.fields }
 
-func (t orderedGroup) GoType() reflect.Type { return reflect.TypeFor[map[string]any]() }
+func (g orderedGroup) GoType() reflect.Type { return reflect.TypeFor[map[string]any]() }
 
 type namedField struct {
 	parquet.Node
@@ -132,11 +132,11 @@ func parseValue(f *tabular.Field, text string, markers *model.Markers) (parquet.
 
 // decimalValue parses a number with at most the given number of decimal places.
 func decimalValue(text string, decimals int) (parquet.Value, error) {
-	whole, fraction, _ := strings.Cut(text, ".")
+	intPart, fraction, _ := strings.Cut(text, ".")
 	if len(fraction) > decimals {
 		return parquet.Value{}, fmt.Errorf("%s has more than %d decimal places", tabular.Excerpt(text), decimals)
 	}
-	digits, ok := new(big.Int).SetString(whole+fraction+strings.Repeat("0", decimals-len(fraction)), 10)
+	digits, ok := new(big.Int).SetString(intPart+fraction+strings.Repeat("0", decimals-len(fraction)), 10)
 	if !ok || !digits.IsInt64() {
 		return parquet.Value{}, fmt.Errorf("invalid decimal %s: expected a number with at most 18 digits", tabular.Excerpt(text))
 	}
@@ -144,76 +144,76 @@ func decimalValue(text string, decimals int) (parquet.Value, error) {
 }
 
 // Add appends a record.
-func (e *Writer) Add(record []string) error {
+func (w *Writer) Add(record []string) error {
 	row := make(parquet.Row, len(record))
 	for i, text := range record {
-		value, err := parseValue(&e.fields[i], text, &e.markers)
+		value, err := parseValue(&w.fields[i], text, &w.markers)
 		if err != nil {
-			return fmt.Errorf("column %s: %s cannot be stored as %s", e.fields[i].Name, tabular.Excerpt(text), e.fields[i].Storage)
+			return fmt.Errorf("column %s: %s cannot be stored as %s", w.fields[i].Name, tabular.Excerpt(text), w.fields[i].Storage)
 		}
 		level := 1
 		if value.IsNull() {
 			level = 0
 		}
 		row[i] = value.Level(0, level, i)
-		e.bytes += len(text) + 1
+		w.bytes += len(text) + 1
 	}
-	if e.rows = append(e.rows, row); len(e.rows) < tabular.BlockRows {
+	if w.rows = append(w.rows, row); len(w.rows) < tabular.BlockRows {
 		return nil
 	}
-	return e.flush()
+	return w.flush()
 }
 
-func (e *Writer) flush() error {
-	_, err := e.writer.WriteRows(e.rows)
-	e.rows = e.rows[:0]
+func (w *Writer) flush() error {
+	_, err := w.writer.WriteRows(w.rows)
+	w.rows = w.rows[:0]
 	return err
 }
 
 // Size returns the approximate number of bytes added since the last section.
-func (e *Writer) Size() int { return e.bytes }
+func (w *Writer) Size() int { return w.bytes }
 
 // Section returns the row groups of the records added since the last call.
-func (e *Writer) Section() ([]byte, error) {
-	if err := e.flush(); err != nil {
+func (w *Writer) Section() ([]byte, error) {
+	if err := w.flush(); err != nil {
 		return nil, err
 	}
-	if err := e.writer.Close(); err != nil {
+	if err := w.writer.Close(); err != nil {
 		return nil, err
 	}
-	file := bytes.Clone(e.content.Bytes()) // The decoded metadata will refer to these bytes.
-	footer := len(file) - 8 - int(binary.LittleEndian.Uint32(file[len(file)-8:]))
+	file := bytes.Clone(w.content.Bytes()) // The decoded metadata will refer to these bytes.
+	footerOffset := len(file) - 8 - int(binary.LittleEndian.Uint32(file[len(file)-8:]))
 	var part format.FileMetaData
-	if _, err := decodeThrift(file[footer:len(file)-8], &part); err != nil {
+	if _, err := decodeThrift(file[footerOffset:len(file)-8], &part); err != nil {
 		return nil, err
 	}
-	content := file[len(Magic):footer]
-	if e.written == 0 {
-		content = file[:footer]
+	content := file[len(Magic):footerOffset]
+	if w.written == 0 {
+		content = file[:footerOffset]
 	}
-	shift := e.written + int64(len(content)) - int64(footer)
+	shift := w.written + int64(len(content)) - int64(footerOffset)
 	for _, group := range part.RowGroups {
 		if group.NumRows > 0 {
-			e.footer.RowGroups = append(e.footer.RowGroups, shiftGroup(group, shift, len(e.footer.RowGroups)))
+			w.footer.RowGroups = append(w.footer.RowGroups, shiftGroup(group, shift, len(w.footer.RowGroups)))
 		}
 	}
-	groups, rows := e.footer.RowGroups, e.footer.NumRows+part.NumRows
-	e.footer = part
-	e.footer.RowGroups, e.footer.NumRows = groups, rows
-	e.written += int64(len(content))
-	e.startSection()
+	groups, rows := w.footer.RowGroups, w.footer.NumRows+part.NumRows
+	w.footer = part
+	w.footer.RowGroups, w.footer.NumRows = groups, rows
+	w.written += int64(len(content))
+	w.startSection()
 	return content, nil
 }
 
 // shiftGroup returns the metadata of a row group with its offsets increased by shift and the given ordinal.
-func shiftGroup(group format.RowGroup, shift int64, number int) format.RowGroup {
+func shiftGroup(group format.RowGroup, shift int64, ordinal int) format.RowGroup {
 	move := func(offset *int64) {
 		if *offset != 0 {
 			*offset += shift
 		}
 	}
 	move(&group.FileOffset)
-	group.Ordinal = int16(min(number, 1<<15-1))
+	group.Ordinal = int16(min(ordinal, 1<<15-1))
 	for i := range group.Columns {
 		column := &group.Columns[i]
 		for _, offset := range []*int64{
@@ -227,8 +227,8 @@ func shiftGroup(group format.RowGroup, shift int64, number int) format.RowGroup 
 }
 
 // End returns the footer, which follows the last section.
-func (e *Writer) End() ([]byte, error) {
-	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &e.footer)
+func (w *Writer) End() ([]byte, error) {
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &w.footer)
 	if err != nil {
 		return nil, err
 	}
@@ -236,17 +236,17 @@ func (e *Writer) End() ([]byte, error) {
 }
 
 // State returns the footer metadata and the size of the sections so far.
-func (e *Writer) State() ([]byte, error) {
-	state, err := thrift.Marshal(new(thrift.CompactProtocol), &e.footer)
-	return binary.LittleEndian.AppendUint64(state, uint64(e.written)), err
+func (w *Writer) State() ([]byte, error) {
+	state, err := thrift.Marshal(new(thrift.CompactProtocol), &w.footer)
+	return binary.LittleEndian.AppendUint64(state, uint64(w.written)), err
 }
 
 // Restore continues from a result of State.
-func (e *Writer) Restore(state []byte) error {
+func (w *Writer) Restore(state []byte) error {
 	if len(state) < 8 {
 		return errThrift
 	}
-	e.written = int64(binary.LittleEndian.Uint64(state[len(state)-8:]))
-	_, err := decodeThrift(state[:len(state)-8], &e.footer)
+	w.written = int64(binary.LittleEndian.Uint64(state[len(state)-8:]))
+	_, err := decodeThrift(state[:len(state)-8], &w.footer)
 	return err
 }

@@ -177,7 +177,7 @@ func (s *source) decodeFeature(r *tabular.RowReader, entry []byte) error {
 
 // decodeList appends the values of a Feature. kind is its field number: 1 for bytes, 2 for floats and 3 for integers.
 func (s *source) decodeList(kind protowire.Number, list []byte, _ uint64) error {
-	return eachField(list, func(number protowire.Number, content []byte, single uint64) error {
+	return eachField(list, func(number protowire.Number, content []byte, scalar uint64) error {
 		if number != 1 {
 			return nil
 		}
@@ -185,7 +185,7 @@ func (s *source) decodeList(kind protowire.Number, list []byte, _ uint64) error 
 			return s.add(tabular.Value{Kind: tabular.String, Str: string(content)})
 		}
 		if content == nil { // not packed
-			return s.add(exampleNumber(kind, single))
+			return s.add(exampleNumber(kind, scalar))
 		}
 		for len(content) > 0 {
 			value, n := uint64(0), 0
