@@ -75,8 +75,8 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		diagnostics, unregister = t.diagnostics.Register(node.Name)
 		defer unregister()
 	}
-	var surviving []string // tasks that outlive the agent
-	orders := &agentOrders{leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), resizes: hello.GetHello().GetResizes(), confirmed: confirmed}
+	var survivingTasks []string // tasks that outlive the agent
+	orders := &agentOrders{leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), canResize: hello.GetHello().GetResizes(), confirmed: confirmed}
 	routes := &routeReader{leaderState: t, hasGateway: hello.GetHello().GetGateway() != ""}
 	var gateway *routesync.Gateway
 	if routes.hasGateway {
@@ -123,13 +123,13 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				t.liveness.Heartbeats().Record(node.Name)
 				continue
 			} else if errors.Is(next.err, io.EOF) { // The agent is exiting and has reported its stopped tasks.
-				return liveness.RecordAgentExit(ctx, t.Term, node.Name, surviving)
+				return liveness.RecordAgentExit(ctx, t.Term, node.Name, survivingTasks)
 			} else if next.err != nil {
 				return next.err
 			}
 			t.liveness.Heartbeats().Record(node.Name)
-			if shutdown := next.message.GetGoodbye(); shutdown != nil {
-				surviving = shutdown.GetStaying()
+			if goodbye := next.message.GetGoodbye(); goodbye != nil {
+				survivingTasks = goodbye.GetStaying()
 				t.liveness.Heartbeats().SetRegistered(conn, false)
 				if err := liveness.MarkNodeLost(ctx, t.Term, liveness.StoppedNode(node.Name)); err != nil {
 					return err
@@ -144,7 +144,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				t.files.Deliver(files)
 			}
 			if blocked := next.message.GetWaits(); blocked != nil {
-				t.obstacles.SetTask(blocked.TaskId, blocked.Reason)
+				t.blockedReasons.SetTask(blocked.TaskId, blocked.Reason)
 			}
 			if result := next.message.GetExamined(); result != nil {
 				t.diagnostics.Deliver(result)
@@ -165,9 +165,9 @@ type agentOrders struct {
 	node string
 	// incremental is false for agents of the first release, which need the full task list on every change.
 	incremental bool
-	// resizes is set if the agent can resize running tasks. sizes holds the sizes last sent, by task.
-	resizes bool
-	sizes   map[string]*weirv1.Resources
+	// canResize is set if the agent can resize running tasks. sizes holds the sizes last sent, by task.
+	canResize bool
+	sizes     map[string]*weirv1.Resources
 	// confirmed lists ended tasks whose exit is committed but not yet acknowledged to the agent.
 	confirmed []string
 	// sent is the set of desired tasks as of the last order, or nil before the first.
@@ -185,7 +185,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
 		ids := m.DesiredTaskIDs(o.node)
-		if o.resizes {
+		if o.canResize {
 			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}
 		order.Jobs = o.jobUpdates(m.JobOrders(o.node), time.Now())
@@ -272,8 +272,8 @@ const maxStatuses = 256
 
 // batchStatuses collects the task status in r and those queued directly behind it, without blocking. If it reads a
 // report of another kind, or an error, it returns that as next.
-func batchStatuses(r received[*weirv1.NodeReport], reports <-chan received[*weirv1.NodeReport]) (
-	statuses []*weirv1.TaskStatus, next *received[*weirv1.NodeReport],
+func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*weirv1.NodeReport]) (
+	statuses []*weirv1.TaskStatus, next *recvResult[*weirv1.NodeReport],
 ) {
 	for len(statuses) < maxStatuses {
 		s := r.message.GetStatus()
@@ -303,8 +303,8 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 	if !l.Has(state.RuleEngines) {
 		hello.Node.Engine, hello.Node.Largest = "", nil
 	}
-	joined := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
-	if _, err := l.Execute(ctx, joined); err != nil {
+	joinEntry := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
+	if _, err := l.Execute(ctx, joinEntry); err != nil {
 		return nil, err
 	}
 	reported := make(map[string]bool)
@@ -347,7 +347,7 @@ func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (updates [
 	o.jobs = make(map[string]state.JobOrder, len(all))
 	for _, job := range all {
 		id := job.Order.TaskId
-		if before := previous[id]; !before.Deadline.Equal(job.Deadline) || !proto.Equal(before.Order, job.Order) {
+		if prev := previous[id]; !prev.Deadline.Equal(job.Deadline) || !proto.Equal(prev.Order, job.Order) {
 			order := proto.CloneOf(job.Order)
 			if !job.Deadline.IsZero() {
 				order.RemainingMs = uint64(max(job.Deadline.Sub(now).Milliseconds(), 1))
@@ -357,8 +357,8 @@ func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (updates [
 		o.jobs[id] = job
 		delete(previous, id)
 	}
-	for id, before := range previous { // An empty order clears the previous one.
-		if before.Order.Ending == 0 {
+	for id, prev := range previous { // An empty order clears the previous one.
+		if prev.Order.Ending == 0 {
 			updates = append(updates, &weirv1.JobOrder{TaskId: id})
 		}
 	}

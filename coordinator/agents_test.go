@@ -35,7 +35,7 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 		}
 	}
 	apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: "n", Capacity: &weirv1.Resources{CpuMillis: 1000}}}})
-	begin := func(run string) {
+	startRun := func(run string) {
 		t.Helper()
 		step := &weirv1.Step{
 			Name: "a", Operator: "command", Config: `{"command": ["true"]}`, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
@@ -74,8 +74,8 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 	}{
 		{"the first order is a full list, even if empty", func() {}, "[] 0 false []", "[] 0 false []"},
 		{"no change sends nothing", func() {}, "nothing", "nothing"},
-		{"two tasks", func() { begin("A"); begin("B") }, "[A B] 0 true []", "[A B] 0 false []"},
-		{"a third task", func() { begin("C") }, "[C] 0 true []", "[A B C] 0 false []"},
+		{"two tasks", func() { startRun("A"); startRun("B") }, "[A B] 0 true []", "[A B] 0 false []"},
+		{"a third task", func() { startRun("C") }, "[C] 0 true []", "[A B C] 0 false []"},
 		{"a task has ended", func() { end("B") }, "[] 1 true []", "[A C] 1 false []"},
 		{
 			"an exit is confirmed", func() { current.confirmed, legacy.confirmed = []string{"b"}, []string{"b"} },

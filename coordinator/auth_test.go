@@ -26,7 +26,7 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	as := func(token string) context.Context {
+	withToken := func(token string) context.Context {
 		return metadata.NewIncomingContext(context.Background(), metadata.Pairs(control.AuthorizationKey, "Bearer "+token))
 	}
 	var table strings.Builder
@@ -54,7 +54,7 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 			"secret": secret, "node": keyring.NodeToken(secret), "task": keyring.TaskToken(secret, "run/step/1/worker/0/1"),
 			"forged": "run/step/1/worker/0/1." + keyring.NodeToken(secret), "none": "",
 		} {
-			_, _, err := c.auth.Authorize(as(token), method)
+			_, _, err := c.auth.Authorize(withToken(token), method)
 			switch code := status.Code(err); {
 			case code == codes.OK:
 				machines = append(machines, name)
@@ -71,9 +71,9 @@ func TestRulesForEveryMethodAndRole(t *testing.T) {
 		}
 		slices.Sort(machines)
 		minRole := func(caller func(rbac.Role) rbac.Caller) string {
-			for _, right := range []rbac.Role{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
-				if r.AllowsUser(caller(right)) {
-					return strings.ReplaceAll(right.String(), "none", "anybody")
+			for _, role := range []rbac.Role{rbac.None, rbac.Viewer, rbac.Submitter, rbac.Operator, rbac.Admin} {
+				if r.AllowsUser(caller(role)) {
+					return strings.ReplaceAll(role.String(), "none", "anybody")
 				}
 			}
 			return "-"

@@ -181,7 +181,7 @@ type Coordinator struct {
 	admission    *auth.Admission
 	health       *health.Server
 	metrics      *metrics.Metrics
-	memory       retention.RunMemory
+	runTracker   retention.RunMemory
 	seriesCache  *series.Cache  // metrics of steps
 	historyCache *history.Store // metrics that programs log
 	runs         *runs.Archive  // opened by Run
@@ -189,8 +189,8 @@ type Coordinator struct {
 
 	readers sync.WaitGroup // stream readers started by receive
 
-	mu      sync.Mutex   // guards leading
-	leading *leaderState // nil unless this coordinator is the leader
+	mu          sync.Mutex   // guards leaderState
+	leaderState *leaderState // nil unless this coordinator is the leader
 }
 
 // New returns a coordinator that keeps its Raft log in storage, or in Config.Directory if storage is nil. It starts no
@@ -297,7 +297,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 	})
 	group.Go(func() error { c.node.Lead(ctx, c.runTerm); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
-	group.Go(func() error { c.memory.Run(ctx, c.store); return nil })
+	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.syncRunIndex(ctx); return nil })
 	group.Go(func() error { return c.certs.Run(ctx) })
 	group.Go(func() error { return c.watchSecretRotation(ctx) })

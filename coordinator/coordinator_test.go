@@ -89,15 +89,15 @@ func leader(t *testing.T, network *memnet.Network) string {
 
 // A coordinator must shut down promptly in every Raft state.
 func TestShutdownIsPrompt(t *testing.T) {
-	const soon = 8 * time.Second
+	const maxShutdown = 8 * time.Second
 	stopSoon := func(t *testing.T, name string, stop func() error) {
 		t.Helper()
 		startedAt := time.Now()
 		if err := stop(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if took := time.Since(startedAt); took > soon {
-			t.Errorf("%s took %v", name, took)
+		if elapsed := time.Since(startedAt); elapsed > maxShutdown {
+			t.Errorf("%s took %v", name, elapsed)
 		}
 	}
 	t.Run("alone, without a quorum", func(t *testing.T) {
@@ -155,12 +155,12 @@ func TestDataDirectoryIsLocked(t *testing.T) {
 }
 
 func TestPortInUseIsReported(t *testing.T) {
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer taken.Close()
-	peer := coordinator.Peer{ID: "a", Address: taken.Addr().String(), RaftAddress: "127.0.0.1:0"}
+	defer occupied.Close()
+	peer := coordinator.Peer{ID: "a", Address: occupied.Addr().String(), RaftAddress: "127.0.0.1:0"}
 	c, err := coordinator.New(coordinator.Config{ID: "a", Peers: []coordinator.Peer{peer}, Token: "s", Directory: t.TempDir()},
 		coordinator.Network{}, nil, nil, nil)
 	if err != nil {
@@ -206,8 +206,8 @@ func TestUnresponsiveStoreIsReportedToCallers(t *testing.T) {
 		}
 		start := time.Now()
 		_, err = client.StoreData(t.Context(), cluster.Control(), []string{file}, nil)
-		if took := time.Since(start); err == nil || !strings.Contains(err.Error(), "is waiting for the blob store") || took > 2*time.Minute {
-			t.Errorf("after %v: %v", took, err)
+		if elapsed := time.Since(start); err == nil || !strings.Contains(err.Error(), "is waiting for the blob store") || elapsed > 2*time.Minute {
+			t.Errorf("after %v: %v", elapsed, err)
 		}
 	})
 }

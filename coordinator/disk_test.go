@@ -25,12 +25,12 @@ import (
 // faultyDisk is Raft storage that can hang or run out of space.
 type faultyDisk struct {
 	*raft.InmemStore
-	result chan error   // holds the result of the next write; empty while the disk hangs
-	free   atomic.Int64 // free bytes; 0 for unlimited
+	result    chan error   // holds the result of the next write; empty while the disk hangs
+	freeBytes atomic.Int64 // free bytes; 0 for unlimited
 }
 
 func (d *faultyDisk) checkSpace(bytes int64) error {
-	if free := d.free.Load(); free > 0 && bytes > free {
+	if free := d.freeBytes.Load(); free > 0 && bytes > free {
 		return syscall.ENOSPC
 	}
 	return nil
@@ -132,8 +132,8 @@ func newDiskCluster(t *testing.T, size int) (w *diskCluster, closeAll func()) {
 	}
 }
 
-// unwritable counts the coordinators whose metrics report an unwritable log.
-func (w *diskCluster) unwritable() (n int) {
+// countUnwritable counts the coordinators whose metrics report an unwritable log.
+func (w *diskCluster) countUnwritable() (n int) {
 	w.t.Helper()
 	for _, registry := range w.registries {
 		families, err := registry.Gather()
@@ -190,8 +190,8 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		if err := w.submit(time.Minute); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("the next leader committed after %v, want at most 1s", took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Errorf("the next leader committed after %v, want at most 1s", elapsed)
 		}
 		err := <-w.exits[leader]
 		if !errors.Is(err, consensus.ErrDiskHangs) {
@@ -218,7 +218,7 @@ func TestFullDisksRecover(t *testing.T) {
 		if err := w.submit(10 * time.Second); err == nil {
 			t.Error("a run was accepted although all disks are full")
 		}
-		if n := w.unwritable(); n == 0 {
+		if n := w.countUnwritable(); n == 0 {
 			t.Error("no metric reports a full disk")
 		}
 		for _, d := range w.disks {
@@ -228,7 +228,7 @@ func TestFullDisksRecover(t *testing.T) {
 			t.Errorf("after freeing space: %v", err)
 		}
 		<-time.After(time.Minute)
-		if n := w.unwritable(); n > 0 {
+		if n := w.countUnwritable(); n > 0 {
 			t.Errorf("after freeing space, %d coordinators report an unwritable log", n)
 		}
 	})
@@ -241,7 +241,7 @@ func TestNearlyFullDiskIsReportedAsFull(t *testing.T) {
 		w, closeAll := newDiskCluster(t, 1)
 		defer closeAll()
 		w.leader()
-		w.disks["c1"].free.Store(2000)
+		w.disks["c1"].freeBytes.Store(2000)
 		if err := w.submitCommand(strings.Repeat("x", 3000), time.Second); err == nil {
 			t.Error("a run was accepted although it does not fit on the disk")
 		}
@@ -250,7 +250,7 @@ func TestNearlyFullDiskIsReportedAsFull(t *testing.T) {
 		if _, err := w.client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{}); err == nil || !strings.Contains(err.Error(), "cannot write its Raft log: no space left on device") {
 			t.Errorf("GetCluster: got %v, want an error about the full disk", err)
 		}
-		w.disks["c1"].free.Store(0)
+		w.disks["c1"].freeBytes.Store(0)
 		if err := w.submit(10 * time.Second); err != nil {
 			t.Errorf("after freeing space: %v", err)
 		}

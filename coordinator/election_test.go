@@ -10,7 +10,7 @@ import (
 )
 
 // withLeader runs three coordinators in virtual time.
-func withLeader(t *testing.T, test func(t *testing.T, network *memnet.Network, leading string)) {
+func withLeader(t *testing.T, test func(t *testing.T, network *memnet.Network, leaderID string)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
 		for _, id := range []string{"c1", "c2", "c3"} {
@@ -25,24 +25,24 @@ func withLeader(t *testing.T, test func(t *testing.T, network *memnet.Network, l
 
 // A regular election starts no earlier than one second after the last heartbeat.
 func TestLeaderDisconnectTriggersEarlyElection(t *testing.T) {
-	withLeader(t, func(t *testing.T, network *memnet.Network, leading string) {
-		network.Isolate(leading)
+	withLeader(t, func(t *testing.T, network *memnet.Network, leaderID string) {
+		network.Isolate(leaderID)
 		start := time.Now()
-		if next, took := leader(t, network), time.Since(start); next == leading || took >= 900*time.Millisecond {
-			t.Errorf("%s is the leader %v after %s failed, want a new leader within 900ms", next, took, leading)
+		if next, elapsed := leader(t, network), time.Since(start); next == leaderID || elapsed >= 900*time.Millisecond {
+			t.Errorf("%s is the leader %v after %s failed, want a new leader within 900ms", next, elapsed, leaderID)
 		}
 	})
 }
 
 func TestOneBrokenConnectionDoesNotDeposeLeader(t *testing.T) {
-	withLeader(t, func(t *testing.T, network *memnet.Network, leading string) {
-		follower := map[string]string{"c1": "c2", "c2": "c3", "c3": "c1"}[leading]
+	withLeader(t, func(t *testing.T, network *memnet.Network, leaderID string) {
+		follower := map[string]string{"c1": "c2", "c2": "c3", "c3": "c1"}[leaderID]
 		network.Isolate(follower) // It sees the connection close and starts an election that fails.
 		<-time.After(700 * time.Millisecond)
 		network.Rejoin(follower)
 		<-time.After(5 * time.Second)
-		if now := leader(t, network); now != leading {
-			t.Errorf("%s replaced the leader %s, although only %s was disconnected", now, leading, follower)
+		if now := leader(t, network); now != leaderID {
+			t.Errorf("%s replaced the leader %s, although only %s was disconnected", now, leaderID, follower)
 		}
 	})
 }

@@ -61,16 +61,16 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		public, err := x509.MarshalPKIXPublicKey(key.Public())
+		publicKey, err := x509.MarshalPKIXPublicKey(key.Public())
 		if err != nil {
 			t.Fatal(err)
 		}
-		enter := func(cfg control.Config, change func(*weirv1.EnterRequest)) (response *weirv1.EnterResponse, err error) {
+		enter := func(cfg control.Config, mutate func(*weirv1.EnterRequest)) (response *weirv1.EnterResponse, err error) {
 			request := &weirv1.EnterRequest{
-				Role: "node", Name: "h1", PublicKey: public, Hosts: []string{"h1"}, Doors: []uint32{9}, Number: probeServer.Nonce, Ports: "9-99", Clock: timestamppb.Now(),
+				Role: "node", Name: "h1", PublicKey: publicKey, Hosts: []string{"h1"}, Doors: []uint32{9}, Number: probeServer.Nonce, Ports: "9-99", Clock: timestamppb.Now(),
 			}
-			if change != nil {
-				change(request)
+			if mutate != nil {
+				mutate(request)
 			}
 			err = call(cfg, func(ctx context.Context, client *control.Client) (err error) {
 				response, err = weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request)
@@ -78,12 +78,12 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 			})
 			return response, err
 		}
-		nodes, short := token("node", time.Hour), token("node", time.Second)
+		nodes, shortLived := token("node", time.Hour), token("node", time.Second)
 		time.Sleep(2 * time.Second) // virtual time
 		for _, c := range []struct {
 			name, token, wantErr string
 			code                 codes.Code
-			change               func(*weirv1.EnterRequest)
+			mutate               func(*weirv1.EnterRequest)
 		}{
 			{"the ports are closed", nodes, "at h1:10: ", codes.FailedPrecondition, func(r *weirv1.EnterRequest) { r.Doors = []uint32{10} }},
 			{"another machine has the address", nodes, "a different machine responded", codes.FailedPrecondition, func(r *weirv1.EnterRequest) { r.Number++ }},
@@ -92,10 +92,10 @@ func TestMachinesEnrollWithJoinToken(t *testing.T) {
 			}},
 			{"a coordinator uses a node token", nodes, "'weir node token --coordinator'", codes.FailedPrecondition, func(r *weirv1.EnterRequest) { r.Role = "coordinator" }},
 			{"the name is invalid", nodes, "--name", codes.InvalidArgument, func(r *weirv1.EnterRequest) { r.Name = "a/b" }},
-			{"the token has expired", short, "expired", codes.Unauthenticated, nil},
+			{"the token has expired", shortLived, "expired", codes.Unauthenticated, nil},
 			{"the token is mistyped", nodes + "x", "mistyped", codes.Unauthenticated, nil},
 		} {
-			if _, err := enter(control.Config{Token: c.token}, c.change); status.Code(err) != c.code || !strings.Contains(err.Error(), c.wantErr) {
+			if _, err := enter(control.Config{Token: c.token}, c.mutate); status.Code(err) != c.code || !strings.Contains(err.Error(), c.wantErr) {
 				t.Errorf("%s: %v", c.name, err)
 			}
 		}

@@ -71,7 +71,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 			console.Config{
 				Files: c.cfg.Console, Token: secret, Leader: leader, Hosts: hosts, Programs: mlflow.Paths, SignIn: c.cfg.SignIn,
 				Secure: func(r *http.Request) bool { return portmux.FromContext(r.Context()).Secure },
-				Bearer: func(token string, until time.Time) string { return keyring.BrowserToken(secret, token, until) },
+				Bearer: func(token string, expiry time.Time) string { return keyring.BrowserToken(secret, token, expiry) },
 			},
 			routeAPIs(httpapi.New(leader, hosts), httpapi.Guard(hosts, mlflow.NewProxy(leader))),
 		))
@@ -87,8 +87,8 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 			return portmux.ConnContext(auth.WithRemoteAddr(ctx, conn.RemoteAddr()), conn)
 		},
 	}
-	var closing sync.WaitGroup
-	closing.Go(func() {
+	var closeWG sync.WaitGroup
+	closeWG.Go(func() {
 		for ctx.Err() == nil {
 			select {
 			case <-ctx.Done():
@@ -102,7 +102,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 	if ctx.Err() != nil || errors.Is(err, http.ErrServerClosed) {
 		err = nil
 	}
-	closing.Wait()
+	closeWG.Wait()
 	return err
 }
 

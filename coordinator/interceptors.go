@@ -177,7 +177,7 @@ const deadlineMargin = 250 * time.Millisecond
 // withDeadlineMargin shortens the deadline of ctx by deadlineMargin, unless there is none or it is already close.
 func withDeadlineMargin(ctx context.Context) (context.Context, context.CancelFunc) {
 	deadline, ok := ctx.Deadline()
-	if left := time.Until(deadline); !ok || left < 4*deadlineMargin {
+	if remaining := time.Until(deadline); !ok || remaining < 4*deadlineMargin {
 		return context.WithCancel(ctx)
 	}
 	return context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
@@ -221,18 +221,18 @@ func (c *Coordinator) watchStore(ctx context.Context, method string, stream bool
 	if c.blobs.Store == nil || !failsWithStore(auth.CallOf(ctx), method, stream) {
 		return ctx, func() {}
 	}
-	ctx, fail := context.WithCancelCause(ctx) // released with its parent, at the end of the call
-	probing, cancel := context.WithCancel(ctx)
+	ctx, cancelCall := context.WithCancelCause(ctx) // released with its parent, at the end of the call
+	probeCtx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(probeStoreAfter, func() {
-		for probing.Err() == nil {
+		for probeCtx.Err() == nil {
 			start := time.Now()
-			if err := gc.Probe(probing, c.blobs); errors.Is(err, gc.ErrUnavailable) {
-				if wait.Until(probing, nil, start.Add(storeGrace)); probing.Err() == nil {
-					fail(err)
+			if err := gc.Probe(probeCtx, c.blobs); errors.Is(err, gc.ErrUnavailable) {
+				if wait.Until(probeCtx, nil, start.Add(storeGrace)); probeCtx.Err() == nil {
+					cancelCall(err)
 				}
 				return
 			}
-			wait.Until(probing, nil, time.Now().Add(probeStoreAfter))
+			wait.Until(probeCtx, nil, time.Now().Add(probeStoreAfter))
 		}
 	})
 	return ctx, func() { timer.Stop(); cancel() }

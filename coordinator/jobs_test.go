@@ -72,10 +72,10 @@ func (c *jobCluster) client(token string) *control.Client {
 }
 
 // user adds a user to a team and returns a client with the user's token.
-func (c *jobCluster) user(name, team string, right weirv1.Right) weirv1.ControlClient {
+func (c *jobCluster) user(name, team string, role weirv1.Right) weirv1.ControlClient {
 	root := c.client("secret").Control()
 	_, _ = root.ChangeTeam(c.ctx, &weirv1.ChangeTeamRequest{Team: team}) // It may already exist.
-	created := must(c.t)(root.CreateToken(c.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: right})).(*weirv1.CreateTokenResponse)
+	created := must(c.t)(root.CreateToken(c.ctx, &weirv1.CreateTokenRequest{Person: name, Team: team, Right: role})).(*weirv1.CreateTokenResponse)
 	return c.client(created.Token).Control()
 }
 
@@ -144,14 +144,14 @@ func TestJobsOfTeams(t *testing.T) {
 				t.Errorf("%s received %v; only the owner may get the key", name, seen)
 			}
 		}
-		longer := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, MoreTimeMs: 1000}
+		extendLimit := &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, MoreTimeMs: 1000}
 		for desc, causes := range map[string][2]weirv1.JobRefusal_Cause{
 			"a colleague cancels it":        {c.change(bob, 1, cancel), weirv1.JobRefusal_CAUSE_DENIED},
 			"another team cancels it":       {c.change(eve, 1, cancel), weirv1.JobRefusal_CAUSE_UNKNOWN_JOB},
-			"its owner extends the limit":   {c.change(ada, 1, longer), weirv1.JobRefusal_CAUSE_DENIED},
+			"its owner extends the limit":   {c.change(ada, 1, extendLimit), weirv1.JobRefusal_CAUSE_DENIED},
 			"its owner disables requeueing": {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Requeue: proto.Bool(false)}), weirv1.JobRefusal_CAUSE_DENIED},
 			"its owner lowers the limit":    {c.change(ada, 1, &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, TimeLimitMs: proto.Uint64(600_000)}), 0},
-			"an operator extends the limit": {c.change(olga, 1, longer), 0},
+			"an operator extends the limit": {c.change(olga, 1, extendLimit), 0},
 		} {
 			if causes[0] != causes[1] {
 				t.Errorf("%s: %v, want %v", desc, causes[0], causes[1])
@@ -186,14 +186,14 @@ func TestJobScriptIsTeamScopedAndVariablesAreNotDigests(t *testing.T) {
 		c := startJobCluster(t)
 		ada, eve := c.user("ada", "vision", weirv1.Right_RIGHT_SUBMITTER), c.user("eve", "speech", weirv1.Right_RIGHT_SUBMITTER)
 		dan := c.user("dan", "default", weirv1.Right_RIGHT_SUBMITTER)
-		long := batchJob(nil)
-		long.Spec.Script = append(long.Spec.Script, bytes.Repeat([]byte("#"), batch.MaxScriptBytes-len(long.Spec.Script))...)
-		must(t)(ada.SubmitJob(c.ctx, long))
-		digest := cas.Digest(long.Spec.Script)
+		longJob := batchJob(nil)
+		longJob.Spec.Script = append(longJob.Spec.Script, bytes.Repeat([]byte("#"), batch.MaxScriptBytes-len(longJob.Spec.Script))...)
+		must(t)(ada.SubmitJob(c.ctx, longJob))
+		digest := cas.Digest(longJob.Spec.Script)
 		for name, client := range map[string]weirv1.ControlClient{"ada": ada, "dan": dan} {
 			found := must(t)(client.FindObjects(c.ctx, &weirv1.FindObjectsRequest{Digests: []string{digest}})).(*weirv1.FindObjectsResponse)
-			if has := len(found.Missing) == 0; has != (name == "ada") {
-				t.Errorf("%s can find the script: %t", name, has)
+			if hasScript := len(found.Missing) == 0; hasScript != (name == "ada") {
+				t.Errorf("%s can find the script: %t", name, hasScript)
 			}
 		}
 		request := batchJob(nil)
@@ -215,12 +215,12 @@ func TestRequestsThatNameManyJobs(t *testing.T) {
 			cancel.Jobs = append(cancel.Jobs, &weirv1.JobID{Id: 1, Indices: []uint32{index}})
 		}
 		must(t)(root.ChangeJobs(c.ctx, cancel))
-		if left := must(t)(root.ListJobs(c.ctx, &weirv1.ListJobsRequest{})).(*weirv1.ListJobsResponse).Jobs; len(left) > 0 {
-			t.Errorf("%d tasks are not cancelled", len(left[0].ArrayIndices))
+		if remaining := must(t)(root.ListJobs(c.ctx, &weirv1.ListJobsRequest{})).(*weirv1.ListJobsResponse).Jobs; len(remaining) > 0 {
+			t.Errorf("%d tasks are not cancelled", len(remaining[0].ArrayIndices))
 		}
 
-		some := &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1, Indices: []uint32{9, batch.MaxIndex}}, {Id: 1, Indices: []uint32{2}}}}
-		if found := must(t)(root.ListJobs(c.ctx, some)).(*weirv1.ListJobsResponse).Jobs; len(found) != 1 || !slices.Equal(found[0].ArrayIndices, []uint32{2, 9}) {
+		subsetRequest := &weirv1.ListJobsRequest{Jobs: []*weirv1.JobID{{Id: 1, Indices: []uint32{9, batch.MaxIndex}}, {Id: 1, Indices: []uint32{2}}}}
+		if found := must(t)(root.ListJobs(c.ctx, subsetRequest)).(*weirv1.ListJobsResponse).Jobs; len(found) != 1 || !slices.Equal(found[0].ArrayIndices, []uint32{2, 9}) {
 			t.Errorf("two tasks are listed as %v", found)
 		}
 

@@ -44,21 +44,21 @@ import (
 // what nodes and tasks report. The embedded Term sees all teams.
 type leaderState struct {
 	*leader.Term
-	leadership  *consensus.Leadership
-	auditor     *auth.Auditor
-	progress    *progress.Tracker
-	obstacles   *progress.BlockedReasons
-	finder      *lookup.Finder
-	owners      *ownership.Registry
-	liveness    *liveness.Monitor
-	checkpoints *checkpointer.Committer
-	routing     *routing.Manager
-	rollout     *rollout.Controller
-	files       *relay.FileLocator
-	diagnostics *relay.Diagnostics
-	faults      *relay.FaultInjector
-	legacyPorts legacyPorts
-	storeMark   atomic.Pointer[string] // see writeMarker
+	leadership     *consensus.Leadership
+	auditor        *auth.Auditor
+	progress       *progress.Tracker
+	blockedReasons *progress.BlockedReasons
+	finder         *lookup.Finder
+	owners         *ownership.Registry
+	liveness       *liveness.Monitor
+	checkpoints    *checkpointer.Committer
+	routing        *routing.Manager
+	rollout        *rollout.Controller
+	files          *relay.FileLocator
+	diagnostics    *relay.Diagnostics
+	faults         *relay.FaultInjector
+	legacyPorts    legacyPorts
+	storeMark      atomic.Pointer[string] // see writeMarker
 
 	runService      *runs.Service
 	workflowService *workflows.Service
@@ -89,45 +89,45 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.
 
 	// The marker is written before calls are admitted, so that the first agent can check its blob store.
-	var marker sync.WaitGroup
-	marked := make(chan struct{})
-	marker.Go(func() { l.writeMarker(ctx, marked) })
-	wait.Until(ctx, marked, time.Now().Add(markerTimeout))
+	var markerWG sync.WaitGroup
+	markerAttempted := make(chan struct{})
+	markerWG.Go(func() { l.writeMarker(ctx, markerAttempted) })
+	wait.Until(ctx, markerAttempted, time.Now().Add(markerTimeout))
 	c.setLeading(l)
 	defer c.setLeading(nil)
 	c.logger.Info("leading", "term", l.Number())
 	c.cfg.Faults.At(fault.LeadershipBegun, fault.LatestVersion)
 	wait.All(ctx, loops...)
-	marker.Wait()
+	markerWG.Wait()
 }
 
 // assemble creates the remaining components of a term, and returns their loops without starting them.
 func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	t := l.Term
 	l.files, l.diagnostics, l.faults = relay.NewFileLocator(), relay.NewDiagnostics(), relay.NewFaultInjector()
-	l.obstacles = progress.NewBlockedReasons(l.progress, c.feed)
-	l.liveness = liveness.New(t, l.progress, l.obstacles, c.feed, c.metrics)
+	l.blockedReasons = progress.NewBlockedReasons(l.progress, c.feed)
+	l.liveness = liveness.New(t, l.progress, l.blockedReasons, c.feed, c.metrics)
 	l.checkpoints = checkpointer.New(t, c.metrics)
 	l.routing = routing.New(t, c.store)
 	l.rollout = rollout.New(t, l.routing)
-	l.finder = lookup.NewFinder(t, l.obstacles, c.seriesCache, c.historyCache)
+	l.finder = lookup.NewFinder(t, l.blockedReasons, c.seriesCache, c.historyCache)
 	l.owners = ownership.NewRegistry(t, l.finder)
 	l.auditor = auth.NewAuditor(t)
-	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.obstacles, c.metrics)
+	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.blockedReasons, c.metrics)
 	tracker := tracking.New(t, l.finder, c.historyCache, c.feed)
-	cleanup := retention.New(t, c.store, l.finder, &c.memory)
+	retentionManager := retention.New(t, c.store, l.finder, &c.runTracker)
 	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
 
 	api := newControlService()
-	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, cleanup, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), c.statusOf)
-	l.workflowService = workflows.New(l.finder, l.owners, cleanup, l.auditor, l.files, api.runHandler, api.jobHandler)
-	l.modelService = models.New(l.finder, cleanup, l.routing, l.rollout, l.liveness, l.obstacles)
-	l.jobService = jobs.New(l.finder, l.owners, cleanup, queue)
-	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.obstacles, cleanup, l.diagnostics)
+	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, retentionManager, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), c.statusOf)
+	l.workflowService = workflows.New(l.finder, l.owners, retentionManager, l.auditor, l.files, api.runHandler, api.jobHandler)
+	l.modelService = models.New(l.finder, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
+	l.jobService = jobs.New(l.finder, l.owners, retentionManager, queue)
+	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.blockedReasons, retentionManager, l.diagnostics)
 
 	loops = append(loops,
 		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,
-		queue.Run, tracker.Settle, cleanup.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
+		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
 		func(ctx context.Context) { c.feed.Run(ctx, l) },
 	)
 	if shipper := t.LogArchive(); shipper != nil {
@@ -148,7 +148,7 @@ func (c *Coordinator) leaderConfig() leader.Config {
 func (c *Coordinator) currentLeader() *leaderState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.leading
+	return c.leaderState
 }
 
 func (c *Coordinator) currentTerm() *leader.Term {
@@ -162,12 +162,12 @@ func (c *Coordinator) currentTerm() *leader.Term {
 func (c *Coordinator) setLeading(l *leaderState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leading = l
-	leads := healthv1.HealthCheckResponse_NOT_SERVING
+	c.leaderState = l
+	servingStatus := healthv1.HealthCheckResponse_NOT_SERVING
 	if l != nil {
-		leads = healthv1.HealthCheckResponse_SERVING
+		servingStatus = healthv1.HealthCheckResponse_SERVING
 	}
-	c.health.SetServingStatus(control.LeaderService, leads)
+	c.health.SetServingStatus(control.LeaderService, servingStatus)
 }
 
 type leaderStateKey struct{}
@@ -226,20 +226,20 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 		return
 	}
 	prefix := markerPrefix + l.Config().ID + "/"
-	mark := prefix + rand.Text()
+	markerKey := prefix + rand.Text()
 	for delay := time.Duration(0); ctx.Err() == nil; {
-		_, err := l.Blobs().Create(ctx, mark, nil)
+		_, err := l.Blobs().Create(ctx, markerKey, nil)
 		if err != nil {
 			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
 			delay = min(max(2*delay, consensus.RetryInterval), retention.SweepInterval)
 		} else {
-			l.storeMark.Store(&mark)
+			l.storeMark.Store(&markerKey)
 			delay = retention.SweepInterval
 		}
 		if attempted != nil {
 			close(attempted)
 			attempted = nil
-			l.deleteOldMarkers(ctx, prefix, mark)
+			l.deleteOldMarkers(ctx, prefix, markerKey)
 		}
 		wait.Until(ctx, nil, time.Now().Add(delay))
 	}
@@ -260,13 +260,13 @@ func (l *leaderState) deleteOldMarkers(ctx context.Context, prefix, mark string)
 
 // RunSummaries returns the summaries of changed runs for the change feed, at most changefeed.MaxRuns.
 func (l *leaderState) RunSummaries(ids map[string]bool) []*weirv1.RunSummary {
-	var top []*weirv1.Run
-	l.View(func(m *state.Machine) { top = m.TopRuns(ids, changefeed.MaxRuns) })
-	if err := l.runs().AddLatestMetrics(l.Context(), top...); err != nil {
+	var topLevel []*weirv1.Run
+	l.View(func(m *state.Machine) { topLevel = m.TopRuns(ids, changefeed.MaxRuns) })
+	if err := l.runs().AddLatestMetrics(l.Context(), topLevel...); err != nil {
 		l.Logger().Debug("change feed update is missing logged metrics", "error", err)
 	}
-	list := make([]*weirv1.RunSummary, len(top))
-	for i, run := range top {
+	list := make([]*weirv1.RunSummary, len(topLevel))
+	for i, run := range topLevel {
 		list[i] = summary.Of(run)
 	}
 	return list

@@ -25,12 +25,12 @@ func TestSharedDataListsOnlyOwnRuns(t *testing.T) {
 			runs = append(runs, response.Run.Id)
 			want[client], want[f.root] = []uint64{response.Run.Number}, append(want[f.root], response.Run.Number)
 		}
-		check := func(when string) {
+		check := func(phase string) {
 			for client, numbers := range want {
 				response, err := client.ListVersions(f.ctx, &weirv1.ListVersionsRequest{Kind: "data"})
 				f.check(nil, err)
 				if got := response.Versions[0].Lineage; !slices.Equal(got.UsedBy, numbers) || got.Uses != uint64(len(numbers)) {
-					t.Errorf("%s: lineage %v, want runs %v", when, got, numbers)
+					t.Errorf("%s: lineage %v, want runs %v", phase, got, numbers)
 				}
 			}
 		}

@@ -72,7 +72,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Connected, "connected")
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
-	gauge(blockedTasksDesc, len(t.obstacles.Current().Tasks))
+	gauge(blockedTasksDesc, len(t.blockedReasons.Current().Tasks))
 	for name, replicas := range t.routing.ReplicaCounts() {
 		gauge(desiredReplicasDesc, replicas.Wanted, name)
 		gauge(readyReplicasDesc, replicas.Ready, name)

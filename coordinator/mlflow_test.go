@@ -81,29 +81,30 @@ func (c *mlflowCluster) do(method, path, body string) (int, string) {
 	return response.StatusCode, string(bytes.TrimSpace(reply))
 }
 
-// volatile matches the parts of a response that vary between test runs: ids of runs and logged models, and timestamps.
-var volatile = regexp.MustCompile(`\b(?:m-)?[0-9a-f]{32}\b|\b9466\d{8}\b`)
+// volatilePattern matches the parts of a response that vary between test runs: ids of runs and logged models, and
+// timestamps.
+var volatilePattern = regexp.MustCompile(`\b(?:m-)?[0-9a-f]{32}\b|\b9466\d{8}\b`)
 
 // TestMLflowTranscript replays the requests in testdata/mlflow.txt and compares the responses. -rewrite regenerates the
 // file.
 func TestMLflowTranscript(t *testing.T) {
 	const file = "testdata/mlflow.txt"
-	wanted, err := os.ReadFile(file)
+	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newMLflowCluster(t)
 		names, ids := make(map[string]string), make(map[string]string)
-		normalize := func(found string) string {
+		normalize := func(match string) string {
 			switch {
-			case strings.HasPrefix(found, "9466"):
+			case strings.HasPrefix(match, "9466"):
 				return "T"
-			case found == "0123456789abcdef0123456789abcdef":
-				return found
-			case names[found] == "":
+			case match == "0123456789abcdef0123456789abcdef":
+				return match
+			case names[match] == "":
 				mark, n := "$", 0
-				if strings.HasPrefix(found, "m-") {
+				if strings.HasPrefix(match, "m-") {
 					mark = "$m"
 				}
 				for name := range ids {
@@ -112,13 +113,13 @@ func TestMLflowTranscript(t *testing.T) {
 					}
 				}
 				name := fmt.Sprint(mark, n+1)
-				names[found], ids[name] = name, found
+				names[match], ids[name] = name, match
 			}
-			return names[found]
+			return names[match]
 		}
 		var got strings.Builder
 		inResponse := false
-		for _, line := range strings.Split(string(wanted), "\n") {
+		for _, line := range strings.Split(string(want), "\n") {
 			request, isRequest := strings.CutPrefix(line, "> ")
 			if inResponse = inResponse && line != ""; inResponse {
 				continue // the recorded response
@@ -133,7 +134,7 @@ func TestMLflowTranscript(t *testing.T) {
 			method, rest, _ := strings.Cut(request, " ")
 			path, body, _ := strings.Cut(rest, " ")
 			code, reply := c.do(method, "/api/2.0/mlflow/"+path, body)
-			fmt.Fprintf(&got, "%d %s\n", code, volatile.ReplaceAllStringFunc(reply, normalize))
+			fmt.Fprintf(&got, "%d %s\n", code, volatilePattern.ReplaceAllStringFunc(reply, normalize))
 			inResponse = true
 		}
 		text := strings.TrimRight(got.String(), "\n") + "\n"
@@ -143,7 +144,7 @@ func TestMLflowTranscript(t *testing.T) {
 			}
 			return
 		}
-		if text != string(wanted) {
+		if text != string(want) {
 			t.Errorf("the responses differ from %s; -rewrite would write:\n%s", file, text)
 		}
 	})
@@ -154,7 +155,7 @@ func TestMLflowArtifacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMLflowCluster(t)
 		_, reply := c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "first"}`)
-		id := volatile.FindString(reply)
+		id := volatilePattern.FindString(reply)
 		address := "/api/2.0/mlflow-artifacts/artifacts/0/" + id + "/artifacts"
 		content := strings.Repeat("all work and no play\n", 400_000) // more than a chunk
 		for path, content := range map[string]string{"/a%20b/c.txt": content, "/a%20b/c.txt.gz": "zip", "/top": "old"} {
@@ -220,9 +221,9 @@ func TestLoggedValuesOutliveTheirLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMLflowCluster(t)
 		_, reply := c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "outer"}`)
-		outer := volatile.FindString(reply)
+		outer := volatilePattern.FindString(reply)
 		_, reply = c.do("POST", "/api/2.0/mlflow/runs/create", `{"run_name": "inner", "tags": [{"key": "mlflow.parentRunId", "value": "`+outer+`"}]}`)
-		inner := volatile.FindString(reply)
+		inner := volatilePattern.FindString(reply)
 		log := func(run string, value int) {
 			t.Helper()
 			body := fmt.Sprintf(`{"run_id": %q, "key": "auc", "value": %d, "timestamp": %[2]d, "step": %[2]d}`, run, value)
@@ -230,7 +231,7 @@ func TestLoggedValuesOutliveTheirLeader(t *testing.T) {
 				t.Fatalf("%d %s", code, reply)
 			}
 		}
-		check := func(when string, want int) {
+		check := func(phase string, want int) {
 			t.Helper()
 			for path, part := range map[string]string{
 				"/api/v1/runs?summaries": fmt.Sprintf(`"metrics":{"auc":%d}`, want), "/api/v1/runs/" + outer: fmt.Sprintf(`"value":%d`, want),
@@ -239,7 +240,7 @@ func TestLoggedValuesOutliveTheirLeader(t *testing.T) {
 				"/api/v1/curves?runs=1":                                           `"metric":"auc"`,
 			} {
 				if _, reply := c.do("GET", path, ""); !strings.Contains(reply, part) {
-					t.Errorf("%s: %s has no %s: %s", when, path, part, reply)
+					t.Errorf("%s: %s has no %s: %s", phase, path, part, reply)
 				}
 			}
 		}

@@ -12,9 +12,9 @@ import (
 func TestComparingParentRunComparesChildren(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMLflowCluster(t)
-		begin := func(name, tags string) string {
+		startRun := func(name, tags string) string {
 			_, body := c.do("POST", "/api/2.0/mlflow/runs/create", fmt.Sprintf(`{"run_name": %q, "tags": [%s]}`, name, tags))
-			return volatile.FindString(body)
+			return volatilePattern.FindString(body)
 		}
 		log := func(run, key string, value int) {
 			t.Helper()
@@ -22,10 +22,10 @@ func TestComparingParentRunComparesChildren(t *testing.T) {
 				t.Fatalf("%d %s", code, body)
 			}
 		}
-		search := begin("search", "")
+		search := startRun("search", "")
 		log(search, "best_rmse", 2)
 		for i := range 3 {
-			log(begin(fmt.Sprint("trial", i), `{"key": "mlflow.parentRunId", "value": "`+search+`"}`), "rmse", 4-i)
+			log(startRun(fmt.Sprint("trial", i), `{"key": "mlflow.parentRunId", "value": "`+search+`"}`), "rmse", 4-i)
 		}
 		if _, body := c.do("GET", "/api/v1/compare?runs=1", ""); !strings.Contains(body, "Run 4 is the best of 3") {
 			t.Errorf("comparing the search did not compare its trials: %s", body)

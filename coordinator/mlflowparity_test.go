@@ -21,7 +21,7 @@ func (c *mlflowCluster) must(method, endpoint, format string, args ...any) strin
 
 func (c *mlflowCluster) createRun(name string, start int) string {
 	c.t.Helper()
-	return volatile.FindString(c.must("POST", "runs/create", `{"run_name": %q, "start_time": %d}`, name, start))
+	return volatilePattern.FindString(c.must("POST", "runs/create", `{"run_name": %q, "start_time": %d}`, name, start))
 }
 
 // search returns the names of the runs of the default experiment that match, in order.
@@ -85,7 +85,7 @@ func TestMLflowSearchesByExactKeysAndStrings(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.must("POST", "experiments/create", `{"name": "other"}`)), &other); err != nil {
 			t.Fatal(err)
 		}
-		id := volatile.FindString(c.must("POST", "runs/create", `{"experiment_id": %q}`, other.ID))
+		id := volatilePattern.FindString(c.must("POST", "runs/create", `{"experiment_id": %q}`, other.ID))
 		c.must("POST", "runs/log-metric", `{"run_id": %q, "key": "auc", "value": 1}`, id)
 
 		for _, q := range []struct{ filter, order, want string }{

@@ -48,7 +48,7 @@ func TestOpenAPIMatchesHandlers(t *testing.T) {
 	if err := json.Unmarshal(httpapi.Document(), &document); err != nil {
 		t.Fatal(err)
 	}
-	fill := strings.NewReplacer("{run}", "1", "{id}", "1", "{version}", "1", "{kind}", "model", "{file}", "a.csv",
+	paramReplacer := strings.NewReplacer("{run}", "1", "{id}", "1", "{version}", "1", "{kind}", "model", "{file}", "a.csv",
 		"/deployments/{name}/{action}", "/deployments/a/promote", "{action}", "pause", "{output}", "greet.a", "{", "", "}", "")
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
@@ -90,12 +90,12 @@ func TestOpenAPIMatchesHandlers(t *testing.T) {
 				if operation.Responses["default"] == nil {
 					t.Errorf("%s %s describes no errors", method, path)
 				}
-				_, upload := operation.RequestBody.Content["application/octet-stream"]
+				_, isUpload := operation.RequestBody.Content["application/octet-stream"]
 				conditional := !operation.RequestBody.Required && operation.RequestBody.Description != ""
-				if upload || conditional {
+				if isUpload || conditional {
 					continue
 				}
-				code, failure := send(strings.ToUpper(method), fill.Replace(path), "")
+				code, failure := send(strings.ToUpper(method), paramReplacer.Replace(path), "")
 				if operation.needsInput() && code == http.StatusOK || !operation.needsInput() && code == http.StatusBadRequest {
 					t.Errorf("%s %s: the document requires input: %v, but an empty request returns %d %s; update httpapi/required.go",
 						method, path, operation.needsInput(), code, failure)

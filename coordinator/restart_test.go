@@ -132,11 +132,11 @@ func TestCoordinatorThatMissedTheLogGetsASnapshot(t *testing.T) {
 			p.start(id, 1)
 		}
 		_, leader := p.submit(ctx)
-		late := "a"
-		if leader.cfg.ID == late {
-			late = "b"
+		lagging := "a"
+		if leader.cfg.ID == lagging {
+			lagging = "b"
 		}
-		p.stops[late]()
+		p.stops[lagging]()
 		run, leader := p.submit(ctx)
 		keepNothing := leader.node.Raft().ReloadableConfig()
 		keepNothing.TrailingLogs = 0
@@ -146,11 +146,11 @@ func TestCoordinatorThatMissedTheLogGetsASnapshot(t *testing.T) {
 		if err := leader.node.Raft().Snapshot().Error(); err != nil {
 			t.Fatal(err)
 		}
-		p.start(late, 1)
-		if err := awaitRun(ctx, p.running[late], run.Id); err != nil {
+		p.start(lagging, 1)
+		if err := awaitRun(ctx, p.running[lagging], run.Id); err != nil {
 			t.Fatal(err)
 		}
-		if snapshots, err := p.storage[late].Snapshots.List(); err != nil || len(snapshots) == 0 {
+		if snapshots, err := p.storage[lagging].Snapshots.List(); err != nil || len(snapshots) == 0 {
 			t.Errorf("the follower caught up without a snapshot: %v, %v", snapshots, err)
 		}
 	})

@@ -35,10 +35,10 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 			"outsider, right name":   {outsider, "vision", codes.PermissionDenied, `olga is not a member of team "vision"`},
 		} {
 			ctx := control.WithTeam(f.ctx, c.team)
-			_, submitted := c.client.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: specWith(commandSteps)})
-			_, listed := c.client.ListRuns(ctx, &weirv1.ListRunsRequest{})
-			_, stored := c.client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "KEY", Value: []byte("long enough")})
-			for _, err := range []error{submitted, listed, stored} {
+			_, submitErr := c.client.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: specWith(commandSteps)})
+			_, listErr := c.client.ListRuns(ctx, &weirv1.ListRunsRequest{})
+			_, setSecretErr := c.client.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "KEY", Value: []byte("long enough")})
+			for _, err := range []error{submitErr, listErr, setSecretErr} {
 				got := status.Convert(err)
 				if got.Code() != c.code || !strings.HasPrefix(got.Message(), c.message) || c.code == codes.PermissionDenied && got.Message() != c.message {
 					t.Errorf("%s: %v, want %v %q", name, err, c.code, c.message)

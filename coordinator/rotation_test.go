@@ -72,9 +72,9 @@ func TestClusterSecretRotation(t *testing.T) {
 		if _, err := next.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: before.Id}); err != nil {
 			t.Errorf("with the new secret: %v", err)
 		}
-		use := state.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
-		if opened := secrets.Open(leader.currentTerm(), use); string(opened[0].Value) != "hunter22" {
-			t.Errorf("a stored secret changed to %v", opened[0])
+		task := state.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
+		if decrypted := secrets.Open(leader.currentTerm(), task); string(decrypted[0].Value) != "hunter22" {
+			t.Errorf("a stored secret changed to %v", decrypted[0])
 		}
 		if leader.ring.SecretOfRun(before.Number) != "s" || leader.ring.SecretOfRun(before.Number+1) == "s" {
 			t.Error("existing runs must keep the old secret, and new runs must use the new one")

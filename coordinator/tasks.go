@@ -55,7 +55,7 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	s.cfg.Faults.At(fault.TaskJoined, fault.LatestVersion)
 	l.liveness.Sessions().Open(caller.TaskID)
 	defer l.liveness.Sessions().Close(caller.TaskID)
-	defer l.obstacles.SetTask(caller.TaskID, "")
+	defer l.blockedReasons.SetTask(caller.TaskID, "")
 	c := &taskSession{leaderState: l, taskID: caller.TaskID, send: stream.Send, unregister: func() {}}
 	defer func() { c.unregister() }()
 	injected, unregisterFaults := l.faults.Register(caller.TaskID)
@@ -124,9 +124,9 @@ type taskSession struct {
 
 // pendingReport is a checkpoint report whose acknowledgment is deferred.
 type pendingReport struct {
-	number uint64
-	// settled reports whether it can be acknowledged.
-	settled func(m *state.Machine) bool
+	seq uint64
+	// canAck reports whether it can be acknowledged.
+	canAck func(m *state.Machine) bool
 }
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
@@ -156,7 +156,7 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 	var lookupErr error
 	changed = c.Watch(fsm.TaskTopic(c.taskID), func(m *state.Machine) {
 		current, lookupErr = m.Task(c.taskID)
-		for len(c.pending) > 0 && c.pending[0].settled(m) {
+		for len(c.pending) > 0 && c.pending[0].canAck(m) {
 			c.pending = c.pending[1:]
 		}
 	})
@@ -191,7 +191,7 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 func (c *taskSession) acks() []*weirv1.TaskOrder {
 	recorded := c.last
 	if len(c.pending) > 0 {
-		recorded = c.pending[0].number - 1
+		recorded = c.pending[0].seq - 1
 	}
 	if recorded <= c.acked {
 		return nil
@@ -213,9 +213,9 @@ func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 	if current.Assignment != nil && !proto.Equal(current.Assignment, c.sent.Assignment) {
 		order := proto.CloneOf(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
-		var number uint64
-		c.View(func(m *state.Machine) { number = m.RunNumber(run) })
-		order.Secret = keyring.GangSecret(c.Keyring().SecretOfRun(number), order.Training)
+		var seq uint64
+		c.View(func(m *state.Machine) { seq = m.RunNumber(run) })
+		order.Secret = keyring.GangSecret(c.Keyring().SecretOfRun(seq), order.Training)
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Assignment{Assignment: order}})
 	}
 	if !proto.Equal(current.Checkpoint, c.sent.Checkpoint) {
@@ -266,7 +266,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		c.liveness.ReportLinkFailure(c.taskID, r.Accusation)
 		return nil
 	case *weirv1.TaskReport_Obstacle:
-		c.obstacles.SetTask(c.taskID, r.Obstacle.GetReason())
+		c.blockedReasons.SetTask(c.taskID, r.Obstacle.GetReason())
 		return nil
 	case *weirv1.TaskReport_Part:
 		c.deferAck(report.Number, r.Part)
@@ -319,8 +319,8 @@ func (c *taskSession) deferAck(number uint64, r checkpointer.Report) {
 	}
 }
 
-// received is a message from a stream, or the error that ended the stream.
-type received[M any] struct {
+// recvResult is a message from a stream, or the error that ended the stream.
+type recvResult[M any] struct {
 	message M
 	err     error
 }
@@ -330,13 +330,13 @@ const readAhead = 64
 
 // receive reads a stream in a new goroutine, so that the handler can select on other events too. The goroutine exits
 // when the handler returns, and Coordinator.Run waits for it.
-func receive[M any](c *Coordinator, ctx context.Context, recv func() (M, error)) <-chan received[M] {
-	messages := make(chan received[M], readAhead)
+func receive[M any](c *Coordinator, ctx context.Context, recv func() (M, error)) <-chan recvResult[M] {
+	messages := make(chan recvResult[M], readAhead)
 	c.readers.Go(func() {
 		for {
 			message, err := recv()
 			select {
-			case messages <- received[M]{message, err}:
+			case messages <- recvResult[M]{message, err}:
 			case <-ctx.Done():
 				return
 			}
@@ -349,13 +349,13 @@ func receive[M any](c *Coordinator, ctx context.Context, recv func() (M, error))
 }
 
 // firstMessage waits for the first message of a stream.
-func firstMessage[M any](ctx context.Context, messages <-chan received[M]) (M, error) {
+func firstMessage[M any](ctx context.Context, messages <-chan recvResult[M]) (M, error) {
 	select {
 	case r := <-messages:
 		return r.message, endOfStream(r.err)
 	case <-ctx.Done():
-		var none M
-		return none, context.Cause(ctx)
+		var zero M
+		return zero, context.Cause(ctx)
 	}
 }
 

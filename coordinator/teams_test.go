@@ -266,12 +266,12 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		of := func(team string) teamClient {
+		clientFor := func(team string) teamClient {
 			return teamClient{t, control.WithTeam(control.WithFullValues(t.Context()), team), reflect.ValueOf(client.Control())}
 		}
-		vision, speech := of("vision"), of("speech")
+		vision, speech := clientFor("vision"), clientFor("speech")
 		for _, team := range []string{"vision", "speech"} {
-			of("").must("ChangeTeam", &weirv1.ChangeTeamRequest{Team: team})
+			clientFor("").must("ChangeTeam", &weirv1.ChangeTeamRequest{Team: team})
 		}
 		submitted := vision.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: plannedSpec, Tags: map[string]string{"vista": "vista"}})
 		var run struct{ Run struct{ ID, Team string } }
@@ -288,11 +288,11 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 		if err := store.Put(t.Context(), "logs/"+sharedProcess+"/00000001.jsonl", []byte(line)); err != nil {
 			t.Fatal(err)
 		}
-		if own := vision.must("ReadLogs", &weirv1.ReadLogsRequest{TaskId: sharedProcess}); !strings.Contains(own, "deployment=vista") {
-			t.Errorf("a team cannot see a shared process's log lines about its deployment: %q", own)
+		if ownLogs := vision.must("ReadLogs", &weirv1.ReadLogsRequest{TaskId: sharedProcess}); !strings.Contains(ownLogs, "deployment=vista") {
+			t.Errorf("a team cannot see a shared process's log lines about its deployment: %q", ownLogs)
 		}
 
-		theirs, missing := resources{run.Run.ID, "vista"}, resources{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "nosuc"}
+		otherTeam, missing := resources{run.Run.ID, "vista"}, resources{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "nosuc"}
 		before := vision.must("ListRuns", &weirv1.ListRunsRequest{}) + vision.must("ListDeployments", &weirv1.ListDeploymentsRequest{}) +
 			vision.must("ListVersions", &weirv1.ListVersionsRequest{}) + vision.must("ListModels", &weirv1.ListModelsRequest{}) + vision.must("ListSchedules", &weirv1.ListSchedulesRequest{})
 		methods := weirv1.File_weir_v1_control_proto.Services().ByName("Control").Methods()
@@ -304,10 +304,10 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 			}
 			if byName != nil {
 				wanted := byName(missing)
-				for i, request := range byName(theirs) {
+				for i, request := range byName(otherTeam) {
 					got, err := speech.call(method, request)
 					want, wantErr := speech.call(method, wanted[i])
-					got = strings.NewReplacer(theirs.run, "RUN", "vista", "NAME", "VISTA", "NAME").Replace(got)
+					got = strings.NewReplacer(otherTeam.run, "RUN", "vista", "NAME", "VISTA", "NAME").Replace(got)
 					want = strings.NewReplacer(missing.run, "RUN", "nosuc", "NAME", "NOSUC", "NAME").Replace(want)
 					if got != want || status.Code(err) != status.Code(wantErr) {
 						t.Errorf("%s(%v) reveals that the resource exists:\n%v %s\nbut for a missing resource:\n%v %s", method, request, status.Code(err), got, status.Code(wantErr), want)
@@ -315,7 +315,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 				}
 			}
 			for _, request := range inLists {
-				if got, _ := speech.call(method, request); strings.Contains(strings.ToLower(got), "vista") && !strings.Contains(protojson.Format(request), "vista") || strings.Contains(got, theirs.run) {
+				if got, _ := speech.call(method, request); strings.Contains(strings.ToLower(got), "vista") && !strings.Contains(protojson.Format(request), "vista") || strings.Contains(got, otherTeam.run) {
 					t.Errorf("%s(%v) reveals another team's data: %s", method, request, got)
 				}
 			}
@@ -335,30 +335,30 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 		content := []byte("what vista knows")
 		digest := cas.Digest(content)
 		file := fmt.Sprintf(`{"$file":"notes.txt","bytes":%d,"object":"%s"}`, len(content), digest)
-		naming := func(name, value string) *weirv1.AddVersionRequest {
+		requestWith := func(name, value string) *weirv1.AddVersionRequest {
 			return &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: name, Value: value}}
 		}
 		vision.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{content}})
-		vision.must("AddVersion", naming("notes", file))
+		vision.must("AddVersion", requestWith("notes", file))
 		speech.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{[]byte(file)}})
-		for _, team := range []teamClient{speech, of("default")} {
+		for _, team := range []teamClient{speech, clientFor("default")} {
 			if got := team.must("FindObjects", &weirv1.FindObjectsRequest{Digests: []string{digest}}); !strings.Contains(got, digest) {
 				t.Errorf("FindObjects reveals another team's content: %s", got)
 			}
 			for _, value := range []string{file, `{"$object":"` + cas.Digest([]byte(file)) + `"}`} {
-				if got, err := team.call("AddVersion", naming("copied", value)); err == nil || !strings.Contains(got, "not found; upload") {
+				if got, err := team.call("AddVersion", requestWith("copied", value)); err == nil || !strings.Contains(got, "not found; upload") {
 					t.Errorf("%s may refer to another team's content: %s, %v", value, got, err)
 				}
 			}
 		}
 		speech.must("StoreObjects", &weirv1.StoreObjectsRequest{Contents: [][]byte{content}})
-		speech.must("AddVersion", naming("copied", file))
+		speech.must("AddVersion", requestWith("copied", file))
 
 		// A shared resource is read-only for the other team.
 		vision.must("ShareName", &weirv1.ShareNameRequest{Kind: "data", Name: "vista", Team: "default"})
-		first := of("default")
-		first.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", "vista", 1)})
-		if got, err := first.call("RemoveVersion", &weirv1.RemoveVersionRequest{Kind: "data", Name: "vista", Version: 1}); err == nil {
+		defaultTeam := clientFor("default")
+		defaultTeam.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", "vista", 1)})
+		if got, err := defaultTeam.call("RemoveVersion", &weirv1.RemoveVersionRequest{Kind: "data", Name: "vista", Version: 1}); err == nil {
 			t.Errorf("a team removed a version that is only shared with it: %s", got)
 		}
 	})

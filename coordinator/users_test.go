@@ -29,7 +29,7 @@ func TestUserLifecycle(t *testing.T) {
 				}
 			}()
 		}
-		as := func(token string) weirv1.ControlClient {
+		clientFor := func(token string) weirv1.ControlClient {
 			t.Helper()
 			client, err := control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: token, Dial: network.Dial})
 			if err != nil {
@@ -40,22 +40,22 @@ func TestUserLifecycle(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		root := as("secret")
-		first, err := root.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN})
+		root := clientFor("secret")
+		adaToken, err := root.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada", Team: rbac.Cluster, Right: weirv1.Right_RIGHT_ADMIN})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ada := as(first.Token)
+		ada := clientFor(adaToken.Token)
 		if _, err := ada.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision"}); err != nil {
 			t.Fatal(err)
 		}
-		second, err := ada.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "bob", Team: "vision", Right: weirv1.Right_RIGHT_VIEWER})
+		bobToken, err := ada.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "bob", Team: "vision", Right: weirv1.Right_RIGHT_VIEWER})
 		if err != nil {
 			t.Fatal(err)
 		}
-		bob := as(second.Token)
-		if me, err := bob.GetCaller(ctx, &weirv1.GetCallerRequest{}); err != nil || me.User != "bob" || me.Team != "vision" || me.Rights["vision"] != weirv1.Right_RIGHT_VIEWER || me.ExpiresAt == nil {
-			t.Errorf("bob is %v, %v", me, err)
+		bob := clientFor(bobToken.Token)
+		if caller, err := bob.GetCaller(ctx, &weirv1.GetCallerRequest{}); err != nil || caller.User != "bob" || caller.Team != "vision" || caller.Rights["vision"] != weirv1.Right_RIGHT_VIEWER || caller.ExpiresAt == nil {
+			t.Errorf("bob is %v, %v", caller, err)
 		}
 		for desc, err := range map[string]error{
 			"submits":                 errorOf(bob.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec})),
@@ -73,16 +73,16 @@ func TestUserLifecycle(t *testing.T) {
 		}
 
 		// A submitter cannot use a workflow to deploy.
-		third, err := ada.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "eve", Team: "vision"})
+		eveToken, err := ada.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "eve", Team: "vision"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		eve := as(third.Token)
+		eve := clientFor(eveToken.Token)
 		if _, err := eve.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: helloSpec}); err != nil {
 			t.Errorf("a submitter cannot run a workflow: %v", err)
 		}
-		deploying := helloSpec + "  serve: {operator: deploy, with: {name: hello, model: hello@1}}\n"
-		if _, err := eve.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: deploying}); status.Code(err) != codes.PermissionDenied {
+		deploySpec := helloSpec + "  serve: {operator: deploy, with: {name: hello, model: hello@1}}\n"
+		if _, err := eve.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: deploySpec}); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("a submitter deploys: %v", err)
 		}
 
@@ -94,7 +94,7 @@ func TestUserLifecycle(t *testing.T) {
 		if _, err := changes.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ada.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: second.About.Id}); err != nil {
+		if _, err := ada.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: bobToken.About.Id}); err != nil {
 			t.Fatal(err)
 		}
 		for err = nil; err == nil; {
@@ -115,12 +115,12 @@ func TestUserLifecycle(t *testing.T) {
 		for _, record := range auditLog.Records {
 			lines.WriteString(record.Person + " " + record.Action + " " + record.Subject + " " + record.Problem + "\n")
 		}
-		for _, want := range []string{"ada ChangeTeam team vision", "ada CreateToken team vision, person bob", "bob SubmitRun  requires the role submitter in team vision", "ada RemoveToken id " + second.About.Id} {
+		for _, want := range []string{"ada ChangeTeam team vision", "ada CreateToken team vision, person bob", "bob SubmitRun  requires the role submitter in team vision", "ada RemoveToken id " + bobToken.About.Id} {
 			if !strings.Contains(lines.String(), want) {
 				t.Errorf("the audit log lacks %q:\n%s", want, lines.String())
 			}
 		}
-		for _, token := range []string{first.Token, second.Token} {
+		for _, token := range []string{adaToken.Token, bobToken.Token} {
 			if _, secret, _ := strings.Cut(token, "."); strings.Contains(lines.String(), secret[9:]) {
 				t.Error("the audit log contains a token")
 			}

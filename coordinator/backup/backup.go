@@ -2,7 +2,7 @@
 //
 // A backup is a tar archive compressed with zstd, whose checksum also detects corruption:
 //
-//	about.json  an About, at most maxAbout bytes
+//	about.json  an About, at most maxMetadataBytes bytes
 //	secret      the cluster secret, if it was requested
 //	state       an encoded weirv1.ClusterState
 //
@@ -38,14 +38,14 @@ type About struct {
 }
 
 const (
-	maxAbout  = 1 << 20
-	maxSecret = 64 << 10
+	maxMetadataBytes = 1 << 20
+	maxSecretBytes   = 64 << 10
 )
 
 const (
-	aboutName  = "about.json"
-	secretName = "secret"
-	stateName  = "state"
+	metadataName = "about.json"
+	secretName   = "secret"
+	stateName    = "state"
 )
 
 // Write writes a backup to w. It calls state.WriteTo twice, first to measure the size. An empty secret is omitted.
@@ -55,11 +55,11 @@ func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 	if err != nil {
 		return err
 	}
-	compressed, err := zstd.NewWriter(w)
+	encoder, err := zstd.NewWriter(w)
 	if err != nil {
 		return err
 	}
-	archive := tar.NewWriter(compressed)
+	archive := tar.NewWriter(encoder)
 	add := func(name string, size int64, write func() error) error {
 		if err := archive.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: about.Made, Format: tar.FormatPAX}); err != nil {
 			return err
@@ -69,7 +69,7 @@ func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 	addString := func(name, content string) error {
 		return add(name, int64(len(content)), func() error { _, err := io.WriteString(archive, content); return err })
 	}
-	err = addString(aboutName, string(description))
+	err = addString(metadataName, string(description))
 	if err == nil && secret != "" {
 		err = addString(secretName, secret)
 	}
@@ -80,9 +80,9 @@ func Write(w io.Writer, about About, secret string, state io.WriterTo) error {
 		}
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("write a backup: %w", err), compressed.Close())
+		return errors.Join(fmt.Errorf("write a backup: %w", err), encoder.Close())
 	}
-	return errors.Join(archive.Close(), compressed.Close())
+	return errors.Join(archive.Close(), encoder.Close())
 }
 
 // Backup is a backup file that is open for reading.
@@ -93,21 +93,21 @@ type Backup struct {
 	// State is the encoded state. Reading it to EOF verifies the whole file.
 	State io.Reader
 
-	compressed *zstd.Decoder
+	decoder *zstd.Decoder
 }
 
 // Close releases the decompressor.
-func (b *Backup) Close() { b.compressed.Close() }
+func (b *Backup) Close() { b.decoder.Close() }
 
 var errNotBackup = errors.New("not a cluster backup, or the file is truncated")
 
 // Open reads a backup's metadata and secret, and positions State for reading. The caller must close the result.
 func Open(r io.Reader) (*Backup, error) {
-	compressed, err := zstd.NewReader(r)
+	decoder, err := zstd.NewReader(r)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotBackup, err)
 	}
-	b := &Backup{compressed: compressed}
+	b := &Backup{decoder: decoder}
 	if err := b.open(); err != nil {
 		b.Close()
 		return nil, err
@@ -116,15 +116,15 @@ func Open(r io.Reader) (*Backup, error) {
 }
 
 func (b *Backup) open() error {
-	archive := tar.NewReader(b.compressed)
+	archive := tar.NewReader(b.decoder)
 	for {
 		header, err := archive.Next()
 		if err != nil {
 			return fmt.Errorf("%w: %w", errNotBackup, err)
 		}
 		switch header.Name {
-		case aboutName:
-			content, err := io.ReadAll(io.LimitReader(archive, maxAbout))
+		case metadataName:
+			content, err := io.ReadAll(io.LimitReader(archive, maxMetadataBytes))
 			if err == nil {
 				err = json.Unmarshal(content, &b.About)
 			}
@@ -135,7 +135,7 @@ func (b *Backup) open() error {
 				return errors.New("the backup was written by a newer release of Weir; install that release first")
 			}
 		case secretName:
-			content, err := io.ReadAll(io.LimitReader(archive, maxSecret))
+			content, err := io.ReadAll(io.LimitReader(archive, maxSecretBytes))
 			if err != nil {
 				return fmt.Errorf("%w: %w", errNotBackup, err)
 			}
@@ -144,7 +144,7 @@ func (b *Backup) open() error {
 			if b.About.Format == 0 {
 				return errNotBackup
 			}
-			b.State = &verifyingReader{archive, b.compressed}
+			b.State = &verifyingReader{archive, b.decoder}
 			return nil
 		}
 	}

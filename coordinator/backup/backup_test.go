@@ -12,8 +12,8 @@ import (
 // fakeState is an io.WriterTo that can be written repeatedly.
 type fakeState struct{ content []byte }
 
-func (a fakeState) WriteTo(w io.Writer) (int64, error) {
-	n, err := w.Write(a.content)
+func (s fakeState) WriteTo(w io.Writer) (int64, error) {
+	n, err := w.Write(s.content)
 	return int64(n), err
 }
 
@@ -40,7 +40,7 @@ func TestTruncatedOrInvalidFileIsRejected(t *testing.T) {
 	if err := backup.Write(&file, backup.About{}, "", fakeState{[]byte(strings.Repeat("all that is known ", 10_000))}); err != nil {
 		t.Fatal(err)
 	}
-	whole := file.Bytes()
+	content := file.Bytes()
 	read := func(content []byte) error {
 		b, err := backup.Open(bytes.NewReader(content))
 		if err != nil {
@@ -50,12 +50,12 @@ func TestTruncatedOrInvalidFileIsRejected(t *testing.T) {
 		_, err = io.Copy(io.Discard, b.State)
 		return err
 	}
-	if err := read(whole); err != nil {
+	if err := read(content); err != nil {
 		t.Fatal(err)
 	}
-	for length := range len(whole) {
-		if read(whole[:length]) == nil {
-			t.Errorf("a backup truncated to %d of %d bytes was accepted", length, len(whole))
+	for length := range len(content) {
+		if read(content[:length]) == nil {
+			t.Errorf("a backup truncated to %d of %d bytes was accepted", length, len(content))
 		}
 	}
 	if read([]byte("no backup")) == nil {

@@ -28,7 +28,7 @@ type Config struct {
 	// Hosts are the coordinators' host names, as for httpapi.New.
 	Hosts []string
 	// Bearer returns a credential that acts as the token with this id until the given time.
-	Bearer func(token string, until time.Time) string
+	Bearer func(token string, expiry time.Time) string
 	// Secure reports whether a request arrived over TLS.
 	Secure func(*http.Request) bool
 	// SignIn is the OIDC identity provider, or nil.
@@ -59,13 +59,13 @@ func New(cfg Config, api http.Handler) http.Handler {
 	pagesMux.HandleFunc("GET "+returnPath, s.finishSignIn)
 	pagesMux.Handle("GET /login.css", &fileServer{fsys: loginFiles})
 	guarded := httpapi.Guard(cfg.Hosts, securityHeaders(pagesMux))
-	commands := http.NewServeMux()
-	commands.HandleFunc("POST "+OpenPath, s.openTerminal)
-	commands.HandleFunc("POST "+TakePath, s.takeTerminal)
-	terminals := httpapi.Guard(cfg.Hosts, commands)
+	terminalMux := http.NewServeMux()
+	terminalMux.HandleFunc("POST "+OpenPath, s.openTerminal)
+	terminalMux.HandleFunc("POST "+TakePath, s.takeTerminal)
+	terminalHandler := httpapi.Guard(cfg.Hosts, terminalMux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, pattern := commands.Handler(r); pattern != "" {
-			terminals.ServeHTTP(w, r)
+		if _, pattern := terminalMux.Handler(r); pattern != "" {
+			terminalHandler.ServeHTTP(w, r)
 			return
 		}
 		if _, pattern := pagesMux.Handler(r); pattern == "" || strings.HasPrefix(r.URL.Path, "/api/") || slices.Contains(cfg.Programs, r.URL.Path) {
@@ -95,7 +95,7 @@ func (s *server) authorization(sess session) string {
 	if sess.token == "" {
 		return "Bearer " + s.Token
 	}
-	return "Bearer " + s.Bearer(sess.token, sess.until)
+	return "Bearer " + s.Bearer(sess.token, sess.expiry)
 }
 
 // contentSecurityPolicy restricts pages to same-origin resources. Trusted Types block creating elements or scripts from

@@ -107,22 +107,22 @@ func TestLoginCodeSetsSessionCookie(t *testing.T) {
 		}
 	}
 
-	if again := send(h, "GET", "/login?code=once", ""); again.StatusCode != http.StatusForbidden || !strings.Contains(textOf(t, again), "this code was used") {
-		t.Errorf("the second browser: %s", again.Status)
+	if reused := send(h, "GET", "/login?code=once", ""); reused.StatusCode != http.StatusForbidden || !strings.Contains(textOf(t, reused), "this code was used") {
+		t.Errorf("the second browser: %s", reused.Status)
 	}
 	if reloaded := send(h, "GET", "/login?code=once", "", "Cookie", session); reloaded.StatusCode != http.StatusSeeOther {
 		t.Errorf("the first browser again: %s", reloaded.Status)
 	}
 	out := send(h, "POST", "/logout", "", "Cookie", session, "Origin", "http://"+host)
-	if left := out.Cookies(); len(left) != 1 || left[0].Name != cookie.Name || left[0].MaxAge >= 0 {
-		t.Errorf("cookies after logout: %v", left)
+	if cookies := out.Cookies(); len(cookies) != 1 || cookies[0].Name != cookie.Name || cookies[0].MaxAge >= 0 {
+		t.Errorf("cookies after logout: %v", cookies)
 	}
 }
 
 func TestRevokedSessionDoesNotRedirect(t *testing.T) {
-	h, until := newTestConsole(""), time.Now().Add(time.Hour)
+	h, expiry := newTestConsole(""), time.Now().Add(time.Hour)
 	login := func(token string) *http.Response {
-		cookie := newSigner("secret").cookie(session{"anna", until, token}, time.Now())
+		cookie := newSigner("secret").cookie(session{"anna", expiry, token}, time.Now())
 		return send(h, "GET", "/login?to=/runs", "", "Cookie", cookie.Name+"="+cookie.Value)
 	}
 	if response := login("k3j2h1g4"); response.StatusCode != http.StatusSeeOther {
@@ -166,9 +166,9 @@ func TestLoginFormInputs(t *testing.T) {
 }
 
 func TestCookieRequiresSameOrigin(t *testing.T) {
-	h, seal := newTestConsole(""), newSigner("secret")
-	session := seal.name() + "=" + seal.encode(session{user: "ada", until: time.Now().Add(time.Hour)})
-	const own = "http://" + host
+	h, cookieSigner := newTestConsole(""), newSigner("secret")
+	session := cookieSigner.name() + "=" + cookieSigner.encode(session{user: "ada", expiry: time.Now().Add(time.Hour)})
+	const sameOrigin = "http://" + host
 	for name, c := range map[string]struct {
 		method, target string
 		header         []string
@@ -177,9 +177,9 @@ func TestCookieRequiresSameOrigin(t *testing.T) {
 		"same-origin GET":                  {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-origin"}, 200},
 		"direct navigation":                {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "none"}, 200},
 		"GET from another port":            {"GET", "/api/v1/runs", []string{"Sec-Fetch-Site", "same-site"}, 403},
-		"same-origin POST":                 {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-origin"}, 200},
-		"a browser without fetch metadata": {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own}, 200},
-		"POST from another port":           {"POST", "/api/v1/runs/7/cancel", []string{"Origin", own, "Sec-Fetch-Site", "same-site"}, 403},
+		"same-origin POST":                 {"POST", "/api/v1/runs/7/cancel", []string{"Origin", sameOrigin, "Sec-Fetch-Site", "same-origin"}, 200},
+		"a browser without fetch metadata": {"POST", "/api/v1/runs/7/cancel", []string{"Origin", sameOrigin}, 200},
+		"POST from another port":           {"POST", "/api/v1/runs/7/cancel", []string{"Origin", sameOrigin, "Sec-Fetch-Site", "same-site"}, 403},
 		"POST without Origin":              {"POST", "/api/v1/runs/7/cancel", nil, 403},
 		"cross-origin login":               {"POST", "/login", []string{"Origin", "http://127.0.0.1:3000"}, 403},
 		"cross-origin logout":              {"POST", "/logout", nil, 403},
@@ -198,21 +198,21 @@ func TestCookieRequiresSameOrigin(t *testing.T) {
 
 func TestForgedAndExpiredSessionsAreRejected(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	seal := newSigner("secret")
-	good := seal.encode(session{user: "ada.1", until: now.Add(time.Hour)})
-	if sess, ok := seal.decode(good, now); !ok || sess.user != "ada.1" {
-		t.Fatalf("decode(%q) = %v, %v", good, sess, ok)
+	cookieSigner := newSigner("secret")
+	valid := cookieSigner.encode(session{user: "ada.1", expiry: now.Add(time.Hour)})
+	if sess, ok := cookieSigner.decode(valid, now); !ok || sess.user != "ada.1" {
+		t.Fatalf("decode(%q) = %v, %v", valid, sess, ok)
 	}
-	user, rest, _ := strings.Cut(good, ".")
+	user, rest, _ := strings.Cut(valid, ".")
 	for name, value := range map[string]string{
-		"another cluster's": newSigner("other").encode(session{user: "ada", until: now.Add(time.Hour)}), "one that is over": seal.encode(session{user: "ada", until: now}),
-		"another user": user + "x." + rest, "empty": "", "no signature": user, "dots": "..", "longer": strings.Replace(good, ".1", ".9", 1),
+		"another cluster's": newSigner("other").encode(session{user: "ada", expiry: now.Add(time.Hour)}), "one that is over": cookieSigner.encode(session{user: "ada", expiry: now}),
+		"another user": user + "x." + rest, "empty": "", "no signature": user, "dots": "..", "longer": strings.Replace(valid, ".1", ".9", 1),
 	} {
-		if sess, ok := seal.decode(value, now); ok {
+		if sess, ok := cookieSigner.decode(value, now); ok {
 			t.Errorf("%s: accepted as %v", name, sess)
 		}
 	}
-	if seal.name() == newSigner("other").name() {
+	if cookieSigner.name() == newSigner("other").name() {
 		t.Error("two clusters on one host overwrite each other's cookies")
 	}
 }
@@ -231,8 +231,8 @@ func TestSafeRedirect(t *testing.T) {
 func TestFiles(t *testing.T) {
 	h := newTestConsole("")
 	for target, want := range map[string]struct {
-		code         int
-		kind, caches string
+		code               int
+		kind, cacheControl string
 	}{
 		"/":                        {200, "text/html", "no-cache"},
 		"/runs/7?tab=log":          {200, "text/html", "no-cache"},
@@ -246,7 +246,7 @@ func TestFiles(t *testing.T) {
 		"/%2e%2e/%2e%2e/etc/hosts": {200, "text/html", "no-cache"},
 	} {
 		got := send(h, "GET", target, "")
-		if got.StatusCode != want.code || !strings.HasPrefix(got.Header.Get("Content-Type"), want.kind) || !strings.Contains(got.Header.Get("Cache-Control"), want.caches) {
+		if got.StatusCode != want.code || !strings.HasPrefix(got.Header.Get("Content-Type"), want.kind) || !strings.Contains(got.Header.Get("Cache-Control"), want.cacheControl) {
 			t.Errorf("%s: %s %v", target, got.Status, got.Header)
 		}
 		if policy := got.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "script-src 'self';") || !strings.Contains(policy, "frame-ancestors 'none'") {
@@ -254,17 +254,17 @@ func TestFiles(t *testing.T) {
 		}
 	}
 
-	packed := send(h, "GET", "/"+script, "", "Accept-Encoding", "gzip, br")
-	unpacked, err := gzip.NewReader(packed.Body)
+	gzipped := send(h, "GET", "/"+script, "", "Accept-Encoding", "gzip, br")
+	gzipReader, err := gzip.NewReader(gzipped.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	content, err := io.ReadAll(unpacked)
+	content, err := io.ReadAll(gzipReader)
 	if err != nil || string(content) != textOf(t, send(h, "GET", "/"+script, "")) {
 		t.Errorf("the compressed script differs: %v", err)
 	}
-	tag := packed.Header.Get("ETag")
-	if again := send(h, "GET", "/"+script, "", "If-None-Match", tag); again.StatusCode != http.StatusNotModified {
+	etag := gzipped.Header.Get("ETag")
+	if again := send(h, "GET", "/"+script, "", "If-None-Match", etag); again.StatusCode != http.StatusNotModified {
 		t.Errorf("conditional request: %s", again.Status)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// assets is the directory of the files with content-hashed names.
-const assets = "assets/"
+// assetsDir is the directory of the files with content-hashed names.
+const assetsDir = "assets/"
 
 // index is the single page that serves all console routes.
 const index = "index.html"
@@ -44,7 +44,7 @@ type file struct {
 // name returns the file for a URL path, and falls back to index for client-side routes.
 func (f *fileServer) name(urlPath string) string {
 	name := strings.TrimPrefix(path.Clean("/"+urlPath), "/")
-	if strings.HasPrefix(name, assets) {
+	if strings.HasPrefix(name, assetsDir) {
 		return name
 	}
 	if info, err := fs.Stat(f.fsys, name); err == nil && info.Mode().IsRegular() {
@@ -69,7 +69,7 @@ func (f *fileServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header.Set("ETag", found.etag)
 	header.Set("Vary", "Accept-Encoding")
 	header.Set("Cache-Control", "no-cache") // revalidate with the ETag
-	if strings.HasPrefix(name, assets) {
+	if strings.HasPrefix(name, assetsDir) {
 		header.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	if strings.Contains(r.Header.Get("If-None-Match"), found.etag) {

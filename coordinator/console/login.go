@@ -95,20 +95,20 @@ func safeRedirect(to string) string {
 
 // authenticate returns the session for a login code, a user token or the cluster secret.
 func (s *server) authenticate(r *http.Request, code string) (session, error) {
-	until := time.Now().Add(sessionTTL)
+	expiry := time.Now().Add(sessionTTL)
 	if subtle.ConstantTimeCompare([]byte(code), []byte(s.Token)) == 1 {
-		return session{user: strings.TrimSpace(r.Form.Get("user")), until: until}, nil
+		return session{user: strings.TrimSpace(r.Form.Get("user")), expiry: expiry}, nil
 	}
-	if own, err := pki.ParseToken(code); err == nil {
+	if userToken, err := pki.ParseToken(code); err == nil {
 		ctx := metadata.AppendToOutgoingContext(r.Context(), control.AuthorizationKey, "Bearer "+code)
 		caller, err := weirv1.NewControlClient(s.Leader).GetCaller(ctx, &weirv1.GetCallerRequest{})
-		return session{caller.GetUser(), earlier(until, caller.GetExpiresAt()), own.ID}, stripStatus(err)
+		return session{caller.GetUser(), minTime(expiry, caller.GetExpiresAt()), userToken.ID}, stripStatus(err)
 	}
-	used, err := weirv1.NewControlClient(s.Leader).UseLogin(s.asCoordinator(r.Context()), &weirv1.UseLoginRequest{Code: code})
+	response, err := weirv1.NewControlClient(s.Leader).UseLogin(s.asCoordinator(r.Context()), &weirv1.UseLoginRequest{Code: code})
 	if status.Code(err) == codes.Unimplemented {
 		return session{}, errors.New("the leader runs an older release that does not support login codes; use the token from 'weir api --token'")
 	}
-	return session{used.GetUser(), earlier(until, used.GetExpiresAt()), used.GetToken()}, stripStatus(err)
+	return session{response.GetUser(), minTime(expiry, response.GetExpiresAt()), response.GetToken()}, stripStatus(err)
 }
 
 // asCoordinator returns a context for calls that only coordinators may make.
@@ -116,7 +116,7 @@ func (s *server) asCoordinator(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, control.AuthorizationKey, "Bearer "+s.Token)
 }
 
-func earlier(a time.Time, b *timestamppb.Timestamp) time.Time {
+func minTime(a time.Time, b *timestamppb.Timestamp) time.Time {
 	if b != nil && b.AsTime().Before(a) {
 		return b.AsTime()
 	}

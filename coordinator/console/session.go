@@ -16,8 +16,8 @@ const sessionTTL = 7 * 24 * time.Hour
 
 // session is the content of a logged-in browser's cookie.
 type session struct {
-	user  string // only a label; see httpapi.UserHeader
-	until time.Time
+	user   string // only a label; see httpapi.UserHeader
+	expiry time.Time
 	// token is the id of the user's token, or empty after a login with the cluster secret.
 	token string
 }
@@ -43,9 +43,9 @@ func (s signer) name() string { return "weir-" + hex.EncodeToString(mac(s.key, "
 
 var encoding = base64.RawURLEncoding
 
-// encode returns "user.until.signature" or "user.until.token.signature".
+// encode returns "user.expiry.signature" or "user.expiry.token.signature".
 func (s signer) encode(sess session) string {
-	text := encoding.EncodeToString([]byte(sess.user)) + "." + strconv.FormatInt(sess.until.Unix(), 10)
+	text := encoding.EncodeToString([]byte(sess.user)) + "." + strconv.FormatInt(sess.expiry.Unix(), 10)
 	if sess.token != "" {
 		text += "." + sess.token
 	}
@@ -63,14 +63,14 @@ func (s signer) decode(value string, now time.Time) (sess session, ok bool) {
 		return session{}, false
 	}
 	name, rest, _ := strings.Cut(text, ".")
-	until, token, _ := strings.Cut(rest, ".")
+	expiry, token, _ := strings.Cut(rest, ".")
 	user, err := encoding.DecodeString(name)
-	seconds, err2 := strconv.ParseInt(until, 10, 64)
+	seconds, err2 := strconv.ParseInt(expiry, 10, 64)
 	if err != nil || err2 != nil {
 		return session{}, false
 	}
 	sess = session{string(user), time.Unix(seconds, 0), token}
-	return sess, now.Before(sess.until)
+	return sess, now.Before(sess.expiry)
 }
 
 // fromRequest returns the valid session of a request, if it has one.
@@ -85,8 +85,8 @@ func (s signer) fromRequest(r *http.Request) (session, bool) {
 // cookie returns the cookie for a session. For an expired session, it deletes the cookie.
 func (s signer) cookie(sess session, now time.Time) *http.Cookie {
 	c := &http.Cookie{Name: s.name(), Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode, MaxAge: -1}
-	if now.Before(sess.until) {
-		c.Value, c.MaxAge = s.encode(sess), int(sess.until.Sub(now).Seconds())
+	if now.Before(sess.expiry) {
+		c.Value, c.MaxAge = s.encode(sess), int(sess.expiry.Sub(now).Seconds())
 	}
 	return c
 }

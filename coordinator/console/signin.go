@@ -38,7 +38,7 @@ func (s *server) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	now := time.Now()
 	content, _ := json.Marshal(signInState{attempt, safeRedirect(r.FormValue("to")), now.Add(signInTimeout)}) // cannot fail
-	cookie := s.signer.forSignIn().cookie(session{user: string(content), until: now.Add(signInTimeout)}, now)
+	cookie := s.signer.forSignIn().cookie(session{user: string(content), expiry: now.Add(signInTimeout)}, now)
 	// The redirect back from the provider is cross-site, so a strict cookie would not be sent.
 	cookie.Path, cookie.SameSite, cookie.Secure = returnPath, http.SameSiteLaxMode, s.Secure(r)
 	http.SetCookie(w, cookie)
@@ -48,8 +48,8 @@ func (s *server) signIn(w http.ResponseWriter, r *http.Request) {
 // finishSignIn handles the callback from the identity provider.
 func (s *server) finishSignIn(w http.ResponseWriter, r *http.Request) {
 	var pending signInState
-	if kept, ok := s.signer.forSignIn().fromRequest(r); ok {
-		_ = json.Unmarshal([]byte(kept.user), &pending) // An attempt without state is rejected below.
+	if saved, ok := s.signer.forSignIn().fromRequest(r); ok {
+		_ = json.Unmarshal([]byte(saved.user), &pending) // An attempt without state is rejected below.
 	}
 	http.SetCookie(w, &http.Cookie{Name: s.signer.forSignIn().name(), Path: returnPath, MaxAge: -1})
 	if s.SignIn == nil {
@@ -68,7 +68,7 @@ func (s *server) finishSignIn(w http.ResponseWriter, r *http.Request) {
 		s.showLogin(w, r, http.StatusForbidden, stripStatus(err))
 		return
 	}
-	s.setSession(w, r, session{user: sess.Name, until: response.GetExpiresAt().AsTime(), token: response.GetToken()})
+	s.setSession(w, r, session{user: sess.Name, expiry: response.GetExpiresAt().AsTime(), token: response.GetToken()})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	// Return a page, because a redirect would still count as cross-site and omit the new strict cookie.
 	_ = pages.ExecuteTemplate(w, "onward.html", map[string]any{"To": safeRedirect(pending.To)}) // fails only if the client disconnected

@@ -25,8 +25,8 @@ type signInLeader struct {
 	request *weirv1.SignInRequest
 }
 
-func (w *signInLeader) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
-	w.request = request.(*weirv1.SignInRequest)
+func (l *signInLeader) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+	l.request = request.(*weirv1.SignInRequest)
 	response := reply.(*weirv1.SignInResponse)
 	response.Token, response.ExpiresAt = "t1", timestamppb.New(time.Now().Add(time.Hour))
 	return nil
@@ -39,8 +39,8 @@ func TestOIDCSignIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader := &signInLeader{}
-	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.WriteString(w, r.Header.Get(httpapi.Authorization))
+	api := http.HandlerFunc(func(l http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(l, r.Header.Get(httpapi.Authorization))
 	})
 	h := New(Config{
 		Files: fstest.MapFS{"index.html": {Data: []byte("<!doctype html>")}}, Token: "secret", Leader: leader, SignIn: provider,

@@ -37,10 +37,10 @@ func (s *server) openTerminal(w http.ResponseWriter, r *http.Request) {
 		httpapi.WriteError(w, http.StatusBadRequest, "invalid_argument", err.Error())
 		return
 	}
-	opened, err := weirv1.NewControlClient(s.Leader).OpenTerminal(s.asCoordinator(r.Context()), &weirv1.OpenTerminalRequest{Host: request.Host})
+	response, err := weirv1.NewControlClient(s.Leader).OpenTerminal(s.asCoordinator(r.Context()), &weirv1.OpenTerminalRequest{Host: request.Host})
 	writeTerminalResponse(w, err, DeviceLogin{
-		Code: opened.GetCode(), Key: opened.GetKey(), Expires: opened.GetExpiresAt().AsTime(),
-		Page: s.externalURL(r, terminalPath) + "?code=" + url.QueryEscape(opened.GetCode()),
+		Code: response.GetCode(), Key: response.GetKey(), Expires: response.GetExpiresAt().AsTime(),
+		Page: s.externalURL(r, terminalPath) + "?code=" + url.QueryEscape(response.GetCode()),
 	})
 }
 
@@ -50,8 +50,8 @@ func (s *server) takeTerminal(w http.ResponseWriter, r *http.Request) {
 		httpapi.WriteError(w, http.StatusBadRequest, "invalid_argument", err.Error())
 		return
 	}
-	taken, err := weirv1.NewControlClient(s.Leader).TakeTerminal(s.asCoordinator(r.Context()), &weirv1.TakeTerminalRequest{Key: request.Key})
-	writeTerminalResponse(w, err, struct{ Token string }{taken.GetToken()})
+	response, err := weirv1.NewControlClient(s.Leader).TakeTerminal(s.asCoordinator(r.Context()), &weirv1.TakeTerminalRequest{Key: request.Key})
+	writeTerminalResponse(w, err, struct{ Token string }{response.GetToken()})
 }
 
 func writeTerminalResponse(w http.ResponseWriter, err error, response any) {

@@ -56,7 +56,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	mux := http.NewServeMux()
 	for _, r := range routes {
 		c := r.resolve()
-		mux.HandleFunc(r.verb+" "+Prefix+r.path, func(w http.ResponseWriter, request *http.Request) { c.serve(conn, w, request) })
+		mux.HandleFunc(r.httpMethod+" "+Prefix+r.path, func(w http.ResponseWriter, request *http.Request) { c.serve(conn, w, request) })
 	}
 	mux.HandleFunc("GET "+Prefix+"/runs/{run}/files/{output...}", func(w http.ResponseWriter, request *http.Request) { sendFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/files/{name}", func(w http.ResponseWriter, request *http.Request) { storeFile(conn, w, request) })
@@ -150,8 +150,8 @@ func (c call) read(w http.ResponseWriter, r *http.Request) (proto.Message, error
 // requestID returns the client's idempotency key, or a random one.
 func requestID(r *http.Request) string { return cmp.Or(r.Header.Get("Idempotency-Key"), rand.Text()) }
 
-// statuses maps gRPC codes to HTTP statuses. Any other code becomes 500.
-var statuses = map[codes.Code]int{
+// httpStatuses maps gRPC codes to HTTP statuses. Any other code becomes 500.
+var httpStatuses = map[codes.Code]int{
 	codes.InvalidArgument: http.StatusBadRequest, codes.OutOfRange: http.StatusBadRequest, codes.FailedPrecondition: http.StatusConflict,
 	codes.AlreadyExists: http.StatusConflict, codes.Aborted: http.StatusConflict, codes.NotFound: http.StatusNotFound,
 	codes.Unauthenticated: http.StatusUnauthorized, codes.PermissionDenied: http.StatusForbidden,
@@ -162,7 +162,7 @@ var statuses = map[codes.Code]int{
 // writeStatus writes the error response for a gRPC error.
 func writeStatus(w http.ResponseWriter, err error) {
 	s := status.Convert(err)
-	code, known := statuses[s.Code()]
+	code, known := httpStatuses[s.Code()]
 	if !known {
 		code = http.StatusInternalServerError
 	}
@@ -243,18 +243,18 @@ func defaultOwnFolders(request proto.Message, body []byte) {
 	type submission struct {
 		OwnFolders *bool `json:"own_folders"`
 	}
-	var stated struct {
+	var explicit struct {
 		submission
 		Run submission `json:"run"`
 	}
 	switch request := request.(type) {
 	case *weirv1.SubmitRunRequest:
-		_ = json.Unmarshal(body, &stated) // The body is empty or has been validated.
-		request.OwnFolders = request.OwnFolders || stated.OwnFolders == nil
+		_ = json.Unmarshal(body, &explicit) // The body is empty or has been validated.
+		request.OwnFolders = request.OwnFolders || explicit.OwnFolders == nil
 	case *weirv1.PutScheduleRequest:
-		_ = json.Unmarshal(body, &stated) // As above.
+		_ = json.Unmarshal(body, &explicit) // As above.
 		if request.Run != nil {
-			request.Run.OwnFolders = request.Run.OwnFolders || stated.Run.OwnFolders == nil
+			request.Run.OwnFolders = request.Run.OwnFolders || explicit.Run.OwnFolders == nil
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 // Document returns the OpenAPI document that /api/v1/openapi.json serves. It is generated from the routes and the
 // .proto files, so it cannot go stale.
 var Document = sync.OnceValue(func() []byte {
-	d := describer{comments: readComments(), schemas: object{}}
+	d := docGenerator{comments: readComments(), schemas: object{}}
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
@@ -34,26 +34,26 @@ var Document = sync.OnceValue(func() []byte {
 
 type object = map[string]any
 
-type describer struct {
+type docGenerator struct {
 	comments map[string]string // by message, and by message.field
 	schemas  object
 }
 
-func (d *describer) document() object {
+func (d *docGenerator) document() object {
 	paths := object{}
 	for _, r := range routes {
 		path := Prefix + r.path
 		if paths[path] == nil {
 			paths[path] = object{}
 		}
-		paths[path].(object)[strings.ToLower(r.verb)] = d.operation(r.resolve())
+		paths[path].(object)[strings.ToLower(r.httpMethod)] = d.operation(r.resolve())
 	}
 	inPath := func(name, description string) object {
 		return object{"name": name, "in": "path", "required": true, "schema": object{"type": "string"}, "description": description}
 	}
 	const fileNameDoc = "File name. The extension determines the format, as in clicks.csv."
 	upload := func(id, summary, description string, message proto.Message, parameters ...any) object {
-		schema := d.reference(message.ProtoReflect().Descriptor())
+		schema := d.schemaRef(message.ProtoReflect().Descriptor())
 		return object{"put": object{
 			"operationId": id, "summary": summary, "parameters": parameters,
 			"requestBody": object{"required": true, "content": object{"application/octet-stream": object{}}},
@@ -98,7 +98,7 @@ func (d *describer) document() object {
 	}
 }
 
-func (d *describer) operation(c call) object {
+func (d *docGenerator) operation(c call) object {
 	in := c.method.Input()
 	inPath := make(map[string]bool)
 	parameters := []any{}
@@ -109,7 +109,7 @@ func (d *describer) operation(c call) object {
 	operation := object{"operationId": strings.ToLower(c.rpc[:1]) + c.rpc[1:] + strings.ToUpper(strings.Join(c.pathParams(), "")), "summary": c.doc}
 	required, needsBody := requiredFields[c.rpc]
 	if c.hasBody() {
-		schema := d.reference(in)
+		schema := d.schemaRef(in)
 		if len(required) > 0 {
 			schema["required"] = required
 		}
@@ -130,11 +130,11 @@ func (d *describer) operation(c call) object {
 		}
 	}
 	operation["parameters"] = parameters
-	content := object{"application/json": object{"schema": d.reference(c.method.Output())}}
+	content := object{"application/json": object{"schema": d.schemaRef(c.method.Output())}}
 	success := "Success."
 	if c.method.IsStreamingServer() {
 		success = "A stream of JSON objects, one per line, or server-sent events if the request accepts text/event-stream. The last event is named end or error."
-		content = object{"application/x-ndjson": object{"schema": d.reference(c.method.Output())}, "text/event-stream": object{"schema": object{"type": "string"}}}
+		content = object{"application/x-ndjson": object{"schema": d.schemaRef(c.method.Output())}, "text/event-stream": object{"schema": object{"type": "string"}}}
 	}
 	operation["responses"] = object{"200": object{"description": success, "content": content}}
 	return operation
@@ -144,8 +144,8 @@ func isTime(m protoreflect.MessageDescriptor) bool {
 	return m.ParentFile().Package() == "google.protobuf"
 }
 
-// reference returns a reference to the schema of a message, adding it to d.schemas if needed.
-func (d *describer) reference(m protoreflect.MessageDescriptor) object {
+// schemaRef returns a reference to the schema of a message, adding it to d.schemas if needed.
+func (d *docGenerator) schemaRef(m protoreflect.MessageDescriptor) object {
 	if m.FullName() == "google.protobuf.Duration" {
 		return object{"type": "string", "examples": []string{"30s"}}
 	}
@@ -175,20 +175,20 @@ func (d *describer) reference(m protoreflect.MessageDescriptor) object {
 	return object{"$ref": "#/components/schemas/" + name}
 }
 
-func (d *describer) field(field protoreflect.FieldDescriptor) object {
+func (d *docGenerator) field(field protoreflect.FieldDescriptor) object {
 	switch {
 	case field.IsMap():
-		return object{"type": "object", "additionalProperties": d.single(field.MapValue(), apijson.HoldsJSON(field))}
+		return object{"type": "object", "additionalProperties": d.elementSchema(field.MapValue(), apijson.HoldsJSON(field))}
 	case field.IsList():
-		return object{"type": "array", "items": d.single(field, apijson.HoldsJSON(field))}
+		return object{"type": "array", "items": d.elementSchema(field, apijson.HoldsJSON(field))}
 	}
-	return d.single(field, apijson.HoldsJSON(field))
+	return d.elementSchema(field, apijson.HoldsJSON(field))
 }
 
-func (d *describer) single(field protoreflect.FieldDescriptor, holdsJSON bool) object {
+func (d *docGenerator) elementSchema(field protoreflect.FieldDescriptor, holdsJSON bool) object {
 	switch kind := field.Kind(); kind {
 	case protoreflect.MessageKind:
-		return d.reference(field.Message())
+		return d.schemaRef(field.Message())
 	case protoreflect.EnumKind:
 		var words []string
 		for i := range field.Enum().Values().Len() {
@@ -231,21 +231,21 @@ func readComments() map[string]string {
 		if err != nil {
 			panic("httpapi: " + err.Error())
 		}
-		var above []string
-		within := ""
+		var pendingLines []string
+		currentMessage := ""
 		for line := range strings.Lines(string(content)) {
 			line = strings.TrimSpace(line)
 			if text, ok := strings.CutPrefix(line, "//"); ok {
-				above = append(above, strings.TrimSpace(text))
+				pendingLines = append(pendingLines, strings.TrimSpace(text))
 				continue
 			}
 			if found := messageLine.FindStringSubmatch(line); found != nil {
-				within = found[1]
-				comments[within] = strings.Join(above, " ")
+				currentMessage = found[1]
+				comments[currentMessage] = strings.Join(pendingLines, " ")
 			} else if found := fieldLine.FindStringSubmatch(line); found != nil {
-				comments[within+"."+found[1]] = strings.Join(above, " ")
+				comments[currentMessage+"."+found[1]] = strings.Join(pendingLines, " ")
 			}
-			above = nil
+			pendingLines = nil
 		}
 	}
 	return comments

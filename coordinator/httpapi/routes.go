@@ -16,9 +16,9 @@ const Prefix = "/api/v1"
 // route maps an HTTP method and path to a method of the gRPC service Control. Names in braces are request fields. The
 // other fields come from the query or the body.
 type route struct {
-	verb, path string
-	rpc        string
-	doc        string
+	httpMethod, path string
+	rpc              string
+	doc              string
 }
 
 var routes = []route{
@@ -151,4 +151,6 @@ func (r route) pathParams() []string {
 }
 
 // hasBody reports whether requests carry their fields in a JSON body.
-func (r route) hasBody() bool { return r.verb == http.MethodPost || r.verb == http.MethodPut }
+func (r route) hasBody() bool {
+	return r.httpMethod == http.MethodPost || r.httpMethod == http.MethodPut
+}

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// heartbeat is the interval of keepalives, which stop proxies from closing an idle stream.
-const heartbeat = 15 * time.Second
+// heartbeatInterval is the interval of keepalives, which stop proxies from closing an idle stream.
+const heartbeatInterval = 15 * time.Second
 
 // stream relays a server stream as server-sent events if the client accepts them, and otherwise as JSON lines. The last
 // event is named "end", or "error" if the call failed.
@@ -27,9 +27,9 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 	parent := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	waiting := time.AfterFunc(leaderTimeout, cancel)
+	leaderTimer := time.AfterFunc(leaderTimeout, cancel)
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, c.grpcMethod())
-	if !waiting.Stop() {
+	if !leaderTimer.Stop() {
 		err = diagnoseTimeout(parent, conn)
 	}
 	if err == nil {
@@ -40,33 +40,33 @@ func (c call) stream(ctx context.Context, conn grpc.ClientConnInterface, request
 		return
 	}
 	messages := make(chan proto.Message)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() { // Exits when the stream ends, at the latest when ctx is canceled.
 		for {
 			message := c.response.New().Interface()
 			if err := stream.RecvMsg(message); err != nil {
-				ended <- err
+				done <- err
 				return
 			}
 			select {
 			case messages <- message:
 			case <-ctx.Done():
-				ended <- ctx.Err()
+				done <- ctx.Err()
 				return
 			}
 		}
 	}()
 
 	out := &eventWriter{w: w, sse: strings.Contains(r.Header.Get("Accept"), "text/event-stream")}
-	beat := time.NewTicker(heartbeat)
-	defer beat.Stop()
+	ticker := time.NewTicker(heartbeatInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case message := <-messages:
 			out.send("", apijson.Value(message))
-		case <-beat.C:
-			out.beat()
-		case err := <-ended:
+		case <-ticker.C:
+			out.sendHeartbeat()
+		case err := <-done:
 			switch {
 			case errors.Is(err, io.EOF):
 				out.send("end", nil)
@@ -97,7 +97,7 @@ type eventWriter struct {
 	started bool
 }
 
-func (e *eventWriter) begin() {
+func (e *eventWriter) start() {
 	if e.started {
 		return
 	}
@@ -113,7 +113,7 @@ func (e *eventWriter) begin() {
 // send writes a value. name is empty for an ordinary message. Write errors are ignored, because they cancel the
 // request's context.
 func (e *eventWriter) send(name string, value any) {
-	e.begin()
+	e.start()
 	content, err := json.Marshal(value)
 	if err != nil {
 		e.fail(err)
@@ -130,8 +130,8 @@ func (e *eventWriter) send(name string, value any) {
 	e.flush()
 }
 
-func (e *eventWriter) beat() {
-	e.begin()
+func (e *eventWriter) sendHeartbeat() {
+	e.start()
 	if e.sse {
 		fmt.Fprint(e.w, ": \n\n")
 	}

@@ -163,7 +163,7 @@ func putArtifact(ctx context.Context, store blob.Store, owner, path string, ref 
 	if path == "" {
 		return failf(codeInvalidValue, "artifact path: must not be empty")
 	}
-	before, err := store.List(ctx, prefix+leafPrefix)
+	existing, err := store.List(ctx, prefix+leafPrefix)
 	if err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func putArtifact(ctx context.Context, store blob.Store, owner, path string, ref 
 	if _, err := store.Create(ctx, key, nil); err != nil {
 		return err
 	}
-	for _, o := range before {
+	for _, o := range existing {
 		if o.Key != key {
 			err = errors.Join(err, store.Delete(ctx, o.Key))
 		}
@@ -194,7 +194,7 @@ func (s *Service) putFile(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if ref.Bytes, err = strconv.ParseInt(r.Header.Get(bytesHeader), 10, 64); err != nil || cas.CheckDigest(ref.Digest) != nil {
 		return nil, failf(codeInvalidValue, "the content of %q was not stored", path)
 	}
-	return empty{}, putArtifact(r.Context(), s.store, owner, path, ref)
+	return emptyResponse{}, putArtifact(r.Context(), s.store, owner, path, ref)
 }
 
 // resolveOwner is ownerOf, and also checks that the owner exists.
@@ -277,8 +277,8 @@ type listFiles struct {
 	Path string `json:"path"`
 }
 
-func (s *Service) listFiles(ctx context.Context, q *listFiles) (any, error) {
-	owner, path, err := ownerOf(q.Path)
+func (s *Service) listFiles(ctx context.Context, req *listFiles) (any, error) {
+	owner, path, err := ownerOf(req.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -289,8 +289,8 @@ func (s *Service) listFiles(ctx context.Context, q *listFiles) (any, error) {
 	return map[string][]wireFile{"files": list}, err
 }
 
-func (s *Service) listRunFiles(ctx context.Context, q *listFiles) (any, error) {
-	run, err := s.run(ctx, q.runRef)
+func (s *Service) listRunFiles(ctx context.Context, req *listFiles) (any, error) {
+	run, err := s.run(ctx, req.runRef)
 	if err != nil {
 		return nil, err
 	}
@@ -298,11 +298,11 @@ func (s *Service) listRunFiles(ctx context.Context, q *listFiles) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.listBelow(ctx, filesOfRun(experimentOf(run.Workflow, all), formatID(run.Id)), run.Id, q.Path)
+	return s.listSubdir(ctx, filesOfRun(experimentOf(run.Workflow, all), formatID(run.Id)), run.Id, req.Path)
 }
 
-// listBelow returns the response for a directory listing, with paths relative to the artifact root at address.
-func (s *Service) listBelow(ctx context.Context, address, owner, path string) (any, error) {
+// listSubdir returns the response for a directory listing, with paths relative to the artifact root at address.
+func (s *Service) listSubdir(ctx context.Context, address, owner, path string) (any, error) {
 	prefix := ""
 	if path = strings.Trim(path, "/"); path != "" {
 		prefix = path + "/"

@@ -44,7 +44,7 @@ func (s *Service) endpoints() map[string]endpoint {
 		"GET 2.0/mlflow-artifacts/artifacts":           handler(s.listFiles),
 		"PUT 2.0/mlflow-artifacts/artifacts/{path...}": s.putFile,
 		"DELETE 2.0/mlflow-artifacts/artifacts/{path...}": func(_ http.ResponseWriter, r *http.Request) (any, error) {
-			return empty{}, s.deleteFiles(r.Context(), r.PathValue("path"))
+			return emptyResponse{}, s.deleteFiles(r.Context(), r.PathValue("path"))
 		},
 		"GET 3.0/mlflow/server-info": handler(s.serverInfo),
 	}
@@ -55,6 +55,6 @@ func (s *Service) endpoints() map[string]endpoint {
 }
 
 // serverInfo reports the capabilities of the server.
-func (s *Service) serverInfo(context.Context, *empty) (any, error) {
+func (s *Service) serverInfo(context.Context, *emptyResponse) (any, error) {
 	return map[string]any{"store_type": "WeirStore", "artifact_serving_enabled": true, "workspaces_enabled": false}, nil
 }

@@ -129,20 +129,20 @@ type wireExperiment struct {
 }
 
 func (e *experiment) toWire(id string) wireExperiment {
-	w := wireExperiment{ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycle(e.Deleted), Updated: e.Updated, Created: e.Created}
-	w.Tags = pairs(e.Tags)
+	w := wireExperiment{ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycleStage(e.Deleted), Updated: e.Updated, Created: e.Created}
+	w.Tags = sortedPairs(e.Tags)
 	return w
 }
 
-func lifecycle(deleted bool) string {
+func lifecycleStage(deleted bool) string {
 	if deleted {
 		return "deleted"
 	}
 	return "active"
 }
 
-// pairs returns the entries of a map, sorted by key.
-func pairs(values map[string]string) []pair {
+// sortedPairs returns the entries of a map, sorted by key.
+func sortedPairs(values map[string]string) []pair {
 	var list []pair
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		list = append(list, pair{key, values[key]})
@@ -163,36 +163,36 @@ func checkExperiment(name string) error {
 	return nil
 }
 
-func (s *Service) createExperiment(ctx context.Context, q *createExperiment) (any, error) {
-	if err := checkExperiment(q.Name); err != nil {
+func (s *Service) createExperiment(ctx context.Context, req *createExperiment) (any, error) {
+	if err := checkExperiment(req.Name); err != nil {
 		return nil, err
 	}
-	missed := s.misses.consume(q.Name, time.Now())
+	missed := s.misses.consume(req.Name, time.Now())
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
-	id := experimentID(q.Name)
+	id := experimentID(req.Name)
 	for other, e := range all {
-		if other != id && slices.Contains(e.Names, q.Name) {
-			return nil, failf(codeAlreadyExists, "experiment %q was previously named %q, and its earlier runs still use that name", e.name(), q.Name)
+		if other != id && slices.Contains(e.Names, req.Name) {
+			return nil, failf(codeAlreadyExists, "experiment %q was previously named %q, and its earlier runs still use that name", e.name(), req.Name)
 		}
 	}
 	_, err = s.experiments.update(ctx, id, func(e *experiment) (*experiment, error) {
 		if e != nil || all[id] != nil {
 			if all[id] != nil && all[id].Deleted {
-				return nil, failf(codeAlreadyExists, "experiment %q was deleted; restore it or choose another name", q.Name)
+				return nil, failf(codeAlreadyExists, "experiment %q was deleted; restore it or choose another name", req.Name)
 			}
-			return nil, failf(codeAlreadyExists, "experiment %q already exists", q.Name)
+			return nil, failf(codeAlreadyExists, "experiment %q already exists", req.Name)
 		}
 		now := time.Now().UnixMilli()
-		e = &experiment{Names: []string{q.Name}, Location: q.Location, Created: now, Updated: now, Tags: make(map[string]string)}
-		for _, tag := range q.Tags {
+		e = &experiment{Names: []string{req.Name}, Location: req.Location, Created: now, Updated: now, Tags: make(map[string]string)}
+		for _, tag := range req.Tags {
 			e.Tags[tag.Key] = tag.Value
 		}
 		return e, nil
 	})
-	if err != nil && missed && q.Location == "" && len(q.Tags) == 0 && toAPIError(err).Code == codeAlreadyExists {
+	if err != nil && missed && req.Location == "" && len(req.Tags) == 0 && toAPIError(err).Code == codeAlreadyExists {
 		if e, getErr := s.experiment(ctx, id); getErr == nil && !e.Deleted { // Another client won the race; see missTracker.
 			err = nil
 		}
@@ -208,26 +208,26 @@ type experimentRequest struct {
 	Value string `json:"value"`
 }
 
-func (s *Service) getExperiment(ctx context.Context, q *experimentRequest) (any, error) {
-	e, err := s.experiment(ctx, q.ID)
+func (s *Service) getExperiment(ctx context.Context, req *experimentRequest) (any, error) {
+	e, err := s.experiment(ctx, req.ID)
 	if err != nil {
 		return nil, err
 	}
-	return map[string]wireExperiment{"experiment": e.toWire(q.ID)}, nil
+	return map[string]wireExperiment{"experiment": e.toWire(req.ID)}, nil
 }
 
-func (s *Service) getExperimentByName(ctx context.Context, q *experimentRequest) (any, error) {
+func (s *Service) getExperimentByName(ctx context.Context, req *experimentRequest) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for id, e := range all {
-		if e.name() == q.Name {
+		if e.name() == req.Name {
 			return map[string]wireExperiment{"experiment": e.toWire(id)}, nil
 		}
 	}
-	s.misses.record(q.Name, time.Now())
-	return nil, failf(codeNotFound, "experiment %q not found", q.Name)
+	s.misses.record(req.Name, time.Now())
+	return nil, failf(codeNotFound, "experiment %q not found", req.Name)
 }
 
 // changeExperiment applies f to an experiment, creating the record of an implicit one.
@@ -245,37 +245,37 @@ func (s *Service) changeExperiment(ctx context.Context, id string, f func(e *exp
 		}
 		return e, f(e)
 	})
-	return empty{}, err
+	return emptyResponse{}, err
 }
 
-func (s *Service) renameExperiment(ctx context.Context, q *experimentRequest) (any, error) {
-	if err := checkExperiment(q.New); err != nil {
+func (s *Service) renameExperiment(ctx context.Context, req *experimentRequest) (any, error) {
+	if err := checkExperiment(req.New); err != nil {
 		return nil, err
 	}
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
+	return s.changeExperiment(ctx, req.ID, func(e *experiment) error {
 		if err := e.checkActive(codeInvalidState); err != nil {
 			return err
 		}
 		for id, other := range all {
-			if id != q.ID && slices.Contains(other.Names, q.New) {
-				return failf(codeAlreadyExists, "experiment %q already uses or previously used the name %q", other.name(), q.New)
+			if id != req.ID && slices.Contains(other.Names, req.New) {
+				return failf(codeAlreadyExists, "experiment %q already uses or previously used the name %q", other.name(), req.New)
 			}
 		}
-		e.Names = append(slices.DeleteFunc(e.Names, func(name string) bool { return name == q.New }), q.New)
+		e.Names = append(slices.DeleteFunc(e.Names, func(name string) bool { return name == req.New }), req.New)
 		e.Updated = time.Now().UnixMilli()
 		return nil
 	})
 }
 
-func (s *Service) deleteExperiment(ctx context.Context, q *experimentRequest) (any, error) {
-	if q.ID == defaultID {
+func (s *Service) deleteExperiment(ctx context.Context, req *experimentRequest) (any, error) {
+	if req.ID == defaultID {
 		return nil, failf(codeInvalidValue, "experiment %q is the default for new runs and cannot be deleted", defaultExperiment)
 	}
-	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
+	return s.changeExperiment(ctx, req.ID, func(e *experiment) error {
 		err := e.checkActive(codeNotFound)
 		e.Deleted, e.Updated = true, time.Now().UnixMilli()
 		return err
@@ -283,8 +283,8 @@ func (s *Service) deleteExperiment(ctx context.Context, q *experimentRequest) (a
 }
 
 // restoreExperiment restores an experiment with all its runs, including those deleted individually, as MLflow does.
-func (s *Service) restoreExperiment(ctx context.Context, q *experimentRequest) (any, error) {
-	e, err := s.experiment(ctx, q.ID)
+func (s *Service) restoreExperiment(ctx context.Context, req *experimentRequest) (any, error) {
+	e, err := s.experiment(ctx, req.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -308,60 +308,60 @@ func (s *Service) restoreExperiment(ctx context.Context, q *experimentRequest) (
 			}
 		}
 	}
-	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
+	return s.changeExperiment(ctx, req.ID, func(e *experiment) error {
 		e.Deleted, e.Updated = false, time.Now().UnixMilli()
 		return nil
 	})
 }
 
-func (s *Service) setExperimentTag(ctx context.Context, q *experimentRequest) (any, error) {
-	if err := checkKey(q.Key); err != nil {
+func (s *Service) setExperimentTag(ctx context.Context, req *experimentRequest) (any, error) {
+	if err := checkKey(req.Key); err != nil {
 		return nil, err
 	}
-	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
-		e.Tags[q.Key] = q.Value
+	return s.changeExperiment(ctx, req.ID, func(e *experiment) error {
+		e.Tags[req.Key] = req.Value
 		return e.checkActive(codeInvalidValue)
 	})
 }
 
-func (s *Service) deleteExperimentTag(ctx context.Context, q *experimentRequest) (any, error) {
-	return s.changeExperiment(ctx, q.ID, func(e *experiment) error {
+func (s *Service) deleteExperimentTag(ctx context.Context, req *experimentRequest) (any, error) {
+	return s.changeExperiment(ctx, req.ID, func(e *experiment) error {
 		if err := e.checkActive(codeInvalidValue); err != nil {
 			return err
 		}
-		if _, has := e.Tags[q.Key]; !has {
-			return failf(codeNotFound, "experiment %q has no tag %q", e.name(), q.Key)
+		if _, ok := e.Tags[req.Key]; !ok {
+			return failf(codeNotFound, "experiment %q has no tag %q", e.name(), req.Key)
 		}
-		delete(e.Tags, q.Key)
+		delete(e.Tags, req.Key)
 		return nil
 	})
 }
 
 type searchExperiments struct {
-	search
+	searchRequest
 	View string `json:"view_type"`
 }
 
 var experimentSearch = searchSpec{
 	attributes: []string{"creation_time", "experiment_id", "last_update_time", "name"},
-	order:      "creation_time DESC, experiment_id", ties: "creation_time DESC, experiment_id", defaultLimit: 1000,
+	order:      "creation_time DESC, experiment_id", tieBreakers: "creation_time DESC, experiment_id", defaultLimit: 1000,
 }
 
-func (s *Service) searchExperiments(ctx context.Context, q *searchExperiments) (any, error) {
+func (s *Service) searchExperiments(ctx context.Context, req *searchExperiments) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found []item[wireExperiment]
+	var found []searchItem[wireExperiment]
 	for id, e := range all {
-		if q.View != "ALL" && e.Deleted != (q.View == "DELETED_ONLY") {
+		if req.View != "ALL" && e.Deleted != (req.View == "DELETED_ONLY") {
 			continue
 		}
-		found = append(found, item[wireExperiment]{wire: e.toWire(id), tags: e.Tags, attributes: map[string]any{
+		found = append(found, searchItem[wireExperiment]{wire: e.toWire(id), tags: e.Tags, attributes: map[string]any{
 			"name": e.name(), "experiment_id": id, "creation_time": e.Created, "last_update_time": e.Updated,
 		}})
 	}
-	page, next, err := paginate(found, q.search, experimentSearch)
+	page, next, err := paginate(found, req.searchRequest, experimentSearch)
 	return struct {
 		Experiments []wireExperiment `json:"experiments"`
 		Next        string           `json:"next_page_token,omitempty"`

@@ -37,15 +37,15 @@ type wireDataset struct {
 
 type wireModelUse struct {
 	ID   string  `json:"model_id"`
-	Step integer `json:"step,omitempty"`
+	Step jsonInt `json:"step,omitempty"`
 }
 
 func inputsToWire(logged *weirv1.Logged) (in wireInputs, out wireOutputs) {
 	for _, d := range logged.GetData() {
-		in.Data = append(in.Data, wireDataInput{pairs(d.Tags), wireDataset{d.Name, d.Digest, d.SourceType, d.Source, d.Schema, d.Profile}})
+		in.Data = append(in.Data, wireDataInput{sortedPairs(d.Tags), wireDataset{d.Name, d.Digest, d.SourceType, d.Source, d.Schema, d.Profile}})
 	}
 	for _, m := range logged.GetModels() {
-		use := wireModelUse{m.Id, integer(m.Step)}
+		use := wireModelUse{m.Id, jsonInt(m.Step)}
 		if m.Made {
 			out.Models = append(out.Models, use)
 		} else {
@@ -61,38 +61,38 @@ type logInputs struct {
 	Models []wireModelUse  `json:"models"`
 }
 
-func (s *Service) logInputs(ctx context.Context, q *logInputs) (any, error) {
+func (s *Service) logInputs(ctx context.Context, req *logInputs) (any, error) {
 	log := new(weirv1.RunLog)
-	short := func(text string) string {
+	truncate := func(text string) string {
 		if len(text) > maxDatasetFieldBytes {
 			return ""
 		}
 		return text
 	}
-	for _, in := range q.Data {
+	for _, in := range req.Data {
 		d := &weirv1.LoggedData{
-			Name: in.Data.Name, Digest: in.Data.Digest, SourceType: in.Data.SourceType, Source: short(in.Data.Source),
-			Schema: short(in.Data.Schema), Profile: short(in.Data.Profile), Tags: make(map[string]string),
+			Name: in.Data.Name, Digest: in.Data.Digest, SourceType: in.Data.SourceType, Source: truncate(in.Data.Source),
+			Schema: truncate(in.Data.Schema), Profile: truncate(in.Data.Profile), Tags: make(map[string]string),
 		}
 		for _, tag := range in.Tags {
 			d.Tags[tag.Key] = tag.Value
 		}
 		log.Data = append(log.Data, d)
 	}
-	for _, m := range q.Models {
+	for _, m := range req.Models {
 		log.Models = append(log.Models, &weirv1.LoggedModel{Id: m.ID, Step: int64(m.Step)})
 	}
-	_, err := s.changeRun(ctx, q.runRef, log)
-	return empty{}, err
+	_, err := s.changeRun(ctx, req.runRef, log)
+	return emptyResponse{}, err
 }
 
-func (s *Service) logOutputs(ctx context.Context, q *logInputs) (any, error) {
+func (s *Service) logOutputs(ctx context.Context, req *logInputs) (any, error) {
 	log := new(weirv1.RunLog)
-	for _, m := range q.Models {
+	for _, m := range req.Models {
 		log.Models = append(log.Models, &weirv1.LoggedModel{Id: m.ID, Step: int64(m.Step), Made: true})
 	}
-	_, err := s.changeRun(ctx, q.runRef, log)
-	return empty{}, err
+	_, err := s.changeRun(ctx, req.runRef, log)
+	return emptyResponse{}, err
 }
 
 type dataSummary struct {
@@ -103,13 +103,13 @@ type dataSummary struct {
 }
 
 // searchData lists the datasets that the newest runs of the experiments used.
-func (s *Service) searchData(ctx context.Context, q *searchRuns) (any, error) {
+func (s *Service) searchData(ctx context.Context, req *searchRuns) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
 	found := make(map[dataSummary]bool)
-	for _, id := range q.Experiments {
+	for _, id := range req.Experiments {
 		if all[id] == nil {
 			continue
 		}
@@ -132,10 +132,10 @@ func (s *Service) searchData(ctx context.Context, q *searchRuns) (any, error) {
 }
 
 // logModel records the metadata of a model that an MLflow 2 client logged as run artifacts.
-func (s *Service) logModel(ctx context.Context, q *struct {
+func (s *Service) logModel(ctx context.Context, req *struct {
 	runRef
 	Model string `json:"model_json"`
 },
 ) (any, error) {
-	return s.setTag(ctx, &runKeyValue{q.runRef, pair{"mlflow.log-model.history", "[" + q.Model + "]"}})
+	return s.setTag(ctx, &runKeyValue{req.runRef, pair{"mlflow.log-model.history", "[" + req.Model + "]"}})
 }

@@ -80,8 +80,8 @@ func (m *loggedModel) toWire(id string) wireModel {
 	var w wireModel
 	i := &w.Info
 	i.ID, i.Experiment, i.Name, i.Created, i.Updated = id, m.Experiment, m.Name, m.Created, m.Updated
-	i.Files, i.Status, i.Type, i.Run, i.Tags = filesOfModel(m.Experiment, id), m.Status, m.Type, m.Run, pairs(m.Tags)
-	w.Data.Params, w.Data.Metrics = pairs(m.Params), m.Metrics
+	i.Files, i.Status, i.Type, i.Run, i.Tags = filesOfModel(m.Experiment, id), m.Status, m.Type, m.Run, sortedPairs(m.Tags)
+	w.Data.Params, w.Data.Metrics = sortedPairs(m.Params), m.Metrics
 	return w
 }
 
@@ -99,7 +99,7 @@ type modelRequest struct {
 	Tags       []pair      `json:"tags"`
 	Tag        string      `json:"tag_key"`
 	Status     modelStatus `json:"status"`
-	Deleted    flag        `json:"allow_deleted"`
+	Deleted    jsonBool    `json:"allow_deleted"`
 	Path       string      `json:"artifact_directory_path"`
 }
 
@@ -125,8 +125,8 @@ func addPairs(to map[string]string, list []pair) map[string]string {
 	return to
 }
 
-func (s *Service) createModel(ctx context.Context, q *modelRequest) (any, error) {
-	experiment := cmp.Or(q.Experiment, defaultID)
+func (s *Service) createModel(ctx context.Context, req *modelRequest) (any, error) {
+	experiment := cmp.Or(req.Experiment, defaultID)
 	e, err := s.experiment(ctx, experiment)
 	if err == nil {
 		err = e.checkActive(codeInvalidValue)
@@ -140,8 +140,8 @@ func (s *Service) createModel(ctx context.Context, q *modelRequest) (any, error)
 	m, err := s.models.update(ctx, id, func(*loggedModel) (*loggedModel, error) {
 		now := time.Now().UnixMilli()
 		return &loggedModel{
-			Name: cmp.Or(q.Name, "model-"+id[len(modelPrefix):][:8]), Experiment: experiment, Run: q.Run, Type: q.Type, Status: modelPending, Created: now, Updated: now,
-			Params: addPairs(nil, q.Params), Tags: addPairs(nil, q.Tags),
+			Name: cmp.Or(req.Name, "model-"+id[len(modelPrefix):][:8]), Experiment: experiment, Run: req.Run, Type: req.Type, Status: modelPending, Created: now, Updated: now,
+			Params: addPairs(nil, req.Params), Tags: addPairs(nil, req.Tags),
 		}, nil
 	})
 	if err != nil {
@@ -159,16 +159,16 @@ func (s *Service) model(ctx context.Context, id string) (*loggedModel, error) {
 	return m, err
 }
 
-func (s *Service) getModel(ctx context.Context, q *modelRequest) (any, error) {
-	m, err := s.model(ctx, q.ID)
-	if err == nil && m.Deleted && !bool(q.Deleted) {
-		err = failf(codeNotFound, "the logged model %q was deleted", q.ID)
+func (s *Service) getModel(ctx context.Context, req *modelRequest) (any, error) {
+	m, err := s.model(ctx, req.ID)
+	if err == nil && m.Deleted && !bool(req.Deleted) {
+		err = failf(codeNotFound, "the logged model %q was deleted", req.ID)
 	}
 	if err != nil {
 		return nil, err
 	}
-	w := m.toWire(q.ID)
-	w.Info.Registrations, err = s.registrations(ctx, q.ID)
+	w := m.toWire(req.ID)
+	w.Info.Registrations, err = s.registrations(ctx, req.ID)
 	return modelResponse{w}, err
 }
 
@@ -185,47 +185,47 @@ func (s *Service) changeModel(ctx context.Context, id string, f func(m *loggedMo
 	return modelResponse{m.toWire(id)}, nil
 }
 
-func (s *Service) finalizeModel(ctx context.Context, q *modelRequest) (any, error) {
-	return s.changeModel(ctx, q.ID, func(m *loggedModel) error {
-		m.Status, m.Updated = string(q.Status), time.Now().UnixMilli()
+func (s *Service) finalizeModel(ctx context.Context, req *modelRequest) (any, error) {
+	return s.changeModel(ctx, req.ID, func(m *loggedModel) error {
+		m.Status, m.Updated = string(req.Status), time.Now().UnixMilli()
 		return nil
 	})
 }
 
-func (s *Service) deleteModel(ctx context.Context, q *modelRequest) (any, error) {
-	_, err := s.changeModel(ctx, q.ID, func(m *loggedModel) error {
+func (s *Service) deleteModel(ctx context.Context, req *modelRequest) (any, error) {
+	_, err := s.changeModel(ctx, req.ID, func(m *loggedModel) error {
 		m.Deleted, m.Updated = true, time.Now().UnixMilli()
 		return nil
 	})
-	return empty{}, err
+	return emptyResponse{}, err
 }
 
-func (s *Service) addModelParams(ctx context.Context, q *modelRequest) (any, error) {
-	_, err := s.changeModel(ctx, q.ID, func(m *loggedModel) error {
-		for _, p := range q.Params {
-			if before, has := m.Params[p.Key]; has && before != p.Value {
-				return failf(codeInvalidValue, "param %q: already set to %.200q; params of a logged model cannot change", p.Key, before)
+func (s *Service) addModelParams(ctx context.Context, req *modelRequest) (any, error) {
+	_, err := s.changeModel(ctx, req.ID, func(m *loggedModel) error {
+		for _, p := range req.Params {
+			if old, ok := m.Params[p.Key]; ok && old != p.Value {
+				return failf(codeInvalidValue, "param %q: already set to %.200q; params of a logged model cannot change", p.Key, old)
 			}
 		}
-		m.Params = addPairs(m.Params, q.Params)
+		m.Params = addPairs(m.Params, req.Params)
 		return nil
 	})
-	return empty{}, err
+	return emptyResponse{}, err
 }
 
-func (s *Service) tagModel(ctx context.Context, q *modelRequest) (any, error) {
-	return s.changeModel(ctx, q.ID, func(m *loggedModel) error { m.Tags = addPairs(m.Tags, q.Tags); return nil })
+func (s *Service) tagModel(ctx context.Context, req *modelRequest) (any, error) {
+	return s.changeModel(ctx, req.ID, func(m *loggedModel) error { m.Tags = addPairs(m.Tags, req.Tags); return nil })
 }
 
-func (s *Service) untagModel(ctx context.Context, q *modelRequest) (any, error) {
-	_, err := s.changeModel(ctx, q.ID, func(m *loggedModel) error {
-		if _, has := m.Tags[q.Tag]; !has {
-			return failf(codeNotFound, "the logged model %q has no tag %q", q.ID, q.Tag)
+func (s *Service) untagModel(ctx context.Context, req *modelRequest) (any, error) {
+	_, err := s.changeModel(ctx, req.ID, func(m *loggedModel) error {
+		if _, ok := m.Tags[req.Tag]; !ok {
+			return failf(codeNotFound, "the logged model %q has no tag %q", req.ID, req.Tag)
 		}
-		delete(m.Tags, q.Tag)
+		delete(m.Tags, req.Tag)
 		return nil
 	})
-	return empty{}, err
+	return emptyResponse{}, err
 }
 
 // updateModelMetrics records the latest metric values of a logged model.
@@ -251,12 +251,12 @@ func (s *Service) updateModelMetrics(ctx context.Context, id string, metrics []w
 	return err
 }
 
-func (s *Service) listModelFiles(ctx context.Context, q *modelRequest) (any, error) {
-	m, err := s.model(ctx, q.ID)
+func (s *Service) listModelFiles(ctx context.Context, req *modelRequest) (any, error) {
+	m, err := s.model(ctx, req.ID)
 	if err != nil {
 		return nil, err
 	}
-	return s.listBelow(ctx, filesOfModel(m.Experiment, q.ID), q.ID, q.Path)
+	return s.listSubdir(ctx, filesOfModel(m.Experiment, req.ID), req.ID, req.Path)
 }
 
 // datasetName selects the metrics that were measured on a dataset. An empty field matches all.
@@ -273,7 +273,7 @@ type searchModels struct {
 	Experiments []string      `json:"experiment_ids"`
 	Filter      string        `json:"filter"`
 	Datasets    []datasetName `json:"datasets"`
-	MaxResults  *integer      `json:"max_results"`
+	MaxResults  *jsonInt      `json:"max_results"`
 	Token       string        `json:"page_token"`
 	Order       []struct {
 		datasetName
@@ -284,22 +284,22 @@ type searchModels struct {
 
 var modelSearch = searchSpec{
 	attributes: []string{"creation_time", "creation_timestamp", "last_updated_timestamp", "model_id", "model_type", "name", "source_run_id", "status"},
-	order:      "creation_timestamp DESC", ties: "creation_timestamp DESC, model_id", defaultLimit: 100,
+	order:      "creation_timestamp DESC", tieBreakers: "creation_timestamp DESC, model_id", defaultLimit: 100,
 }
 
 // orderKey returns a synthetic metric name for sort key i, which may select a different dataset than the filter.
 func orderKey(i int) string { return "order by " + strconv.Itoa(i) }
 
 // metricsOf returns the newest value of each metric of a model on the datasets that a search selects.
-func (q *searchModels) metricsOf(m *loggedModel) map[string]float64 {
+func (req *searchModels) metricsOf(m *loggedModel) map[string]float64 {
 	values := make(map[string]float64)
 	oldestFirst := func(a, b wireMetric) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Step, b.Step)) }
 	for _, metric := range slices.SortedStableFunc(slices.Values(m.Metrics), oldestFirst) {
-		if len(q.Datasets) > 0 && !slices.ContainsFunc(q.Datasets, func(d datasetName) bool { return d.matches(metric) }) {
+		if len(req.Datasets) > 0 && !slices.ContainsFunc(req.Datasets, func(d datasetName) bool { return d.matches(metric) }) {
 			continue
 		}
 		values[metric.Key] = float64(metric.Value)
-		for i, o := range q.Order {
+		for i, o := range req.Order {
 			if o.Field == "metrics."+metric.Key && o.matches(metric) {
 				values[orderKey(i)] = float64(metric.Value)
 			}
@@ -308,27 +308,27 @@ func (q *searchModels) metricsOf(m *loggedModel) map[string]float64 {
 	return values
 }
 
-func (s *Service) searchModels(ctx context.Context, q *searchModels) (any, error) {
+func (s *Service) searchModels(ctx context.Context, req *searchModels) (any, error) {
 	all, err := s.models.all(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found []item[wireModel]
+	var found []searchItem[wireModel]
 	for id, m := range all {
-		if m.Deleted || !slices.Contains(q.Experiments, m.Experiment) {
+		if m.Deleted || !slices.Contains(req.Experiments, m.Experiment) {
 			continue
 		}
-		metrics := q.metricsOf(m)
-		if len(q.Datasets) > 0 && len(metrics) == 0 {
+		metrics := req.metricsOf(m)
+		if len(req.Datasets) > 0 && len(metrics) == 0 {
 			continue
 		}
-		found = append(found, item[wireModel]{wire: m.toWire(id), tags: m.Tags, params: m.Params, metrics: metrics, attributes: map[string]any{
-			"name": m.Name, "model_id": id, "model_type": optional(m.Type), "status": strings.TrimPrefix(m.Status, "LOGGED_MODEL_"), "source_run_id": optional(m.Run),
+		found = append(found, searchItem[wireModel]{wire: m.toWire(id), tags: m.Tags, params: m.Params, metrics: metrics, attributes: map[string]any{
+			"name": m.Name, "model_id": id, "model_type": nilIfEmpty(m.Type), "status": strings.TrimPrefix(m.Status, "LOGGED_MODEL_"), "source_run_id": nilIfEmpty(m.Run),
 			"creation_timestamp": m.Created, "creation_time": m.Created, "last_updated_timestamp": m.Updated,
 		}})
 	}
 	var order []string
-	for i, o := range q.Order {
+	for i, o := range req.Order {
 		if strings.HasPrefix(o.Field, "metrics.") {
 			o.Field = filter.Field{Kind: filter.Metric, Name: orderKey(i)}.String()
 		}
@@ -337,7 +337,7 @@ func (s *Service) searchModels(ctx context.Context, q *searchModels) (any, error
 		}
 		order = append(order, o.Field)
 	}
-	page, next, err := paginate(found, search{Filter: q.Filter, MaxResults: q.MaxResults, Order: order, Token: q.Token}, modelSearch)
+	page, next, err := paginate(found, searchRequest{Filter: req.Filter, MaxResults: req.MaxResults, Order: order, Token: req.Token}, modelSearch)
 	return struct {
 		Models []wireModel `json:"models"`
 		Next   string      `json:"next_page_token,omitempty"`

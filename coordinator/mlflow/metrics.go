@@ -23,14 +23,14 @@ const (
 )
 
 type wireMetric struct {
-	Key    string  `json:"key"`
-	Value  number  `json:"value"`
-	Time   integer `json:"timestamp"`
-	Step   integer `json:"step"`
-	Model  string  `json:"model_id,omitempty"`
-	Data   string  `json:"dataset_name,omitempty"`
-	Digest string  `json:"dataset_digest,omitempty"`
-	Run    string  `json:"run_id,omitempty"`
+	Key    string    `json:"key"`
+	Value  jsonFloat `json:"value"`
+	Time   jsonInt   `json:"timestamp"`
+	Step   jsonInt   `json:"step"`
+	Model  string    `json:"model_id,omitempty"`
+	Data   string    `json:"dataset_name,omitempty"`
+	Digest string    `json:"dataset_digest,omitempty"`
+	Run    string    `json:"run_id,omitempty"`
 }
 
 func (m wireMetric) toSample() history.Sample {
@@ -44,7 +44,7 @@ func metricsToWire(metrics map[string]*weirv1.LoggedMetric) []wireMetric {
 	var list []wireMetric
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		m := metrics[name]
-		list = append(list, wireMetric{Key: name, Value: number(m.GetValue()), Time: integer(m.GetTime()), Step: integer(m.GetStep())})
+		list = append(list, wireMetric{Key: name, Value: jsonFloat(m.GetValue()), Time: jsonInt(m.GetTime()), Step: jsonInt(m.GetStep())})
 	}
 	return list
 }
@@ -64,11 +64,11 @@ func checkMetrics(metrics []wireMetric) error {
 // logMetrics adds metric values to a run, and to the logged models that they refer to.
 func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wireMetric) error {
 	samples := make([]history.Sample, len(metrics))
-	ofModels := make(map[string][]wireMetric)
+	byModel := make(map[string][]wireMetric)
 	for i, m := range metrics {
 		if samples[i] = m.toSample(); m.Model != "" {
 			m.Run = formatID(run.Id)
-			ofModels[m.Model] = append(ofModels[m.Model], m)
+			byModel[m.Model] = append(byModel[m.Model], m)
 		}
 	}
 	if len(samples) == 0 {
@@ -77,8 +77,8 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 	if err := s.cluster.LogMetrics(ctx, run, samples); err != nil {
 		return err
 	}
-	for id, measured := range ofModels {
-		if err := s.updateModelMetrics(ctx, id, measured); err != nil {
+	for id, modelMetrics := range byModel {
+		if err := s.updateModelMetrics(ctx, id, modelMetrics); err != nil {
 			return err
 		}
 	}
@@ -90,15 +90,15 @@ type logMetric struct {
 	wireMetric
 }
 
-func (s *Service) logMetric(ctx context.Context, q *logMetric) (any, error) {
-	if err := checkMetrics([]wireMetric{q.wireMetric}); err != nil {
+func (s *Service) logMetric(ctx context.Context, req *logMetric) (any, error) {
+	if err := checkMetrics([]wireMetric{req.wireMetric}); err != nil {
 		return nil, err
 	}
-	run, err := s.activeRun(ctx, runRef{q.Run, q.UUID})
+	run, err := s.activeRun(ctx, runRef{req.Run, req.UUID})
 	if err != nil {
 		return nil, err
 	}
-	return empty{}, s.logMetrics(ctx, run, []wireMetric{q.wireMetric})
+	return emptyResponse{}, s.logMetrics(ctx, run, []wireMetric{req.wireMetric})
 }
 
 type logBatch struct {
@@ -108,69 +108,69 @@ type logBatch struct {
 	Tags    []pair       `json:"tags"`
 }
 
-func (s *Service) logBatch(ctx context.Context, q *logBatch) (any, error) {
+func (s *Service) logBatch(ctx context.Context, req *logBatch) (any, error) {
 	for _, limit := range []struct {
-		what     string
-		has, may int
+		name         string
+		count, limit int
 	}{
-		{"metrics", len(q.Metrics), maxMetrics},
-		{"params", len(q.Params), maxParams},
-		{"tags", len(q.Tags), maxTags},
-		{"metrics, params and tags", len(q.Metrics) + len(q.Params) + len(q.Tags), maxItems},
+		{"metrics", len(req.Metrics), maxMetrics},
+		{"params", len(req.Params), maxParams},
+		{"tags", len(req.Tags), maxTags},
+		{"metrics, params and tags", len(req.Metrics) + len(req.Params) + len(req.Tags), maxItems},
 	} {
-		if limit.has > limit.may {
-			return nil, failf(codeInvalidValue, "batch too large: the limit is %d %s, got %d", limit.may, limit.what, limit.has)
+		if limit.count > limit.limit {
+			return nil, failf(codeInvalidValue, "batch too large: the limit is %d %s, got %d", limit.limit, limit.name, limit.count)
 		}
 	}
-	if err := checkMetrics(q.Metrics); err != nil {
+	if err := checkMetrics(req.Metrics); err != nil {
 		return nil, err
 	}
 	var run *weirv1.Run
 	var err error
-	if len(q.Params)+len(q.Tags) > 0 { // These can be rejected, so they go first.
+	if len(req.Params)+len(req.Tags) > 0 { // These can be rejected, so they go first.
 		log := &weirv1.RunLog{Settings: make(map[string]string)}
-		addTags(log, q.Tags)
-		for _, param := range q.Params {
+		addTags(log, req.Tags)
+		for _, param := range req.Params {
 			value := paramToSetting(param.Value)
-			if before, has := log.Settings[param.Key]; has && before != value {
+			if old, ok := log.Settings[param.Key]; ok && old != value {
 				return nil, failf(codeInvalidValue, "param %q has two different values in this batch", param.Key)
 			}
 			log.Settings[param.Key] = value
 		}
-		run, err = s.changeRun(ctx, q.runRef, log)
+		run, err = s.changeRun(ctx, req.runRef, log)
 	} else {
-		run, err = s.activeRun(ctx, q.runRef)
+		run, err = s.activeRun(ctx, req.runRef)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return empty{}, s.logMetrics(ctx, run, q.Metrics)
+	return emptyResponse{}, s.logMetrics(ctx, run, req.Metrics)
 }
 
 type getHistory struct {
 	runRef
 	Key        string  `json:"metric_key"`
 	Token      string  `json:"page_token"`
-	MaxResults integer `json:"max_results"`
+	MaxResults jsonInt `json:"max_results"`
 }
 
 // maxHistory is the maximum page size of a metric history.
 const maxHistory = 25_000
 
-func (s *Service) getHistory(ctx context.Context, q *getHistory) (any, error) {
-	run, err := s.run(ctx, q.runRef)
+func (s *Service) getHistory(ctx context.Context, req *getHistory) (any, error) {
+	run, err := s.run(ctx, req.runRef)
 	if err != nil {
 		return nil, err
 	}
-	skip, err := parsePageToken(q.Token)
+	skip, err := parsePageToken(req.Token)
 	if err != nil {
 		return nil, err
 	}
 	limit := maxHistory
-	if q.MaxResults > 0 {
-		limit = min(int(q.MaxResults), limit)
+	if req.MaxResults > 0 {
+		limit = min(int(req.MaxResults), limit)
 	}
-	found, more, err := s.history(ctx, run, q.Key, skip, limit)
+	found, more, err := s.history(ctx, run, req.Key, skip, limit)
 	next := ""
 	if more {
 		next = strconv.Itoa(skip + len(found))
@@ -198,7 +198,7 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 			}
 			c := metrics.Column(name)
 			for first, end := page(len(c.Values)); first < end; first++ {
-				found = append(found, wireMetric{Key: metric, Value: number(c.Values[first]), Time: integer(c.Times[first]), Step: integer(c.Steps[first])})
+				found = append(found, wireMetric{Key: metric, Value: jsonFloat(c.Values[first]), Time: jsonInt(c.Times[first]), Step: jsonInt(c.Steps[first])})
 			}
 		})
 		if err != nil || len(found) > 0 {
@@ -227,8 +227,8 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 	})
 }
 
-func sampleToWire(t history.Sample) wireMetric {
-	return wireMetric{Key: t.Metric, Model: t.Model, Data: t.Data, Digest: t.Digest, Value: number(t.Value.Value), Time: integer(t.Time), Step: integer(t.Step)}
+func sampleToWire(sample history.Sample) wireMetric {
+	return wireMetric{Key: sample.Metric, Model: sample.Model, Data: sample.Data, Digest: sample.Digest, Value: jsonFloat(sample.Value.Value), Time: jsonInt(sample.Time), Step: jsonInt(sample.Step)}
 }
 
 type getHistories struct {
@@ -236,29 +236,31 @@ type getHistories struct {
 	// RunID is the alternative field name that some clients use.
 	RunID      []string `json:"run_id"`
 	Key        string   `json:"metric_key"`
-	Start      *integer `json:"start_step"`
-	End        *integer `json:"end_step"`
-	MaxResults integer  `json:"max_results"`
+	Start      *jsonInt `json:"start_step"`
+	End        *jsonInt `json:"end_step"`
+	MaxResults jsonInt  `json:"max_results"`
 }
 
 // getHistories returns the values of a metric for several runs, evenly downsampled.
-func (s *Service) getHistories(ctx context.Context, q *getHistories) (any, error) {
+func (s *Service) getHistories(ctx context.Context, req *getHistories) (any, error) {
 	all := []wireMetric{}
-	runs := slices.Concat(q.Runs, q.RunID)
-	limit := cmp.Or(int(q.MaxResults), 2500)
+	runs := slices.Concat(req.Runs, req.RunID)
+	limit := cmp.Or(int(req.MaxResults), 2500)
 	for _, id := range runs {
 		run, err := s.run(ctx, runRef{ID: id})
 		if err != nil {
 			return nil, err
 		}
-		found, _, err := s.history(ctx, run, q.Key, 0, math.MaxInt32)
+		found, _, err := s.history(ctx, run, req.Key, 0, math.MaxInt32)
 		if err != nil {
 			return nil, err
 		}
-		found = slices.DeleteFunc(found, func(m wireMetric) bool { return q.Start != nil && m.Step < *q.Start || q.End != nil && m.Step > *q.End })
-		every := max(1, (len(found)+limit-1)/limit)
+		found = slices.DeleteFunc(found, func(m wireMetric) bool {
+			return req.Start != nil && m.Step < *req.Start || req.End != nil && m.Step > *req.End
+		})
+		stride := max(1, (len(found)+limit-1)/limit)
 		for i, m := range found {
-			if i%every == 0 || i == len(found)-1 {
+			if i%stride == 0 || i == len(found)-1 {
 				m.Run = id
 				all = append(all, m)
 			}

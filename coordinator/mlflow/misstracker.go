@@ -17,32 +17,32 @@ type missTracker struct {
 // missTTL is how long a client may take between the lookup and the create call.
 const missTTL = time.Minute
 
-func (a *missTracker) record(name string, now time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.misses == nil {
-		a.misses = make(map[string][]time.Time)
+func (t *missTracker) record(name string, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.misses == nil {
+		t.misses = make(map[string][]time.Time)
 	}
-	maps.DeleteFunc(a.misses, func(_ string, times []time.Time) bool { return now.Sub(times[len(times)-1]) > missTTL })
-	a.misses[name] = append(a.misses[name], now)
+	maps.DeleteFunc(t.misses, func(_ string, times []time.Time) bool { return now.Sub(times[len(times)-1]) > missTTL })
+	t.misses[name] = append(t.misses[name], now)
 }
 
 // consume removes one recent miss for name, and reports whether there was one.
-func (a *missTracker) consume(name string, now time.Time) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	times := a.misses[name]
+func (t *missTracker) consume(name string, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	times := t.misses[name]
 	for len(times) > 0 && now.Sub(times[0]) > missTTL {
 		times = times[1:]
 	}
 	if len(times) == 0 {
-		delete(a.misses, name)
+		delete(t.misses, name)
 		return false
 	}
 	if times = times[1:]; len(times) == 0 {
-		delete(a.misses, name)
+		delete(t.misses, name)
 	} else {
-		a.misses[name] = times
+		t.misses[name] = times
 	}
 	return true
 }

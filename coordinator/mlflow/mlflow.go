@@ -42,7 +42,7 @@ type Cluster interface {
 	// RunForLogging is a faster Run that omits the metric values.
 	RunForLogging(ctx context.Context, id string) (*weirv1.Run, error)
 	// Runs returns the runs that match a query, without their specs, and the total number of matches.
-	Runs(ctx context.Context, q Query) (found []*weirv1.Run, total int, err error)
+	Runs(ctx context.Context, req Query) (found []*weirv1.Run, total int, err error)
 	// Workflows returns the workflow names of all runs.
 	Workflows(ctx context.Context) ([]string, error)
 	// CreateRun creates a run without a workflow. A retry with the same request key returns the same run.
@@ -125,13 +125,13 @@ func writeJSON(w http.ResponseWriter, status int, value any) {
 }
 
 // handler adapts a function that takes a decoded request to an endpoint.
-func handler[Q any](f func(ctx context.Context, q *Q) (any, error)) endpoint {
+func handler[Q any](f func(ctx context.Context, req *Q) (any, error)) endpoint {
 	return func(_ http.ResponseWriter, r *http.Request) (any, error) {
-		q := new(Q)
-		if err := readRequest(r, q); err != nil {
+		req := new(Q)
+		if err := readRequest(r, req); err != nil {
 			return nil, err
 		}
-		return f(context.WithValue(r.Context(), callerKey{}, caller{r.Header.Get(RequestHeader), r.Header.Get(UserHeader)}), q)
+		return f(context.WithValue(r.Context(), callerKey{}, caller{r.Header.Get(RequestHeader), r.Header.Get(UserHeader)}), req)
 	}
 }
 
@@ -145,20 +145,20 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-type empty struct{}
+type emptyResponse struct{}
 
 // maxRequestBytes keeps a forwarded request below the gRPC message limit.
 const maxRequestBytes = 15 << 20
 
-// readRequest decodes the JSON body, query parameters and path parameters of r into q.
-func readRequest(r *http.Request, q any) error {
+// readRequest decodes the JSON body, query parameters and path parameters of r into req.
+func readRequest(r *http.Request, req any) error {
 	if r.Body != nil && r.Method != http.MethodGet {
 		body, err := io.ReadAll(io.LimitReader(r.Body, maxRequestBytes+1))
 		if err != nil {
 			return err
 		}
 		if len(strings.TrimSpace(string(body))) > 0 {
-			if err := json.Unmarshal(body, q); err != nil {
+			if err := json.Unmarshal(body, req); err != nil {
 				return failf(codeInvalidValue, "invalid request: %v", err)
 			}
 		}
@@ -179,7 +179,7 @@ func readRequest(r *http.Request, q any) error {
 	}
 	text, err := json.Marshal(fields)
 	if err == nil {
-		err = json.Unmarshal(text, q)
+		err = json.Unmarshal(text, req)
 	}
 	if err != nil {
 		return failf(codeInvalidValue, "invalid request: %v", err)
@@ -216,7 +216,7 @@ type apiError struct {
 	Message string `json:"message"`
 }
 
-func (f *apiError) Error() string { return f.Message }
+func (e *apiError) Error() string { return e.Message }
 
 func failf(code, format string, args ...any) error {
 	return &apiError{code, fmt.Sprintf(format, args...)}
@@ -257,6 +257,6 @@ func toAPIError(err error) *apiError {
 }
 
 func writeError(w http.ResponseWriter, err error) {
-	f := toAPIError(err)
-	writeJSON(w, statusOf[f.Code], f)
+	apiErr := toAPIError(err)
+	writeJSON(w, statusOf[apiErr.Code], apiErr)
 }

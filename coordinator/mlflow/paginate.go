@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 )
 
-// item is a searchable element of an in-memory list. Its attributes are strings or int64s.
-type item[T any] struct {
+// searchItem is a searchable element of an in-memory list. Its attributes are strings or int64s.
+type searchItem[T any] struct {
 	wire         T
 	attributes   map[string]any
 	tags, params map[string]string
@@ -20,18 +20,18 @@ type item[T any] struct {
 }
 
 // value returns a field of the item in the form that filters compare, or nil if it is unset.
-func (i item[T]) value(f filter.Field) any {
+func (i searchItem[T]) value(f filter.Field) any {
 	switch f.Kind {
 	case filter.Param:
-		if value, has := i.params[f.Name]; has {
+		if value, ok := i.params[f.Name]; ok {
 			return value
 		}
 	case filter.Tag:
-		if value, has := i.tags[f.Name]; has {
+		if value, ok := i.tags[f.Name]; ok {
 			return value
 		}
 	case filter.Metric:
-		if value, has := i.metrics[f.Name]; has && !math.IsNaN(value) {
+		if value, ok := i.metrics[f.Name]; ok && !math.IsNaN(value) {
 			return value
 		}
 	case filter.Attribute:
@@ -46,22 +46,22 @@ func (i item[T]) value(f filter.Field) any {
 // searchSpec describes how one kind of item is searched.
 type searchSpec struct {
 	attributes []string
-	// order applies if a request has none, and ties is appended to every order.
-	order, ties string
+	// order applies if a request has none, and tieBreakers is appended to every order.
+	order, tieBreakers string
 	// defaultLimit is the default page size.
 	defaultLimit int
 }
 
-// search has the fields that all search requests share.
-type search struct {
+// searchRequest has the fields that all search requests share.
+type searchRequest struct {
 	Filter     string   `json:"filter"`
-	MaxResults *integer `json:"max_results"`
+	MaxResults *jsonInt `json:"max_results"`
 	Order      []string `json:"order_by"`
 	Token      string   `json:"page_token"`
 }
 
-// optional returns value, or nil if it is empty.
-func optional(value string) any {
+// nilIfEmpty returns value, or nil if it is empty.
+func nilIfEmpty(value string) any {
 	if value == "" {
 		return nil
 	}
@@ -69,28 +69,28 @@ func optional(value string) any {
 }
 
 // paginate filters and sorts items, and returns the requested page.
-func paginate[T any](items []item[T], q search, l searchSpec) (page []T, next string, err error) {
+func paginate[T any](items []searchItem[T], req searchRequest, spec searchSpec) (page []T, next string, err error) {
 	page = []T{}
-	limit := l.defaultLimit
-	if q.MaxResults != nil && *q.MaxResults > 0 {
-		limit = int(*q.MaxResults)
+	limit := spec.defaultLimit
+	if req.MaxResults != nil && *req.MaxResults > 0 {
+		limit = int(*req.MaxResults)
 	}
-	wanted, err := filter.ParseFor(q.Filter, l.attributes...)
+	parsed, err := filter.ParseFor(req.Filter, spec.attributes...)
 	if err != nil {
-		return nil, "", failf(codeInvalidValue, "filter %q: %v", q.Filter, err)
+		return nil, "", failf(codeInvalidValue, "filter %q: %v", req.Filter, err)
 	}
 	var orders []filter.Order
-	for _, order := range []string{cmp.Or(strings.Join(q.Order, ", "), l.order), l.ties} {
-		more, err := filter.ParseOrderFor(order, l.attributes...)
+	for _, order := range []string{cmp.Or(strings.Join(req.Order, ", "), spec.order), spec.tieBreakers} {
+		extraOrder, err := filter.ParseOrderFor(order, spec.attributes...)
 		if err != nil {
 			return nil, "", failf(codeInvalidValue, "order_by %q: %v", order, err)
 		}
-		orders = append(orders, more...)
+		orders = append(orders, extraOrder...)
 	}
-	items = slices.DeleteFunc(items, func(i item[T]) bool {
-		return slices.ContainsFunc(wanted.Conditions, func(c filter.Condition) bool { return !c.Matches(i.value(c.Field)) })
+	items = slices.DeleteFunc(items, func(i searchItem[T]) bool {
+		return slices.ContainsFunc(parsed.Conditions, func(c filter.Condition) bool { return !c.Matches(i.value(c.Field)) })
 	})
-	slices.SortFunc(items, func(a, b item[T]) int {
+	slices.SortFunc(items, func(a, b searchItem[T]) int {
 		for _, o := range orders {
 			x, y := a.value(o.Field), b.value(o.Field)
 			if x == nil || y == nil {
@@ -116,7 +116,7 @@ func paginate[T any](items []item[T], q search, l searchSpec) (page []T, next st
 		}
 		return 0
 	})
-	skip, err := parsePageToken(q.Token)
+	skip, err := parsePageToken(req.Token)
 	if err != nil {
 		return nil, "", err
 	}

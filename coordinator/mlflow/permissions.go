@@ -101,7 +101,7 @@ var permissions = map[string]Permission{
 
 // PermissionFor returns the endpoint of a request and what it requires. path is the part after "/api/". The role is
 // None for an unknown endpoint.
-func (s *Service) PermissionFor(method, path string) (endpoint string, need Permission) {
+func (s *Service) PermissionFor(method, path string) (endpoint string, permission Permission) {
 	request, err := http.NewRequest(method, "/api/"+path, nil)
 	if err != nil {
 		return "", Permission{}

@@ -12,17 +12,17 @@ import (
 func TestEveryEndpointHasPermission(t *testing.T) {
 	s := New(nil, blob.Store(nil), rbac.DefaultTeam)
 	for pattern := range s.endpoints() {
-		need, known := permissions[pattern]
-		if !known || need.Right < rbac.Viewer {
+		permission, known := permissions[pattern]
+		if !known || permission.Right < rbac.Viewer {
 			t.Errorf("%s is missing from the permissions table", pattern)
 		}
 		method, path, _ := strings.Cut(pattern, " ")
-		if method == http.MethodGet && need != permRead {
-			t.Errorf("%s is read-only but requires %+v", pattern, need)
+		if method == http.MethodGet && permission != permRead {
+			t.Errorf("%s is read-only but requires %+v", pattern, permission)
 		}
 		path = strings.NewReplacer("{path...}", "a/b", "{model_id}", "m", "{tag_key}", "k", "{trace_id}", "t").Replace(path)
-		if endpoint, found := s.PermissionFor(method, path); endpoint != pattern || found != need {
-			t.Errorf("%s %s requires %+v via %q, want %+v", method, path, found, endpoint, need)
+		if endpoint, found := s.PermissionFor(method, path); endpoint != pattern || found != permission {
+			t.Errorf("%s %s requires %+v via %q, want %+v", method, path, found, endpoint, permission)
 		}
 	}
 	for pattern := range permissions {
@@ -31,8 +31,8 @@ func TestEveryEndpointHasPermission(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"2.0/mlflow/users/create", "", "%zz"} {
-		if _, need := s.PermissionFor(http.MethodPost, path); need.Right != rbac.None {
-			t.Errorf("%q requires %+v, want none", path, need)
+		if _, permission := s.PermissionFor(http.MethodPost, path); permission.Right != rbac.None {
+			t.Errorf("%q requires %+v, want none", path, permission)
 		}
 	}
 }

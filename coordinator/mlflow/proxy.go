@@ -86,10 +86,10 @@ func (p proxy) send(w http.ResponseWriter, r *http.Request, request *weirv1.Trac
 }
 
 func (p proxy) writeError(w http.ResponseWriter, err error) {
-	if f := toAPIError(err); f.Code == codeUnauthenticated {
-		f.Message += "; set MLFLOW_TRACKING_TOKEN to the output of 'weir api --token'"
+	if apiErr := toAPIError(err); apiErr.Code == codeUnauthenticated {
+		apiErr.Message += "; set MLFLOW_TRACKING_TOKEN to the output of 'weir api --token'"
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		err = f
+		err = apiErr
 	}
 	writeError(w, err)
 }
@@ -98,7 +98,7 @@ func (p proxy) writeError(w http.ResponseWriter, err error) {
 // user name is only a label.
 func (p proxy) callerContext(r *http.Request, request *weirv1.TrackRequest) context.Context {
 	token := r.Header.Get("Authorization")
-	if encoded, basic := strings.CutPrefix(token, "Basic "); basic {
+	if encoded, isBasic := strings.CutPrefix(token, "Basic "); isBasic {
 		text, _ := base64.StdEncoding.DecodeString(encoded) // Invalid input fails authentication.
 		user, password, _ := strings.Cut(string(text), ":")
 		token = "Bearer " + password
@@ -158,21 +158,21 @@ func (p proxy) download(w http.ResponseWriter, r *http.Request) {
 }
 
 // Handle serves a request that the proxy forwarded.
-func (s *Service) Handle(ctx context.Context, q *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
-	address, err := url.Parse("/api/" + q.GetPath())
+func (s *Service) Handle(ctx context.Context, req *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
+	address, err := url.Parse("/api/" + req.GetPath())
 	if err != nil {
 		return nil, err
 	}
-	address.RawQuery = q.GetQuery()
+	address.RawQuery = req.GetQuery()
 	r := (&http.Request{
-		Method: q.GetMethod(), URL: address, Header: make(http.Header), Body: io.NopCloser(bytes.NewReader(q.GetBody())), Host: "leader",
+		Method: req.GetMethod(), URL: address, Header: make(http.Header), Body: io.NopCloser(bytes.NewReader(req.GetBody())), Host: "leader",
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}).WithContext(ctx)
-	r.Header.Set(RequestHeader, q.GetRequestId())
-	r.Header.Set(UserHeader, q.GetUser())
-	if q.GetDigest() != "" {
-		r.Header.Set(digestHeader, q.GetDigest())
-		r.Header.Set(bytesHeader, strconv.FormatUint(q.GetBytes(), 10))
+	r.Header.Set(RequestHeader, req.GetRequestId())
+	r.Header.Set(UserHeader, req.GetUser())
+	if req.GetDigest() != "" {
+		r.Header.Set(digestHeader, req.GetDigest())
+		r.Header.Set(bytesHeader, strconv.FormatUint(req.GetBytes(), 10))
 	}
 	w := &responseBuffer{header: make(http.Header), status: http.StatusOK}
 	s.ServeHTTP(w, r)
@@ -186,7 +186,7 @@ type responseBuffer struct {
 	body   bytes.Buffer
 }
 
-func (a *responseBuffer) Header() http.Header { return a.header }
+func (b *responseBuffer) Header() http.Header { return b.header }
 
 func (a *responseBuffer) WriteHeader(status int) { a.status = status }
 

@@ -30,9 +30,9 @@ type records[T any] struct {
 	store  blob.Store
 	prefix string
 
-	mu     sync.Mutex // guards cache and listed
-	cache  map[string]record[T]
-	listed bool // all records have been read once
+	mu        sync.Mutex // guards cache and allLoaded
+	cache     map[string]record[T]
+	allLoaded bool // all records have been read once
 }
 
 // record is an immutable value and its version number.
@@ -88,11 +88,11 @@ func (r *records[T]) read(ctx context.Context, key string) (record[T], error) {
 	if err := json.Unmarshal(content, &read.value); err != nil { // null if it was removed
 		return record[T]{}, fmt.Errorf("%s: %w", key, err)
 	}
-	r.remember(id, read)
+	r.cacheRecord(id, read)
 	return read, nil
 }
 
-func (r *records[T]) remember(id string, found record[T]) {
+func (r *records[T]) cacheRecord(id string, found record[T]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if found.number > r.cache[id].number {
@@ -138,16 +138,16 @@ func (r *records[T]) all(ctx context.Context) (map[string]*T, error) {
 // request that logs a value. Later calls see only what this leader has written or read.
 func (r *records[T]) exists(ctx context.Context, matches func(*T) bool) (bool, error) {
 	r.mu.Lock()
-	listed := r.listed
+	allLoaded := r.allLoaded
 	r.mu.Unlock()
-	if !listed {
+	if !allLoaded {
 		if _, err := r.all(ctx); err != nil {
 			return false, err
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.listed = true
+	r.allLoaded = true
 	for _, known := range r.cache {
 		if known.value != nil && matches(known.value) {
 			return true, nil
@@ -163,11 +163,11 @@ func (r *records[T]) update(ctx context.Context, id string, f func(*T) (*T, erro
 		return nil, failf(codeInvalidValue, "invalid id %.100q", id)
 	}
 	for {
-		before, err := r.load(ctx, id)
+		current, err := r.load(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		value, err := copyOf(before.value)
+		value, err := copyOf(current.value)
 		if err == nil {
 			value, err = f(value)
 		}
@@ -182,16 +182,16 @@ func (r *records[T]) update(ctx context.Context, id string, f func(*T) (*T, erro
 			return nil, failf(codeInvalidValue, "%s: metadata would take %d bytes, but the limit is %d; log long strings as artifacts", id, len(content), maxRecordBytes)
 		}
 		key := func(number int) string { return fmt.Sprintf("%s%s/%09d", r.prefix, id, number) }
-		created, err := r.store.Create(ctx, key(before.number+1), content)
+		created, err := r.store.Create(ctx, key(current.number+1), content)
 		if err != nil {
 			return nil, err
 		}
 		if !created { // Conflict: retry with the new value.
 			continue
 		}
-		r.remember(id, record[T]{before.number + 1, value})
-		if before.number > 0 {
-			err = r.store.Delete(ctx, key(before.number))
+		r.cacheRecord(id, record[T]{current.number + 1, value})
+		if current.number > 0 {
+			err = r.store.Delete(ctx, key(current.number))
 		}
 		return value, err
 	}

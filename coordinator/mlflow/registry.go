@@ -99,21 +99,21 @@ func (s *Service) findRegistered(ctx context.Context, name string) (*registeredM
 func registeredToWire(name string, meta *registeredModel, versions []*weirv1.ModelVersion) wireRegistered {
 	w := wireRegistered{Name: name}
 	for _, v := range versions {
-		w.Created = cmp.Or(w.Created, milliseconds(v.CreatedAt))
-		w.Updated = max(w.Updated, milliseconds(v.CreatedAt))
+		w.Created = cmp.Or(w.Created, toMillis(v.CreatedAt))
+		w.Updated = max(w.Updated, toMillis(v.CreatedAt))
 		for _, alias := range v.Aliases {
 			w.Aliases = append(w.Aliases, wireAlias{alias, strconv.FormatUint(v.Version, 10)})
 		}
 	}
 	if meta != nil {
-		w.Created, w.Updated, w.Description, w.Tags = cmp.Or(meta.Created, w.Created), max(meta.Updated, w.Updated), meta.Description, pairs(meta.Tags)
+		w.Created, w.Updated, w.Description, w.Tags = cmp.Or(meta.Created, w.Created), max(meta.Updated, w.Updated), meta.Description, sortedPairs(meta.Tags)
 	}
-	w.Latest = latest(versions, meta, nil)
+	w.Latest = latestByStage(versions, meta, nil)
 	return w
 }
 
-// latest returns the newest version of each stage.
-func latest(versions []*weirv1.ModelVersion, meta *registeredModel, stages []string) []wireVersion {
+// latestByStage returns the newest version of each stage.
+func latestByStage(versions []*weirv1.ModelVersion, meta *registeredModel, stages []string) []wireVersion {
 	newest := make(map[string]wireVersion)
 	for _, v := range versions {
 		w := versionToWire(v, meta)
@@ -128,7 +128,7 @@ func latest(versions []*weirv1.ModelVersion, meta *registeredModel, stages []str
 type registeredRequest struct {
 	Name        string   `json:"name"`
 	New         string   `json:"new_name"`
-	Version     integer  `json:"version"`
+	Version     jsonInt  `json:"version"`
 	Tags        []pair   `json:"tags"`
 	Key         string   `json:"key"`
 	Value       string   `json:"value"`
@@ -140,32 +140,32 @@ type registeredRequest struct {
 	Alias       string   `json:"alias"`
 	Stage       string   `json:"stage"`
 	Stages      []string `json:"stages"`
-	Archive     flag     `json:"archive_existing_versions"`
+	Archive     jsonBool `json:"archive_existing_versions"`
 }
 
 type registeredResponse struct {
 	Model wireRegistered `json:"registered_model"`
 }
 
-func (s *Service) createRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	if err := s.cluster.CheckName(q.Name); err != nil {
+func (s *Service) createRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	if err := s.cluster.CheckName(req.Name); err != nil {
 		return nil, err
 	}
-	versions, err := s.cluster.Models(ctx, q.Name)
+	versions, err := s.cluster.Models(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	meta, err := s.registered.update(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
+	meta, err := s.registered.update(ctx, req.Name, func(m *registeredModel) (*registeredModel, error) {
 		if m != nil || len(versions) > 0 {
-			return nil, failf(codeAlreadyExists, "registered model %q already exists", q.Name)
+			return nil, failf(codeAlreadyExists, "registered model %q already exists", req.Name)
 		}
 		now := time.Now().UnixMilli()
-		return &registeredModel{Created: now, Updated: now, Description: q.Description, Tags: addPairs(nil, q.Tags)}, nil
+		return &registeredModel{Created: now, Updated: now, Description: req.Description, Tags: addPairs(nil, req.Tags)}, nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	return registeredResponse{registeredToWire(q.Name, meta, nil)}, nil
+	return registeredResponse{registeredToWire(req.Name, meta, nil)}, nil
 }
 
 func (s *Service) renameRegistered(context.Context, *registeredRequest) (any, error) {
@@ -191,38 +191,38 @@ func (s *Service) changeRegistered(ctx context.Context, name string, f func(m *r
 	return registeredResponse{registeredToWire(name, meta, versions)}, nil
 }
 
-func (s *Service) updateRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	return s.changeRegistered(ctx, q.Name, func(m *registeredModel) error {
-		m.Description, m.Updated = q.Description, time.Now().UnixMilli()
+func (s *Service) updateRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	return s.changeRegistered(ctx, req.Name, func(m *registeredModel) error {
+		m.Description, m.Updated = req.Description, time.Now().UnixMilli()
 		return nil
 	})
 }
 
-func (s *Service) tagRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	if err := checkKey(q.Key); err != nil {
+func (s *Service) tagRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	if err := checkKey(req.Key); err != nil {
 		return nil, err
 	}
-	return s.changeRegistered(ctx, q.Name, func(m *registeredModel) error { m.Tags = addPairs(m.Tags, []pair{{q.Key, q.Value}}); return nil })
+	return s.changeRegistered(ctx, req.Name, func(m *registeredModel) error { m.Tags = addPairs(m.Tags, []pair{{req.Key, req.Value}}); return nil })
 }
 
-func (s *Service) untagRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	return s.changeRegistered(ctx, q.Name, func(m *registeredModel) error { delete(m.Tags, q.Key); return nil })
+func (s *Service) untagRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	return s.changeRegistered(ctx, req.Name, func(m *registeredModel) error { delete(m.Tags, req.Key); return nil })
 }
 
-func (s *Service) deleteRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	_, versions, err := s.findRegistered(ctx, q.Name)
+func (s *Service) deleteRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	_, versions, err := s.findRegistered(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.cluster.RemoveModels(ctx, versions); err != nil {
 		return nil, err
 	}
-	return empty{}, s.registered.remove(ctx, q.Name)
+	return emptyResponse{}, s.registered.remove(ctx, req.Name)
 }
 
-func (s *Service) getRegistered(ctx context.Context, q *registeredRequest) (any, error) {
-	meta, versions, err := s.findRegistered(ctx, q.Name)
-	return registeredResponse{registeredToWire(q.Name, meta, versions)}, err
+func (s *Service) getRegistered(ctx context.Context, req *registeredRequest) (any, error) {
+	meta, versions, err := s.findRegistered(ctx, req.Name)
+	return registeredResponse{registeredToWire(req.Name, meta, versions)}, err
 }
 
 // allRegistered returns the metadata and the versions of all models, by name.
@@ -244,7 +244,7 @@ func (s *Service) allRegistered(ctx context.Context) (map[string]*registeredMode
 
 var registeredSearch = searchSpec{
 	attributes: []string{"creation_timestamp", "last_updated_timestamp", "name", "timestamp"},
-	order:      "name", ties: "name", defaultLimit: 100,
+	order:      "name", tieBreakers: "name", defaultLimit: 100,
 }
 
 // searchTags returns tags for filtering, with is_prompt defaulting to false. MLflow stores prompts as registered
@@ -253,71 +253,71 @@ func searchTags(tags []pair) map[string]string {
 	return addPairs(map[string]string{"mlflow.prompt.is_prompt": "false"}, tags)
 }
 
-func (s *Service) searchRegistered(ctx context.Context, q *search) (any, error) {
+func (s *Service) searchRegistered(ctx context.Context, req *searchRequest) (any, error) {
 	metas, versions, err := s.allRegistered(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found []item[wireRegistered]
+	var found []searchItem[wireRegistered]
 	for name, list := range versions {
 		w := registeredToWire(name, metas[name], list)
-		found = append(found, item[wireRegistered]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
+		found = append(found, searchItem[wireRegistered]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
 			"name": name, "creation_timestamp": w.Created, "last_updated_timestamp": w.Updated, "timestamp": w.Updated,
 		}})
 	}
-	page, next, err := paginate(found, *q, registeredSearch)
+	page, next, err := paginate(found, *req, registeredSearch)
 	return struct {
 		Models []wireRegistered `json:"registered_models"`
 		Next   string           `json:"next_page_token,omitempty"`
 	}{page, next}, err
 }
 
-func (s *Service) latestVersions(ctx context.Context, q *registeredRequest) (any, error) {
-	meta, versions, err := s.findRegistered(ctx, q.Name)
+func (s *Service) latestVersions(ctx context.Context, req *registeredRequest) (any, error) {
+	meta, versions, err := s.findRegistered(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	for _, stage := range q.Stages {
+	for _, stage := range req.Stages {
 		if _, err := parseStage(stage); err != nil {
 			return nil, err
 		}
 	}
-	return map[string][]wireVersion{"model_versions": latest(versions, meta, q.Stages)}, nil
+	return map[string][]wireVersion{"model_versions": latestByStage(versions, meta, req.Stages)}, nil
 }
 
-func (s *Service) setAlias(ctx context.Context, q *registeredRequest) (any, error) {
-	if problem := workflow.CheckAlias(strings.ToLower(q.Alias)); problem != "" {
-		return nil, failf(codeInvalidValue, "%q: %s", q.Alias, problem)
+func (s *Service) setAlias(ctx context.Context, req *registeredRequest) (any, error) {
+	if problem := workflow.CheckAlias(strings.ToLower(req.Alias)); problem != "" {
+		return nil, failf(codeInvalidValue, "%q: %s", req.Alias, problem)
 	}
-	v, _, err := s.findVersion(ctx, q)
+	v, _, err := s.findVersion(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	return empty{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, v.Version)
+	return emptyResponse{}, s.cluster.SetAlias(ctx, req.Name, req.Alias, v.Version)
 }
 
-func (s *Service) deleteAlias(ctx context.Context, q *registeredRequest) (any, error) {
-	if _, _, err := s.findRegistered(ctx, q.Name); err != nil {
+func (s *Service) deleteAlias(ctx context.Context, req *registeredRequest) (any, error) {
+	if _, _, err := s.findRegistered(ctx, req.Name); err != nil {
 		return nil, err
 	}
-	return empty{}, s.cluster.SetAlias(ctx, q.Name, q.Alias, 0)
+	return emptyResponse{}, s.cluster.SetAlias(ctx, req.Name, req.Alias, 0)
 }
 
-func (s *Service) versionByAlias(ctx context.Context, q *registeredRequest) (any, error) {
-	meta, versions, err := s.findRegistered(ctx, q.Name)
+func (s *Service) versionByAlias(ctx context.Context, req *registeredRequest) (any, error) {
+	meta, versions, err := s.findRegistered(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	if strings.EqualFold(q.Alias, workflow.Latest) {
+	if strings.EqualFold(req.Alias, workflow.Latest) {
 		if len(versions) == 0 {
-			return nil, failf(codeNotFound, "the registered model %q has no versions", q.Name)
+			return nil, failf(codeNotFound, "the registered model %q has no versions", req.Name)
 		}
 		return versionResponse{versionToWire(versions[len(versions)-1], meta)}, nil
 	}
 	for _, v := range versions {
-		if slices.Contains(v.Aliases, strings.ToLower(q.Alias)) { // SetAlias stores them in lowercase.
+		if slices.Contains(v.Aliases, strings.ToLower(req.Alias)) { // SetAlias stores them in lowercase.
 			return versionResponse{versionToWire(v, meta)}, nil
 		}
 	}
-	return nil, failf(codeInvalidValue, "the registered model %q has no alias %q", q.Name, q.Alias)
+	return nil, failf(codeInvalidValue, "the registered model %q has no alias %q", req.Name, req.Alias)
 }

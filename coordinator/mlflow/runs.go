@@ -27,14 +27,14 @@ const (
 // NestedStep is the pseudo-step in Run.parent of a nested MLflow run.
 const NestedStep = "nested"
 
-// statuses maps run states to MLflow's status names.
-var statuses = map[weirv1.RunState]string{
+// statusNames maps run states to MLflow's status names.
+var statusNames = map[weirv1.RunState]string{
 	weirv1.RunState_RUN_STATE_PENDING: "SCHEDULED", weirv1.RunState_RUN_STATE_RUNNING: "RUNNING", weirv1.RunState_RUN_STATE_SUCCEEDED: "FINISHED",
 	weirv1.RunState_RUN_STATE_FAILED: "FAILED", weirv1.RunState_RUN_STATE_CANCELLED: "KILLED",
 }
 
 func parseStatus(status string) (weirv1.RunState, error) {
-	for s, name := range statuses {
+	for s, name := range statusNames {
 		if name == status {
 			return s, nil
 		}
@@ -78,9 +78,9 @@ func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
 	experiment := experimentOf(run.Workflow, all)
 	name := cmp.Or(logged.GetName(), run.Workflow)
 	w := wireRun{Info: wireInfo{
-		ID: id, UUID: id, Name: name, Experiment: experiment, User: run.User, Status: statuses[run.State],
-		Start: milliseconds(cmp.Or(run.StartedAt, run.SubmittedAt)), End: milliseconds(run.EndedAt), Files: filesOfRun(experiment, id),
-		Lifecycle: lifecycle(logged.GetDeletedAt() != nil || all[experiment] != nil && all[experiment].Deleted),
+		ID: id, UUID: id, Name: name, Experiment: experiment, User: run.User, Status: statusNames[run.State],
+		Start: toMillis(cmp.Or(run.StartedAt, run.SubmittedAt)), End: toMillis(run.EndedAt), Files: filesOfRun(experiment, id),
+		Lifecycle: lifecycleStage(logged.GetDeletedAt() != nil || all[experiment] != nil && all[experiment].Deleted),
 	}}
 	tags := maps.Clone(run.Tags)
 	if tags == nil {
@@ -95,7 +95,7 @@ func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
 	if parent, ok := summary.MLflowParent(run.Parent, run.Tags); ok {
 		tags[parentTag] = parent
 	}
-	w.Data.Tags = pairs(tags)
+	w.Data.Tags = sortedPairs(tags)
 	params, metrics := make(map[string]string), make(map[string]*weirv1.LoggedMetric)
 	if logged.GetAlone() {
 		for name, value := range run.Inputs {
@@ -107,25 +107,25 @@ func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
 			params[name] = settingToParam(value)
 		}
 		for name, value := range meta.Metrics {
-			metrics[name] = &weirv1.LoggedMetric{Value: value, Time: milliseconds(cmp.Or(run.EndedAt, run.StartedAt, run.SubmittedAt))}
+			metrics[name] = &weirv1.LoggedMetric{Value: value, Time: toMillis(cmp.Or(run.EndedAt, run.StartedAt, run.SubmittedAt))}
 		}
 	}
 	maps.Copy(metrics, logged.GetMetrics())
-	w.Data.Params = pairs(params)
+	w.Data.Params = sortedPairs(params)
 	w.Data.Metrics = metricsToWire(metrics)
 	w.Inputs, w.Outputs = inputsToWire(logged)
 	return w
 }
 
-func milliseconds(t *timestamppb.Timestamp) int64 {
+func toMillis(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0
 	}
 	return t.AsTime().UnixMilli()
 }
 
-// timestamp converts Unix milliseconds. It returns nil if they are out of range, as when a program sends microseconds.
-func timestamp(milliseconds integer) *timestamppb.Timestamp {
+// fromMillis converts Unix milliseconds. It returns nil if they are out of range, as when a program sends microseconds.
+func fromMillis(milliseconds jsonInt) *timestamppb.Timestamp {
 	if t := timestamppb.New(time.UnixMilli(int64(milliseconds))); milliseconds > 0 && t.IsValid() {
 		return t
 	}
@@ -136,12 +136,12 @@ type createRun struct {
 	Experiment string  `json:"experiment_id"`
 	User       string  `json:"user_id"`
 	Name       string  `json:"run_name"`
-	Start      integer `json:"start_time"`
+	Start      jsonInt `json:"start_time"`
 	Tags       []pair  `json:"tags"`
 }
 
-func (s *Service) createRun(ctx context.Context, q *createRun) (any, error) {
-	id := cmp.Or(q.Experiment, defaultID)
+func (s *Service) createRun(ctx context.Context, req *createRun) (any, error) {
+	id := cmp.Or(req.Experiment, defaultID)
 	e, err := s.experiment(ctx, id)
 	if err != nil {
 		return nil, err
@@ -150,15 +150,15 @@ func (s *Service) createRun(ctx context.Context, q *createRun) (any, error) {
 		return nil, err
 	}
 	run := &weirv1.Run{
-		Workflow: e.name(), State: weirv1.RunState_RUN_STATE_RUNNING, User: q.User, StartedAt: cmp.Or(timestamp(q.Start), timestamppb.Now()),
-		Tags: make(map[string]string), Logged: &weirv1.Logged{Alone: true, Name: q.Name},
+		Workflow: e.name(), State: weirv1.RunState_RUN_STATE_RUNNING, User: req.User, StartedAt: cmp.Or(fromMillis(req.Start), timestamppb.Now()),
+		Tags: make(map[string]string), Logged: &weirv1.Logged{Alone: true, Name: req.Name},
 	}
-	for _, tag := range q.Tags {
+	for _, tag := range req.Tags {
 		run.Tags[tag.Key] = tag.Value
 	}
 	run.User, run.Note = cmp.Or(callerOf(ctx).user, run.Tags[userTag], run.User), run.Tags[noteTag]
-	if tag := run.Tags[nameTag]; tag != "" && q.Name != "" && tag != q.Name {
-		return nil, failf(codeInvalidValue, "run_name %q conflicts with the %s tag (%q); set only one of them", q.Name, nameTag, tag)
+	if tag := run.Tags[nameTag]; tag != "" && req.Name != "" && tag != req.Name {
+		return nil, failf(codeInvalidValue, "run_name %q conflicts with the %s tag (%q); set only one of them", req.Name, nameTag, tag)
 	}
 	run.Logged.Name = cmp.Or(run.Logged.Name, run.Tags[nameTag])
 	if run.Parent, err = s.resolveParent(ctx, run.Tags[parentTag], math.MaxUint64); err != nil {
@@ -199,23 +199,23 @@ type runRef struct {
 	UUID string `json:"run_uuid"`
 }
 
-func (q runRef) id() string { return ParseID(cmp.Or(q.ID, q.UUID)) }
+func (req runRef) id() string { return ParseID(cmp.Or(req.ID, req.UUID)) }
 
-// run returns the run that q refers to.
-func (s *Service) run(ctx context.Context, q runRef) (*weirv1.Run, error) {
-	if q.id() == "" {
+// run returns the run that req refers to.
+func (s *Service) run(ctx context.Context, req runRef) (*weirv1.Run, error) {
+	if req.id() == "" {
 		return nil, failf(codeInvalidValue, "run_id: must not be empty")
 	}
-	run, err := s.cluster.RunForLogging(ctx, q.id())
+	run, err := s.cluster.RunForLogging(ctx, req.id())
 	if err != nil && toAPIError(err).Code == codeNotFound {
-		err = failf(codeNotFound, "run %q not found", cmp.Or(q.ID, q.UUID))
+		err = failf(codeNotFound, "run %q not found", cmp.Or(req.ID, req.UUID))
 	}
 	return run, err
 }
 
 // activeRun is run, but fails if the run or its experiment is deleted.
-func (s *Service) activeRun(ctx context.Context, q runRef) (*weirv1.Run, error) {
-	run, err := s.run(ctx, q)
+func (s *Service) activeRun(ctx context.Context, req runRef) (*weirv1.Run, error) {
+	run, err := s.run(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -238,8 +238,8 @@ func (s *Service) checkExperimentOf(ctx context.Context, run *weirv1.Run) error 
 }
 
 // changeRun applies log to an active run.
-func (s *Service) changeRun(ctx context.Context, q runRef, log *weirv1.RunLog) (*weirv1.Run, error) {
-	run, err := s.activeRun(ctx, q)
+func (s *Service) changeRun(ctx context.Context, req runRef, log *weirv1.RunLog) (*weirv1.Run, error) {
+	run, err := s.activeRun(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -254,8 +254,8 @@ func (s *Service) changeRun(ctx context.Context, q runRef, log *weirv1.RunLog) (
 	return run, s.cluster.Log(ctx, log)
 }
 
-func (s *Service) getRun(ctx context.Context, q *runRef) (any, error) {
-	run, err := s.run(ctx, *q)
+func (s *Service) getRun(ctx context.Context, req *runRef) (any, error) {
+	run, err := s.run(ctx, *req)
 	if err != nil {
 		return nil, err
 	}
@@ -273,7 +273,7 @@ func (s *Service) getRun(ctx context.Context, q *runRef) (any, error) {
 				c := metrics.Column(metric)
 				last := len(c.Steps) - 1
 				w.Data.Metrics = append(w.Data.Metrics, wireMetric{
-					Key: step + "." + metric, Value: number(c.Values[last]), Time: integer(c.Times[last]), Step: integer(c.Steps[last]),
+					Key: step + "." + metric, Value: jsonFloat(c.Values[last]), Time: jsonInt(c.Times[last]), Step: jsonInt(c.Steps[last]),
 				})
 			}
 		})
@@ -284,20 +284,20 @@ func (s *Service) getRun(ctx context.Context, q *runRef) (any, error) {
 type updateRun struct {
 	runRef
 	Status string  `json:"status"`
-	End    integer `json:"end_time"`
+	End    jsonInt `json:"end_time"`
 	Name   string  `json:"run_name"`
 }
 
-func (s *Service) updateRun(ctx context.Context, q *updateRun) (any, error) {
-	status, err := parseStatus(q.Status)
+func (s *Service) updateRun(ctx context.Context, req *updateRun) (any, error) {
+	status, err := parseStatus(req.Status)
 	if err != nil {
 		return nil, err
 	}
-	log := &weirv1.RunLog{State: status, EndedAt: timestamp(q.End)}
-	if q.Name != "" {
-		log.Name, log.Tags = &q.Name, map[string]string{nameTag: q.Name}
+	log := &weirv1.RunLog{State: status, EndedAt: fromMillis(req.End)}
+	if req.Name != "" {
+		log.Name, log.Tags = &req.Name, map[string]string{nameTag: req.Name}
 	}
-	run, err := s.changeRun(ctx, q.runRef, log)
+	run, err := s.changeRun(ctx, req.runRef, log)
 	if err != nil {
 		return nil, err
 	}
@@ -308,23 +308,23 @@ func (s *Service) updateRun(ctx context.Context, q *updateRun) (any, error) {
 	return map[string]wireInfo{"run_info": runToWire(run, all).Info}, err
 }
 
-func (s *Service) deleteRun(ctx context.Context, q *runRef) (any, error) {
-	run, err := s.run(ctx, *q)
+func (s *Service) deleteRun(ctx context.Context, req *runRef) (any, error) {
+	run, err := s.run(ctx, *req)
 	if err != nil {
 		return nil, err
 	}
-	return empty{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(true)})
+	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(true)})
 }
 
-func (s *Service) restoreRun(ctx context.Context, q *runRef) (any, error) {
-	run, err := s.run(ctx, *q)
+func (s *Service) restoreRun(ctx context.Context, req *runRef) (any, error) {
+	run, err := s.run(ctx, *req)
 	if err == nil {
 		err = s.checkExperimentOf(ctx, run)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return empty{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
+	return emptyResponse{}, s.cluster.Log(ctx, &weirv1.RunLog{RunId: run.Id, Deleted: proto.Bool(false)})
 }
 
 type runKeyValue struct {
@@ -332,19 +332,19 @@ type runKeyValue struct {
 	pair
 }
 
-func (s *Service) logParam(ctx context.Context, q *runKeyValue) (any, error) {
-	if err := checkKey(q.Key); err != nil {
+func (s *Service) logParam(ctx context.Context, req *runKeyValue) (any, error) {
+	if err := checkKey(req.Key); err != nil {
 		return nil, err
 	}
-	_, err := s.changeRun(ctx, q.runRef, &weirv1.RunLog{Settings: map[string]string{q.Key: paramToSetting(q.Value)}})
-	return empty{}, err
+	_, err := s.changeRun(ctx, req.runRef, &weirv1.RunLog{Settings: map[string]string{req.Key: paramToSetting(req.Value)}})
+	return emptyResponse{}, err
 }
 
-func (s *Service) setTag(ctx context.Context, q *runKeyValue) (any, error) {
+func (s *Service) setTag(ctx context.Context, req *runKeyValue) (any, error) {
 	log := new(weirv1.RunLog)
-	addTags(log, []pair{q.pair})
-	_, err := s.changeRun(ctx, q.runRef, log)
-	return empty{}, err
+	addTags(log, []pair{req.pair})
+	_, err := s.changeRun(ctx, req.runRef, log)
+	return emptyResponse{}, err
 }
 
 // addTags adds tags to log, and sets the run fields that system tags map to.
@@ -360,18 +360,18 @@ func addTags(log *weirv1.RunLog, tags []pair) {
 	}
 }
 
-func (s *Service) deleteTag(ctx context.Context, q *runKeyValue) (any, error) {
-	run, err := s.activeRun(ctx, q.runRef)
+func (s *Service) deleteTag(ctx context.Context, req *runKeyValue) (any, error) {
+	run, err := s.activeRun(ctx, req.runRef)
 	if err != nil {
 		return nil, err
 	}
-	if _, has := run.Tags[q.Key]; !has {
-		return nil, failf(codeNotFound, "run %s has no tag %q", formatID(run.Id), q.Key)
+	if _, ok := run.Tags[req.Key]; !ok {
+		return nil, failf(codeNotFound, "run %s has no tag %q", formatID(run.Id), req.Key)
 	}
-	log := &weirv1.RunLog{RemovedTags: []string{q.Key}}
-	if q.Key == noteTag {
+	log := &weirv1.RunLog{RemovedTags: []string{req.Key}}
+	if req.Key == noteTag {
 		log.Note = proto.String("")
 	}
-	_, err = s.changeRun(ctx, q.runRef, log)
-	return empty{}, err
+	_, err = s.changeRun(ctx, req.runRef, log)
+	return emptyResponse{}, err
 }

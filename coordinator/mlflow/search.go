@@ -12,26 +12,26 @@ import (
 const maxFoundRuns = 50_000
 
 type searchRuns struct {
-	search
+	searchRequest
 	Experiments []string `json:"experiment_ids"`
 	View        string   `json:"run_view_type"`
 }
 
-func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
+func (s *Service) searchRuns(ctx context.Context, req *searchRuns) (any, error) {
 	all, err := s.allExperiments(ctx)
 	if err != nil {
 		return nil, err
 	}
-	query := Query{Limit: 1000, All: q.View == "ALL", Deleted: q.View == "DELETED_ONLY"}
-	if q.MaxResults != nil {
-		if query.Limit = int(*q.MaxResults); query.Limit < 1 || query.Limit > maxFoundRuns {
+	query := Query{Limit: 1000, All: req.View == "ALL", Deleted: req.View == "DELETED_ONLY"}
+	if req.MaxResults != nil {
+		if query.Limit = int(*req.MaxResults); query.Limit < 1 || query.Limit > maxFoundRuns {
 			return nil, failf(codeInvalidValue, "max_results must be between 1 and %d, got %d", maxFoundRuns, query.Limit)
 		}
 	}
-	if query.Skip, err = parsePageToken(q.Token); err != nil {
+	if query.Skip, err = parsePageToken(req.Token); err != nil {
 		return nil, err
 	}
-	if query.Filter, err = parseRunFilter(q.Filter, q.Order); err != nil {
+	if query.Filter, err = parseRunFilter(req.Filter, req.Order); err != nil {
 		return nil, err
 	}
 	response := struct {
@@ -39,7 +39,7 @@ func (s *Service) searchRuns(ctx context.Context, q *searchRuns) (any, error) {
 		Next string    `json:"next_page_token,omitempty"`
 	}{Runs: []wireRun{}}
 	var workflows []string
-	for _, id := range q.Experiments {
+	for _, id := range req.Experiments {
 		if err := checkExperimentID(id); err != nil {
 			return nil, err
 		}
@@ -120,9 +120,9 @@ func parseRunFilter(text string, order []string) (filter.Filter, error) {
 // statesLike returns the condition for the states whose name in MLflow matches a pattern in lower case.
 func statesLike(pattern filter.Condition) filter.Condition {
 	matching := []string{""} // The list must not be empty.
-	for state, name := range statuses {
-		if own := summary.State(state); pattern.Matches(strings.ToLower(name)) || pattern.Values[0].Text == own {
-			matching = append(matching, own)
+	for state, name := range statusNames {
+		if stateName := summary.State(state); pattern.Matches(strings.ToLower(name)) || pattern.Values[0].Text == stateName {
+			matching = append(matching, stateName)
 		}
 	}
 	return filter.IsAny(filter.State, matching...)

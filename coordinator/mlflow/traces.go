@@ -19,7 +19,7 @@ func (s *Service) traceEndpoints(e map[string]endpoint) {
 	e["POST 3.0/mlflow/traces"] = handler(s.startTrace)
 	e["GET 3.0/mlflow/traces/{trace_id}"] = handler(s.getTrace)
 	e["POST 3.0/mlflow/traces/search"] = handler(s.searchTraces)
-	e["POST 2.0/mlflow/traces/link-to-run"] = handler(func(context.Context, *empty) (any, error) { return empty{}, nil })
+	e["POST 2.0/mlflow/traces/link-to-run"] = handler(func(context.Context, *emptyResponse) (any, error) { return emptyResponse{}, nil })
 }
 
 type traceInfo struct {
@@ -45,13 +45,13 @@ type traceRequest struct {
 	ID    string    `json:"trace_id"`
 }
 
-func (s *Service) startTrace(ctx context.Context, q *traceRequest) (any, error) {
+func (s *Service) startTrace(ctx context.Context, req *traceRequest) (any, error) {
 	var info traceInfo
-	if err := json.Unmarshal(q.Trace.Info, &info); err != nil || info.ID == "" {
+	if err := json.Unmarshal(req.Trace.Info, &info); err != nil || info.ID == "" {
 		return nil, failf(codeInvalidValue, "the trace has no id")
 	}
 	var fields map[string]any
-	if err := json.Unmarshal(q.Trace.Info, &fields); err != nil {
+	if err := json.Unmarshal(req.Trace.Info, &fields); err != nil {
 		return nil, failf(codeInvalidValue, "invalid trace: %v", err)
 	}
 	tags, _ := fields["tags"].(map[string]any)
@@ -68,10 +68,10 @@ func (s *Service) startTrace(ctx context.Context, q *traceRequest) (any, error) 
 	return map[string]wireTrace{"trace": {text}}, err
 }
 
-func (s *Service) getTrace(ctx context.Context, q *traceRequest) (any, error) {
-	t, err := s.traces.get(ctx, q.ID)
+func (s *Service) getTrace(ctx context.Context, req *traceRequest) (any, error) {
+	t, err := s.traces.get(ctx, req.ID)
 	if err == nil && t == nil {
-		err = failf(codeNotFound, "trace %q not found", q.ID)
+		err = failf(codeNotFound, "trace %q not found", req.ID)
 	}
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (s *Service) getTrace(ctx context.Context, q *traceRequest) (any, error) {
 }
 
 type searchTraces struct {
-	search
+	searchRequest
 	Locations []struct {
 		Experiment struct {
 			ID string `json:"experiment_id"`
@@ -90,33 +90,33 @@ type searchTraces struct {
 
 var traceSearch = searchSpec{
 	attributes: []string{"status", "timestamp", "timestamp_ms", "trace_id"},
-	order:      "timestamp DESC", ties: "timestamp DESC, trace_id", defaultLimit: 100,
+	order:      "timestamp DESC", tieBreakers: "timestamp DESC, trace_id", defaultLimit: 100,
 }
 
-func (s *Service) searchTraces(ctx context.Context, q *searchTraces) (any, error) {
+func (s *Service) searchTraces(ctx context.Context, req *searchTraces) (any, error) {
 	all, err := s.traces.all(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found []item[json.RawMessage]
+	var found []searchItem[json.RawMessage]
 	for id, t := range all {
 		var info traceInfo
-		wanted := false
+		matches := false
 		if json.Unmarshal(t.Info, &info) == nil {
-			for _, location := range q.Locations {
-				wanted = wanted || location.Experiment.ID == info.Location.Experiment.ID
+			for _, location := range req.Locations {
+				matches = matches || location.Experiment.ID == info.Location.Experiment.ID
 			}
 		}
-		if wanted || len(q.Locations) == 0 {
-			found = append(found, item[json.RawMessage]{wire: t.Info, attributes: map[string]any{
+		if matches || len(req.Locations) == 0 {
+			found = append(found, searchItem[json.RawMessage]{wire: t.Info, attributes: map[string]any{
 				"trace_id": id, "timestamp": info.Time, "timestamp_ms": info.Time, "status": info.State,
 			}})
 		}
 	}
 	if len(found) == 0 { // Clients look for the traces of a run with filters that are not supported.
-		q.Filter, q.Order = "", nil
+		req.Filter, req.Order = "", nil
 	}
-	page, next, err := paginate(found, q.search, traceSearch)
+	page, next, err := paginate(found, req.searchRequest, traceSearch)
 	return struct {
 		Traces []json.RawMessage `json:"traces"`
 		Next   string            `json:"next_page_token,omitempty"`

@@ -47,7 +47,7 @@ type wireVersion struct {
 
 func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 	w := wireVersion{
-		Name: v.Model, Version: strconv.FormatUint(v.Version, 10), Created: milliseconds(v.CreatedAt), Updated: milliseconds(v.CreatedAt), Stage: "None",
+		Name: v.Model, Version: strconv.FormatUint(v.Version, 10), Created: toMillis(v.CreatedAt), Updated: toMillis(v.CreatedAt), Stage: "None",
 		Source: fmt.Sprintf("%sweir/models/%s/artifacts", filesRoot, versionPrefix+v.Model+"."+strconv.FormatUint(v.Version, 10)), Status: "READY", Aliases: v.Aliases,
 	}
 	if v.RunId != "" {
@@ -58,7 +58,7 @@ func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 	}
 	known := meta.Versions[v.Version]
 	w.Updated, w.Source, w.Stage = cmp.Or(known.Updated, w.Updated), cmp.Or(known.Source, w.Source), cmp.Or(known.Stage, w.Stage)
-	w.Run, w.Model, w.User, w.Description, w.Tags = cmp.Or(known.Run, w.Run), known.Model, known.User, known.Description, pairs(known.Tags)
+	w.Run, w.Model, w.User, w.Description, w.Tags = cmp.Or(known.Run, w.Run), known.Model, known.User, known.Description, sortedPairs(known.Tags)
 	w.Link = known.Link
 	return w
 }
@@ -77,25 +77,25 @@ func (s *Service) resolveSource(ctx context.Context, source string) (location, r
 	if !ok {
 		return source, "", nil
 	}
-	name, below, _ := strings.Cut(rest, "/")
-	number, notNumber := strconv.ParseInt(below, 10, 64)
-	if strings.HasPrefix(name, modelPrefix) && notNumber != nil {
+	name, subpath, _ := strings.Cut(rest, "/")
+	number, parseErr := strconv.ParseInt(subpath, 10, 64)
+	if strings.HasPrefix(name, modelPrefix) && parseErr != nil {
 		m, err := s.model(ctx, name)
 		if err != nil {
 			return "", "", err
 		}
-		return strings.TrimSuffix(filesOfModel(m.Experiment, name)+"/"+below, "/"), m.Run, nil
+		return strings.TrimSuffix(filesOfModel(m.Experiment, name)+"/"+subpath, "/"), m.Run, nil
 	}
-	if notNumber != nil {
-		return "", "", failf(codeNotFound, "version %s of registered model %q not found", below, name)
+	if parseErr != nil {
+		return "", "", failf(codeNotFound, "version %s of registered model %q not found", subpath, name)
 	}
-	location, err = s.filesOfVersion(ctx, &registeredRequest{Name: name, Version: integer(number)})
+	location, err = s.filesOfVersion(ctx, &registeredRequest{Name: name, Version: jsonInt(number)})
 	return location, "", err
 }
 
 // filesOfVersion returns the artifact URI of a version.
-func (s *Service) filesOfVersion(ctx context.Context, q *registeredRequest) (string, error) {
-	v, meta, err := s.findVersion(ctx, q)
+func (s *Service) filesOfVersion(ctx context.Context, req *registeredRequest) (string, error) {
+	v, meta, err := s.findVersion(ctx, req)
 	if err != nil {
 		return "", err
 	}
@@ -123,15 +123,15 @@ func ownerAt(location, model string) (owner, path string, err error) {
 // maxSourceLinks bounds a chain of versions that were copied from each other before their locations were recorded.
 const maxSourceLinks = 100
 
-func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	if err := s.cluster.CheckName(q.Name); err != nil {
+func (s *Service) createVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	if err := s.cluster.CheckName(req.Name); err != nil {
 		return nil, err
 	}
-	if _, _, err := s.findRegistered(ctx, q.Name); err != nil {
+	if _, _, err := s.findRegistered(ctx, req.Name); err != nil {
 		return nil, err
 	}
-	state := &versionMetadata{Source: q.Source, Run: q.Run, Link: q.Link, Model: q.Model, Description: q.Description, Tags: addPairs(nil, q.Tags)}
-	location := q.Source
+	state := &versionMetadata{Source: req.Source, Run: req.Run, Link: req.Link, Model: req.Model, Description: req.Description, Tags: addPairs(nil, req.Tags)}
+	location := req.Source
 	for i := 0; i < maxSourceLinks && strings.HasPrefix(location, "models:/"); i++ {
 		found, run, err := s.resolveSource(ctx, location)
 		if err != nil {
@@ -139,14 +139,14 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 		}
 		location, state.Location, state.Run = found, found, cmp.Or(state.Run, run)
 	}
-	if state.Run == "" && q.Model != "" {
-		m, err := s.model(ctx, q.Model)
+	if state.Run == "" && req.Model != "" {
+		m, err := s.model(ctx, req.Model)
 		if err != nil {
 			return nil, err
 		}
 		state.Run = m.Run
 	}
-	owner, path, err := ownerAt(location, q.Model)
+	owner, path, err := ownerAt(location, req.Model)
 	if err != nil {
 		return nil, err
 	}
@@ -155,17 +155,17 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 		return nil, err
 	}
 	if len(files) == 0 {
-		return nil, failf(codeInvalidValue, "no artifacts found under %q; log the model before registering it", q.Source)
+		return nil, failf(codeInvalidValue, "no artifacts found under %q; log the model before registering it", req.Source)
 	}
 	if err := s.checkOwner(ctx, owner); err != nil {
 		return nil, err
 	}
 	// Every request adds a version, even with identical files. The request key makes only retries idempotent.
-	number, err := s.cluster.AddModel(ctx, q.Name, files, q.Source+"#"+cmp.Or(callerOf(ctx).request, rand.Text()))
+	number, err := s.cluster.AddModel(ctx, req.Name, files, req.Source+"#"+cmp.Or(callerOf(ctx).request, rand.Text()))
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.changeRegistered(ctx, q.Name, func(m *registeredModel) error {
+	_, err = s.changeRegistered(ctx, req.Name, func(m *registeredModel) error {
 		m.Updated = time.Now().UnixMilli()
 		if v := m.version(number); v.Source == "" {
 			state.Updated = m.Updated
@@ -176,7 +176,7 @@ func (s *Service) createVersion(ctx context.Context, q *registeredRequest) (any,
 	if err != nil {
 		return nil, err
 	}
-	return s.getVersion(ctx, &registeredRequest{Name: q.Name, Version: integer(number)})
+	return s.getVersion(ctx, &registeredRequest{Name: req.Name, Version: jsonInt(number)})
 }
 
 // version returns the metadata of a version, creating it if needed.
@@ -191,67 +191,67 @@ func (m *registeredModel) version(number uint64) *versionMetadata {
 }
 
 // findVersion returns an existing version and the metadata of its model.
-func (s *Service) findVersion(ctx context.Context, q *registeredRequest) (*weirv1.ModelVersion, *registeredModel, error) {
-	meta, versions, err := s.findRegistered(ctx, q.Name)
+func (s *Service) findVersion(ctx context.Context, req *registeredRequest) (*weirv1.ModelVersion, *registeredModel, error) {
+	meta, versions, err := s.findRegistered(ctx, req.Name)
 	if err != nil {
 		return nil, nil, err
 	}
-	i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool { return v.Version == uint64(q.Version) })
+	i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool { return v.Version == uint64(req.Version) })
 	if i < 0 {
-		return nil, nil, failf(codeNotFound, "version %d of registered model %q not found", q.Version, q.Name)
+		return nil, nil, failf(codeNotFound, "version %d of registered model %q not found", req.Version, req.Name)
 	}
 	return versions[i], meta, nil
 }
 
-func (s *Service) version(ctx context.Context, q *registeredRequest) (wireVersion, error) {
-	v, meta, err := s.findVersion(ctx, q)
+func (s *Service) version(ctx context.Context, req *registeredRequest) (wireVersion, error) {
+	v, meta, err := s.findVersion(ctx, req)
 	if err != nil {
 		return wireVersion{}, err
 	}
 	return versionToWire(v, meta), nil
 }
 
-func (s *Service) getVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	v, err := s.version(ctx, q)
+func (s *Service) getVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	v, err := s.version(ctx, req)
 	return versionResponse{v}, err
 }
 
-func (s *Service) versionFiles(ctx context.Context, q *registeredRequest) (any, error) {
-	location, err := s.filesOfVersion(ctx, q)
+func (s *Service) versionFiles(ctx context.Context, req *registeredRequest) (any, error) {
+	location, err := s.filesOfVersion(ctx, req)
 	return map[string]string{"artifact_uri": location}, err
 }
 
 // changeVersion applies f atomically to the metadata of an existing version and its model.
-func (s *Service) changeVersion(ctx context.Context, q *registeredRequest, f func(m *registeredModel, v *versionMetadata)) (any, error) {
-	if _, err := s.version(ctx, q); err != nil {
+func (s *Service) changeVersion(ctx context.Context, req *registeredRequest, f func(m *registeredModel, v *versionMetadata)) (any, error) {
+	if _, err := s.version(ctx, req); err != nil {
 		return nil, err
 	}
-	if _, err := s.changeRegistered(ctx, q.Name, func(m *registeredModel) error {
-		f(m, m.version(uint64(q.Version)))
+	if _, err := s.changeRegistered(ctx, req.Name, func(m *registeredModel) error {
+		f(m, m.version(uint64(req.Version)))
 		return nil
 	}); err != nil {
 		return nil, err
 	}
-	return s.getVersion(ctx, q)
+	return s.getVersion(ctx, req)
 }
 
-func (s *Service) updateVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	return s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) {
-		v.Description, v.Updated = q.Description, time.Now().UnixMilli()
+func (s *Service) updateVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	return s.changeVersion(ctx, req, func(_ *registeredModel, v *versionMetadata) {
+		v.Description, v.Updated = req.Description, time.Now().UnixMilli()
 	})
 }
 
-func (s *Service) tagVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	if err := checkKey(q.Key); err != nil {
+func (s *Service) tagVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	if err := checkKey(req.Key); err != nil {
 		return nil, err
 	}
-	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) { v.Tags = addPairs(v.Tags, []pair{{q.Key, q.Value}}) })
-	return empty{}, err
+	_, err := s.changeVersion(ctx, req, func(_ *registeredModel, v *versionMetadata) { v.Tags = addPairs(v.Tags, []pair{{req.Key, req.Value}}) })
+	return emptyResponse{}, err
 }
 
-func (s *Service) untagVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	_, err := s.changeVersion(ctx, q, func(_ *registeredModel, v *versionMetadata) { delete(v.Tags, q.Key) })
-	return empty{}, err
+func (s *Service) untagVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	_, err := s.changeVersion(ctx, req, func(_ *registeredModel, v *versionMetadata) { delete(v.Tags, req.Key) })
+	return emptyResponse{}, err
 }
 
 // stages are MLflow's model stages, which predate aliases.
@@ -266,18 +266,18 @@ func parseStage(name string) (string, error) {
 	return stages[i], nil
 }
 
-func (s *Service) stageVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	stage, err := parseStage(q.Stage)
+func (s *Service) stageVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	stage, err := parseStage(req.Stage)
 	if err != nil {
 		return nil, err
 	}
-	if q.Archive && stage != "Staging" && stage != "Production" {
+	if req.Archive && stage != "Staging" && stage != "Production" {
 		return nil, failf(codeInvalidValue, "archive_existing_versions: not valid for the stage %s; use it with Staging or Production", stage)
 	}
-	return s.changeVersion(ctx, q, func(m *registeredModel, v *versionMetadata) {
+	return s.changeVersion(ctx, req, func(m *registeredModel, v *versionMetadata) {
 		m.Updated = time.Now().UnixMilli()
 		for _, other := range m.Versions {
-			if bool(q.Archive) && other.Stage == stage {
+			if bool(req.Archive) && other.Stage == stage {
 				other.Stage, other.Updated = "Archived", m.Updated
 			}
 		}
@@ -285,45 +285,45 @@ func (s *Service) stageVersion(ctx context.Context, q *registeredRequest) (any, 
 	})
 }
 
-func (s *Service) deleteVersion(ctx context.Context, q *registeredRequest) (any, error) {
-	v, _, err := s.findVersion(ctx, q)
+func (s *Service) deleteVersion(ctx context.Context, req *registeredRequest) (any, error) {
+	v, _, err := s.findVersion(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.cluster.RemoveModels(ctx, []*weirv1.ModelVersion{v}); err != nil {
 		return nil, err
 	}
-	_, err = s.registered.update(ctx, q.Name, func(m *registeredModel) (*registeredModel, error) {
+	_, err = s.registered.update(ctx, req.Name, func(m *registeredModel) (*registeredModel, error) {
 		if m != nil {
 			m.Updated = time.Now().UnixMilli()
 			delete(m.Versions, v.Version)
 		}
 		return m, nil
 	})
-	return empty{}, err
+	return emptyResponse{}, err
 }
 
 var versionSearch = searchSpec{
 	attributes: []string{"creation_timestamp", "last_updated_timestamp", "name", "run_id", "source", "source_path", "version", "version_number"},
-	order:      "last_updated_timestamp DESC", ties: "name, version_number DESC", defaultLimit: 10_000,
+	order:      "last_updated_timestamp DESC", tieBreakers: "name, version_number DESC", defaultLimit: 10_000,
 }
 
-func (s *Service) searchVersions(ctx context.Context, q *search) (any, error) {
+func (s *Service) searchVersions(ctx context.Context, req *searchRequest) (any, error) {
 	metas, versions, err := s.allRegistered(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var found []item[wireVersion]
+	var found []searchItem[wireVersion]
 	for name, list := range versions {
 		for _, v := range list {
 			w := versionToWire(v, metas[name])
-			found = append(found, item[wireVersion]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
-				"name": name, "version_number": int64(v.Version), "version": int64(v.Version), "run_id": optional(w.Run), "source_path": w.Source, "source": w.Source,
+			found = append(found, searchItem[wireVersion]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
+				"name": name, "version_number": int64(v.Version), "version": int64(v.Version), "run_id": nilIfEmpty(w.Run), "source_path": w.Source, "source": w.Source,
 				"creation_timestamp": w.Created, "last_updated_timestamp": w.Updated,
 			}})
 		}
 	}
-	page, next, err := paginate(found, *q, versionSearch)
+	page, next, err := paginate(found, *req, versionSearch)
 	return struct {
 		Versions []wireVersion `json:"model_versions"`
 		Next     string        `json:"next_page_token,omitempty"`

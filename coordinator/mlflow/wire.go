@@ -13,10 +13,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
-// integer is an int64 that clients may send as a JSON number or string.
-type integer int64
+// jsonInt is an int64 that clients may send as a JSON number or string.
+type jsonInt int64
 
-func (i *integer) UnmarshalJSON(text []byte) error {
+func (i *jsonInt) UnmarshalJSON(text []byte) error {
 	s := strings.Trim(string(text), `"`)
 	if s == "null" || s == "" {
 		return nil
@@ -29,14 +29,14 @@ func (i *integer) UnmarshalJSON(text []byte) error {
 		}
 		n = int64(x)
 	}
-	*i = integer(n)
+	*i = jsonInt(n)
 	return nil
 }
 
-// number is a float64 whose non-finite values are JSON strings.
-type number float64
+// jsonFloat is a float64 whose non-finite values are JSON strings.
+type jsonFloat float64
 
-func (x *number) UnmarshalJSON(text []byte) error {
+func (x *jsonFloat) UnmarshalJSON(text []byte) error {
 	s := strings.Trim(string(text), `"`)
 	if s == "null" {
 		return nil
@@ -45,11 +45,11 @@ func (x *number) UnmarshalJSON(text []byte) error {
 	if err != nil && !math.IsInf(f, 0) {
 		return fmt.Errorf("%.40s is not a number", s)
 	}
-	*x = number(f)
+	*x = jsonFloat(f)
 	return nil
 }
 
-func (x number) MarshalJSON() ([]byte, error) {
+func (x jsonFloat) MarshalJSON() ([]byte, error) {
 	switch f := float64(x); {
 	case math.IsNaN(f):
 		return []byte(`"NaN"`), nil
@@ -62,11 +62,11 @@ func (x number) MarshalJSON() ([]byte, error) {
 	}
 }
 
-// flag is a bool that may be sent as a string, as in a query parameter.
-type flag bool
+// jsonBool is a bool that may be sent as a string, as in a query parameter.
+type jsonBool bool
 
-func (b *flag) UnmarshalJSON(text []byte) error {
-	*b = flag(strings.EqualFold(strings.Trim(string(text), `"`), "true"))
+func (b *jsonBool) UnmarshalJSON(text []byte) error {
+	*b = jsonBool(strings.EqualFold(strings.Trim(string(text), `"`), "true"))
 	return nil
 }
 

@@ -30,12 +30,12 @@ func Decode(chunk []byte) []Line {
 
 // decodePart returns lines [from, to) of a chunk without decoding the whole chunk.
 func decodePart(chunk []byte, from, to int) []Line {
-	before := max(from-1, 0) // A corrupt line inherits the time of its predecessor.
-	for range before {
+	start := max(from-1, 0) // A corrupt line inherits the time of its predecessor.
+	for range start {
 		chunk = chunk[bytes.IndexByte(chunk, '\n')+1:]
 	}
 	end := 0
-	for range to - before {
+	for range to - start {
 		next := bytes.IndexByte(chunk[end:], '\n')
 		if next < 0 {
 			end = len(chunk)
@@ -44,7 +44,7 @@ func decodePart(chunk []byte, from, to int) []Line {
 		end += next + 1
 	}
 	lines := Decode(chunk[:end])
-	return lines[min(from-before, len(lines)):]
+	return lines[min(from-start, len(lines)):]
 }
 
 // minLineBytes is the minimum size of a well-formed line.
@@ -54,8 +54,8 @@ var newline = []byte{'\n'}
 
 // decodeLine parses one line. A corrupt line gets the time last, which is that of the previous line.
 func decodeLine(raw []byte, last time.Time) Line {
-	if at, stream, text, ok := split(raw); ok && bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
-		return Line{Time: at, Stream: stream, Text: string(text)}
+	if timestamp, stream, text, ok := split(raw); ok && bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
+		return Line{Time: timestamp, Stream: stream, Text: string(text)}
 	}
 	var line struct {
 		Time   time.Time `json:"t"`

@@ -43,7 +43,7 @@ type log struct {
 	lock  chan struct{}
 	known map[string]bool // keys of all indexed chunks
 	// partial holds the chunks that an interrupted refresh had already scanned.
-	partial map[string]scanned
+	partial map[string]chunkInfo
 	byID    map[string]uint32
 	tasks   []task  // ordered by discovery, then by the time of their first line
 	queue   []queue // indexed by task
@@ -51,8 +51,8 @@ type log struct {
 	settled []span
 	lines   uint32 // number of lines in settled
 
-	last      *View
-	refreshed time.Time
+	last        *View
+	refreshedAt time.Time
 }
 
 // task is the index of one process's lines.
@@ -84,14 +84,14 @@ func (l *log) view(ctx context.Context, from Source, now time.Time) (view *View,
 		return nil, 0, context.Cause(ctx)
 	}
 	if l.last != nil {
-		if !from.Ended.IsZero() && l.last.ended.Equal(from.Ended) || from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.refreshed) < minPollInterval {
+		if !from.Ended.IsZero() && l.last.ended.Equal(from.Ended) || from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.refreshedAt) < minPollInterval {
 			return l.last, l.size(), nil
 		}
 	}
 	if err := l.refresh(ctx, from.Prefixes); err != nil {
 		return nil, l.size(), err
 	}
-	l.refreshed = now
+	l.refreshedAt = now
 	until := now.Add(-settleTime).UnixNano()
 	if !from.Ended.IsZero() {
 		until = math.MaxInt64
@@ -105,11 +105,11 @@ func (l *log) view(ctx context.Context, from Source, now time.Time) (view *View,
 // settle assigns final numbers to the lines up to the given time. A line that arrives later is appended, even if it is
 // older.
 func (l *log) settle(until int64) {
-	grain := int64(0)
+	slack := int64(0)
 	if len(l.settled) > manySpans {
-		grain = coarse
+		slack = coarseSlack
 	}
-	spans, lines := merge(l.queue, until, l.lines, grain)
+	spans, lines := merge(l.queue, until, l.lines, slack)
 	if len(spans) > 0 && len(l.settled) > 0 {
 		if last := l.settled[len(l.settled)-1]; last.task == spans[0].task && last.first+spans[0].number-last.number == spans[0].first {
 			spans = spans[1:] // It extends the last span.
@@ -124,8 +124,8 @@ func (l *log) settle(until int64) {
 	}
 }
 
-// scanned is the information that the index extracts from a chunk.
-type scanned struct {
+// chunkInfo is the information that the index extracts from a chunk.
+type chunkInfo struct {
 	key        string
 	task       string
 	times      []int64
@@ -141,8 +141,8 @@ func (l *log) refresh(ctx context.Context, prefixes []string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelReads)
 	for i := range chunks {
-		if before, has := l.partial[chunks[i].key]; has {
-			chunks[i] = before
+		if cached, ok := l.partial[chunks[i].key]; ok {
+			chunks[i] = cached
 			continue
 		}
 		group.Go(func() error {
@@ -157,23 +157,23 @@ func (l *log) refresh(ctx context.Context, prefixes []string) error {
 	err = group.Wait()
 	l.partial = nil
 	if err != nil {
-		l.partial = make(map[string]scanned)
-		for _, n := range chunks {
-			if n.times != nil {
-				l.partial[n.key] = n
+		l.partial = make(map[string]chunkInfo)
+		for _, info := range chunks {
+			if info.times != nil {
+				l.partial[info.key] = info
 			}
 		}
 		return err
 	}
 	l.addTasks(chunks)
-	for _, n := range chunks {
-		l.add(n)
+	for _, info := range chunks {
+		l.add(info)
 	}
 	return nil
 }
 
 // list returns the new chunks, in key order within each prefix.
-func (l *log) list(ctx context.Context, prefixes []string) (chunks []scanned, err error) {
+func (l *log) list(ctx context.Context, prefixes []string) (chunks []chunkInfo, err error) {
 	found := make([][]blob.Object, len(prefixes)) // List in parallel: there may be thousands of child runs and a slow store.
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelLists)
@@ -190,7 +190,7 @@ func (l *log) list(ctx context.Context, prefixes []string) (chunks []scanned, er
 	}
 	for _, object := range slices.Concat(found...) {
 		if end := strings.LastIndexByte(object.Key, '/'); !l.known[object.Key] && end > len(root) {
-			chunks = append(chunks, scanned{key: object.Key, task: object.Key[len(root):end]})
+			chunks = append(chunks, chunkInfo{key: object.Key, task: object.Key[len(root):end]})
 		}
 	}
 	return chunks, nil
@@ -200,15 +200,15 @@ func (l *log) list(ctx context.Context, prefixes []string) (chunks []scanned, er
 const root = "logs/"
 
 // addTasks assigns indexes to new tasks, in the order of their first lines.
-func (l *log) addTasks(chunks []scanned) {
-	var added []scanned
+func (l *log) addTasks(chunks []chunkInfo) {
+	var added []chunkInfo
 	for _, n := range chunks {
 		if _, known := l.byID[n.task]; !known && len(n.times) > 0 {
 			l.byID[n.task] = 0
 			added = append(added, n)
 		}
 	}
-	slices.SortStableFunc(added, func(a, b scanned) int { return int(min(max(a.times[0]-b.times[0], -1), 1)) })
+	slices.SortStableFunc(added, func(a, b chunkInfo) int { return int(min(max(a.times[0]-b.times[0], -1), 1)) })
 	for _, n := range added {
 		l.byID[n.task] = uint32(len(l.tasks))
 		l.queue = append(l.queue, queue{task: uint32(len(l.tasks))})
@@ -217,7 +217,7 @@ func (l *log) addTasks(chunks []scanned) {
 }
 
 // add appends the lines of a chunk to its task.
-func (l *log) add(n scanned) {
+func (l *log) add(n chunkInfo) {
 	l.known[n.key] = true
 	if len(n.times) == 0 {
 		return
@@ -247,51 +247,51 @@ func (l *log) size() int {
 // scan returns the timestamps of a chunk's lines, and the index of the first line that looks like an error.
 func scan(content []byte) (times []int64, firstError uint32) {
 	times, firstError = make([]int64, 0, bytes.Count(content, newline)+1), noError
-	suspicious := explain.MayContainError(content)
-	var c timeParser
+	mayHaveError := explain.MayContainError(content)
+	var parser timeParser
 	for raw := range bytes.Lines(content) {
-		at, ok := c.parse(raw)
+		timestamp, ok := parser.parse(raw)
 		if !ok {
-			at = decodeLine(raw, time.Unix(0, c.last)).Time.UnixNano()
+			timestamp = decodeLine(raw, time.Unix(0, parser.last)).Time.UnixNano()
 		}
-		c.last = at
-		if suspicious && firstError == noError && explain.MayContainError(raw) && explain.IsErrorLine(decodeLine(raw, time.Time{}).Text) {
+		parser.last = timestamp
+		if mayHaveError && firstError == noError && explain.MayContainError(raw) && explain.IsErrorLine(decodeLine(raw, time.Time{}).Text) {
 			firstError = uint32(len(times))
 		}
-		times = append(times, at)
+		times = append(times, timestamp)
 	}
 	return times, firstError
 }
 
 // timeParser parses line timestamps quickly by caching the minute, which consecutive lines usually share.
 type timeParser struct {
-	minute []byte // such as {"t":"2026-03-01T12:00:
-	begin  int64  // start of that minute
-	last   int64  // time of the previous line
+	minute      []byte // such as {"t":"2026-03-01T12:00:
+	minuteStart int64  // start of that minute
+	last        int64  // time of the previous line
 }
 
 const minuteBytes = len(`{"t":"2026-03-01T12:00:`)
 
 // parse returns the time of a line in exactly the format that agents write.
-func (c *timeParser) parse(raw []byte) (at int64, ok bool) {
+func (p *timeParser) parse(raw []byte) (timestamp int64, ok bool) {
 	if len(raw) < minuteBytes+len(`00Z"`) {
 		return 0, false
 	}
-	if minute := raw[:minuteBytes]; !bytes.Equal(minute, c.minute) {
-		begin, err := time.Parse(`{"t":"2006-01-02T15:04:`, string(minute))
+	if minute := raw[:minuteBytes]; !bytes.Equal(minute, p.minute) {
+		start, err := time.Parse(`{"t":"2006-01-02T15:04:`, string(minute))
 		if err != nil {
 			return 0, false
 		}
-		c.minute, c.begin = minute, begin.UnixNano()
+		p.minute, p.minuteStart = minute, start.UnixNano()
 	}
 	unit := int64(10 * time.Second)
 	for _, digit := range raw[minuteBytes:] {
 		switch {
 		case digit == 'Z':
-			return c.begin + at, unit <= int64(100*time.Millisecond)
+			return p.minuteStart + timestamp, unit <= int64(100*time.Millisecond)
 		case digit == '.' && unit == int64(100*time.Millisecond):
 		case digit >= '0' && digit <= '9':
-			at += int64(digit-'0') * unit
+			timestamp += int64(digit-'0') * unit
 			unit /= 10
 		default:
 			return 0, false

@@ -12,12 +12,12 @@ import (
 // flakyStore fails with a deadline error once a budget of reads is used up.
 type flakyStore struct {
 	blob.Store
-	left atomic.Int64
-	read atomic.Int64
+	remaining atomic.Int64
+	read      atomic.Int64
 }
 
 func (s *flakyStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	if s.left.Add(-1) < 0 {
+	if s.remaining.Add(-1) < 0 {
 		return nil, context.DeadlineExceeded
 	}
 	s.read.Add(1)
@@ -32,7 +32,7 @@ func TestIndexingResumesAfterTimeout(t *testing.T) {
 	store := &flakyStore{Store: w.store}
 	logs := New(store, 1<<20)
 	for attempt := range 4 {
-		store.left.Store(6)
+		store.remaining.Store(6)
 		view, err := logs.View(t.Context(), endedSource("R"))
 		if (err == nil) != (attempt == 3) {
 			t.Fatalf("attempt %d: %v", attempt, err)

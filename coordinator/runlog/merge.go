@@ -23,13 +23,13 @@ type queue struct {
 // manySpans is the number of spans above which a log is merged more coarsely, to bound its memory use.
 const manySpans = 1 << 20
 
-// coarse is how far, in nanoseconds, a line may then precede older lines of other tasks.
-const coarse = 1e9
+// coarseSlack is how far, in nanoseconds, a line may then precede older lines of other tasks.
+const coarseSlack = 1e9
 
 // merge performs a k-way merge by time of the queued lines up to until, and removes them from the queues. Line numbers
 // start at number. A task's lines keep their order even if its clock goes backwards.
-func merge(queues []queue, until int64, number uint32, grain int64) (spans []span, lines uint32) {
-	var heads heads
+func merge(queues []queue, until int64, number uint32, slack int64) (spans []span, lines uint32) {
+	var heads queueHeap
 	for i := range queues {
 		if q := &queues[i]; len(q.times) > 0 && q.times[0] <= until {
 			heads = append(heads, q)
@@ -38,16 +38,16 @@ func merge(queues []queue, until int64, number uint32, grain int64) (spans []spa
 	heap.Init(&heads)
 	for len(heads) > 0 {
 		q := heads[0]
-		stop, rival := until, uint32(1<<32-1)
+		stop, nextTask := until, uint32(1<<32-1)
 		for _, i := range [...]int{1, 2} { // One of the root's children is the next smallest.
-			if i < len(heads) && (heads[i].times[0] < stop || heads[i].times[0] == stop && heads[i].task < rival) {
-				stop, rival = heads[i].times[0], heads[i].task
+			if i < len(heads) && (heads[i].times[0] < stop || heads[i].times[0] == stop && heads[i].task < nextTask) {
+				stop, nextTask = heads[i].times[0], heads[i].task
 			}
 		}
-		if rival != 1<<32-1 {
-			stop = min(stop+grain, until)
+		if nextTask != 1<<32-1 {
+			stop = min(stop+slack, until)
 		}
-		n := 1 + slices.IndexFunc(q.times[1:], func(t int64) bool { return t > stop || t == stop && q.task > rival })
+		n := 1 + slices.IndexFunc(q.times[1:], func(t int64) bool { return t > stop || t == stop && q.task > nextTask })
 		n = cmp.Or(n, len(q.times))
 		spans = append(spans, span{number: number + lines, task: q.task, first: q.next})
 		lines += uint32(n)
@@ -61,16 +61,16 @@ func merge(queues []queue, until int64, number uint32, grain int64) (spans []spa
 	return spans, lines
 }
 
-// heads is a heap of nonempty queues, ordered by their oldest line.
-type heads []*queue
+// queueHeap is a heap of nonempty queues, ordered by their oldest line.
+type queueHeap []*queue
 
-func (h heads) Len() int { return len(h) }
-func (h heads) Less(i, j int) bool {
+func (h queueHeap) Len() int { return len(h) }
+func (h queueHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(h[i].times[0], h[j].times[0]), cmp.Compare(h[i].task, h[j].task)) < 0
 }
-func (h heads) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *heads) Push(x any)   { *h = append(*h, x.(*queue)) }
-func (h *heads) Pop() any {
+func (h queueHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *queueHeap) Push(x any)   { *h = append(*h, x.(*queue)) }
+func (h *queueHeap) Pop() any {
 	last := len(*h) - 1
 	q := (*h)[last]
 	*h = (*h)[:last]

@@ -25,7 +25,7 @@ type Logs struct {
 
 	mu   sync.Mutex // guards the fields below
 	logs map[string]*log
-	used []string // run ids, most recently used last
+	lru  []string // run ids, most recently used last
 	size map[string]int
 }
 
@@ -47,22 +47,22 @@ func (l *Logs) View(ctx context.Context, from Source) (*View, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.logs[from.Run] == index {
-		l.used = append(slices.DeleteFunc(l.used, func(run string) bool { return run == from.Run }), from.Run)
+		l.lru = append(slices.DeleteFunc(l.lru, func(run string) bool { return run == from.Run }), from.Run)
 		l.size[from.Run] = size
-		l.trim()
+		l.evict()
 	}
 	return view, err
 }
 
-// trim evicts the least recently used indexes. The caller must hold mu.
-func (l *Logs) trim() {
+// evict evicts the least recently used indexes. The caller must hold mu.
+func (l *Logs) evict() {
 	total := 0
 	for _, size := range l.size {
 		total += size
 	}
-	for len(l.used) > 1 && (total > l.maxBytes || len(l.used) > maxLogs) {
-		total -= l.size[l.used[0]]
-		l.forget(l.used[0])
+	for len(l.lru) > 1 && (total > l.maxBytes || len(l.lru) > maxLogs) {
+		total -= l.size[l.lru[0]]
+		l.forgetLocked(l.lru[0])
 	}
 }
 
@@ -73,11 +73,11 @@ const maxLogs = 1000
 func (l *Logs) Forget(run string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.forget(run)
+	l.forgetLocked(run)
 }
 
-func (l *Logs) forget(run string) {
+func (l *Logs) forgetLocked(run string) {
 	delete(l.logs, run)
 	delete(l.size, run)
-	l.used = slices.DeleteFunc(l.used, func(other string) bool { return other == run })
+	l.lru = slices.DeleteFunc(l.lru, func(other string) bool { return other == run })
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/test/allocs"
 )
 
-var begin = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+var startTime = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
 // logWriter writes test logs to a store.
 type logWriter struct {
@@ -55,11 +55,11 @@ func (w *logWriter) write(task string, lines ...Line) {
 }
 
 func lineAt(second int, text string) Line {
-	return Line{begin.Add(time.Duration(second) * time.Second), "stdout", text}
+	return Line{startTime.Add(time.Duration(second) * time.Second), "stdout", text}
 }
 
 func endedSource(run string) Source {
-	return Source{Run: run, Prefixes: []string{"logs/" + run + "/"}, Ended: begin.Add(time.Hour)}
+	return Source{Run: run, Prefixes: []string{"logs/" + run + "/"}, Ended: startTime.Add(time.Hour)}
 }
 
 // readAll formats the lines of a selection, starting at position from.
@@ -143,14 +143,14 @@ func TestSettledNumbersAreStable(t *testing.T) {
 		if got := current(); readAll(t, got, 1) != "1:late 2:first" {
 			t.Errorf("a slightly late line must be ordered by time: got %s", readAll(t, got, 1))
 		}
-		very := now("very late")
+		veryLate := now("very late")
 		time.Sleep(time.Millisecond)
 		w.write("R/a/1/command/0/1", now("second"))
 		time.Sleep(settleTime)
 		if got := current(); got.Settled != 3 {
 			t.Errorf("%d lines are settled, want 3", got.Settled)
 		}
-		w.write("R/b/1/command/0/1", very)
+		w.write("R/b/1/command/0/1", veryLate)
 		if got := readAll(t, current(), 1); got != "1:late 2:first 3:second 4:very late" {
 			t.Errorf("a line that arrives after others have settled must be appended: got %s", got)
 		}
@@ -197,8 +197,8 @@ func TestIndexMatchesSortedList(t *testing.T) {
 			order[p.TaskID] = i
 		}
 		slices.SortStableFunc(all, func(a, b line) int { return cmp.Or(a.Time.Compare(b.Time), order[a.task]-order[b.task], a.at-b.at) })
-		chosen := func(id string) bool { return strings.HasSuffix(id, fmt.Sprintf("/%d/1", seed%uint64(numTasks))) }
-		for _, match := range []func(string) bool{nil, chosen} {
+		isSelected := func(id string) bool { return strings.HasSuffix(id, fmt.Sprintf("/%d/1", seed%uint64(numTasks))) }
+		for _, match := range []func(string) bool{nil, isSelected} {
 			want, numbers := all, make(map[int]int)
 			if match != nil {
 				want = nil
@@ -251,8 +251,8 @@ func TestLogsEvictLeastRecentlyUsed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := len(logs.logs); n == 0 || n > 5 || n != len(logs.used) || n != len(logs.size) {
-		t.Errorf("%d logs are kept, %d in order, %d by size", n, len(logs.used), len(logs.size))
+	if n := len(logs.logs); n == 0 || n > 5 || n != len(logs.lru) || n != len(logs.size) {
+		t.Errorf("%d logs are kept, %d in order, %d by size", n, len(logs.lru), len(logs.size))
 	}
 }
 
@@ -269,8 +269,8 @@ func FuzzDecode(f *testing.F) {
 		newNeedle("x").matchLines(chunk, 0)
 		for _, from := range []int{0, len(lines) / 2, max(len(lines)-1, 0)} {
 			// In a run of corrupt lines, only the first is guaranteed to get the same time.
-			same := func(a, b Line) bool { return a.Text == b.Text && a.Stream == b.Stream }
-			if part := decodePart(chunk, from, len(lines)); !slices.EqualFunc(part, lines[from:], same) {
+			equal := func(a, b Line) bool { return a.Text == b.Text && a.Stream == b.Stream }
+			if part := decodePart(chunk, from, len(lines)); !slices.EqualFunc(part, lines[from:], equal) {
 				t.Errorf("from line %d there are %v, want %v", from, part, lines[from:])
 			}
 		}
@@ -288,7 +288,7 @@ func BenchmarkMillionLines(b *testing.B) {
 	for chunk := range 1000 {
 		lines := make([]Line, 1000)
 		for i := range lines {
-			lines[i] = Line{begin.Add(time.Duration(chunk*1000+i) * time.Millisecond), "stdout", fmt.Sprintf("epoch %d step %d loss %.6f accuracy %.6f", chunk, i, 1/float64(i+1), 0.5)}
+			lines[i] = Line{startTime.Add(time.Duration(chunk*1000+i) * time.Millisecond), "stdout", fmt.Sprintf("epoch %d step %d loss %.6f accuracy %.6f", chunk, i, 1/float64(i+1), 0.5)}
 		}
 		w.write(fmt.Sprintf("R/train/1/worker/%d/1", chunk%4), lines...)
 	}

@@ -53,7 +53,7 @@ func (s *Selection) Search(ctx context.Context, text string, limit int) (total u
 			total++
 		}
 	}
-	s.each(1, func(p piece) bool {
+	s.forEachSpan(1, func(p selectedSpan) bool {
 		words := found[p.task]
 		for n := uint32(0); words != nil && n < p.lines && len(positions) < limit; n++ {
 			line := p.first + n

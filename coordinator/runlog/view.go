@@ -86,15 +86,15 @@ func (v *View) Select(match func(taskID string) bool) *Selection {
 	return s
 }
 
-// piece is a span within a selection.
-type piece struct {
+// selectedSpan is a span within a selection.
+type selectedSpan struct {
 	span
 	lines    uint32
 	position uint64 // of its first line
 }
 
-// each calls yield for the selected pieces that have lines at or after position from, until yield returns false.
-func (s *Selection) each(from uint64, yield func(piece) bool) {
+// forEachSpan calls yield for the selected pieces that have lines at or after position from, until yield returns false.
+func (s *Selection) forEachSpan(from uint64, yield func(selectedSpan) bool) {
 	i, position := 0, uint64(1)
 	if s.selected == nil && from > 1 { // Positions equal numbers, so binary search applies.
 		i = max(sort.Search(s.numSpans(), func(i int) bool { return uint64(s.rawSpan(i).number) >= from })-1, 0)
@@ -107,7 +107,7 @@ func (s *Selection) each(from uint64, yield func(piece) bool) {
 		if s.selected != nil && !s.selected[p.task] {
 			continue
 		}
-		if position+uint64(lines) > from && !yield(piece{p, lines, position}) {
+		if position+uint64(lines) > from && !yield(selectedSpan{p, lines, position}) {
 			return
 		}
 		position += uint64(lines)
@@ -121,7 +121,7 @@ func (s *Selection) PositionOf(number uint64) uint64 {
 		return min(max(number, 1), s.Total+1)
 	}
 	position := s.Total + 1
-	s.each(1, func(p piece) bool {
+	s.forEachSpan(1, func(p selectedSpan) bool {
 		if uint64(p.number)+uint64(p.lines) < number {
 			return true
 		}
@@ -135,7 +135,7 @@ func (s *Selection) PositionOf(number uint64) uint64 {
 // selected.
 func (s *Selection) PositionIn(taskID string, line uint64) (position uint64) {
 	task := slices.IndexFunc(s.tasks, func(t task) bool { return t.id == taskID })
-	s.each(1, func(p piece) bool {
+	s.forEachSpan(1, func(p selectedSpan) bool {
 		if int(p.task) == task && uint64(p.first) <= line && line < uint64(p.first)+uint64(p.lines) {
 			position = p.position + line - uint64(p.first)
 		}
@@ -146,7 +146,7 @@ func (s *Selection) PositionIn(taskID string, line uint64) (position uint64) {
 
 // FirstError returns the position of the first line that looks like an error, or 0 if there is none.
 func (s *Selection) FirstError() (position uint64) {
-	s.each(1, func(p piece) bool {
+	s.forEachSpan(1, func(p selectedSpan) bool {
 		if firstError := s.tasks[p.task].firstError; p.first <= firstError && uint64(firstError) < uint64(p.first)+uint64(p.lines) {
 			position = p.position + uint64(firstError-p.first)
 		}
@@ -182,30 +182,30 @@ func (s *Selection) ReadAt(ctx context.Context, positions []uint64) ([]NumberedL
 		return nil, nil
 	}
 	result := make([]NumberedLine, 0, len(positions))
-	wanted := make(map[chunkID][]lineRequest)
-	s.each(positions[0], func(p piece) bool {
+	requests := make(map[chunkID][]lineRequest)
+	s.forEachSpan(positions[0], func(p selectedSpan) bool {
 		for len(result) < len(positions) && positions[len(result)] < p.position+uint64(p.lines) {
 			n := uint32(positions[len(result)] - p.position)
-			where, line := s.find(p.task, p.first+n)
-			wanted[where] = append(wanted[where], lineRequest{line, len(result)})
+			id, line := s.find(p.task, p.first+n)
+			requests[id] = append(requests[id], lineRequest{line, len(result)})
 			result = append(result, NumberedLine{Number: uint64(p.number+n) + 1, Process: int(p.task), TaskID: s.tasks[p.task].id})
 		}
 		return len(result) < len(positions)
 	})
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelReads)
-	for where, lines := range wanted {
+	for id, lines := range requests {
 		group.Go(func() error {
-			chunk := s.tasks[where.task].chunks[where.chunk]
+			chunk := s.tasks[id.task].chunks[id.chunk]
 			content, err := s.store.Get(ctx, chunk.key, maxChunkBytes)
 			if err != nil {
 				return fmt.Errorf("read logs: %w", err)
 			}
 			first := lines[0].line // They are ascending.
 			decoded := decodePart(content, int(first), int(lines[len(lines)-1].line)+1)
-			for _, w := range lines {
-				if at := int(w.line - first); at < len(decoded) {
-					result[w.into].Line = decoded[at]
+			for _, request := range lines {
+				if offset := int(request.line - first); offset < len(decoded) {
+					result[request.resultIndex].Line = decoded[offset]
 				}
 			}
 			return nil
@@ -269,8 +269,8 @@ type chunkID struct {
 
 // lineRequest is a line of a chunk and its index in the result.
 type lineRequest struct {
-	line uint32
-	into int
+	line        uint32
+	resultIndex int
 }
 
 // find returns the chunk that contains a task's line, and the line's index in that chunk.

@@ -205,12 +205,12 @@ func (r reader) restrict(query string, args []any) (string, []any) {
 	if r.teams == nil {
 		return query, args
 	}
-	own := "team IN (NULL" + strings.Repeat(", ?", len(r.teams)) + ")"
+	teamFilter := "team IN (NULL" + strings.Repeat(", ?", len(r.teams)) + ")"
 	var names []any
 	for _, team := range r.teams {
 		names = append(names, team)
 	}
-	return "WITH run AS (SELECT * FROM main.run WHERE " + own + `), name AS (SELECT * FROM main.name AS n WHERE EXISTS
-		(SELECT 1 FROM main.value AS v JOIN main.run AS r ON r.number = v.run WHERE v.family = n.family AND v.name = n.id AND r.` + own + ")) " + query,
+	return "WITH run AS (SELECT * FROM main.run WHERE " + teamFilter + `), name AS (SELECT * FROM main.name AS n WHERE EXISTS
+		(SELECT 1 FROM main.value AS v JOIN main.run AS r ON r.number = v.run WHERE v.family = n.family AND v.name = n.id AND r.` + teamFilter + ")) " + query,
 		append(append(names, names...), args...)
 }

@@ -76,15 +76,15 @@ func newStore(t testing.TB) blob.Store {
 }
 
 // write stores records in batches of the given size and returns the last head.
-func write(t testing.TB, a *Archive, after Head, size int, records []*weirv1.RunRecord) Head {
+func write(t testing.TB, a *Archive, prev Head, size int, records []*weirv1.RunRecord) Head {
 	t.Helper()
 	for part := range slices.Chunk(records, size) {
 		var err error
-		if after, err = a.Write(t.Context(), after, part); err != nil {
+		if prev, err = a.Write(t.Context(), prev, part); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return after
+	return prev
 }
 
 func follow(t testing.TB, a *Archive, head Head) {
@@ -115,8 +115,8 @@ func digest(t testing.TB, a *Archive) string {
 	return fmt.Sprintf("%x", hash.Sum(nil))
 }
 
-// numbers returns the run numbers that match a filter.
-func numbers(t testing.TB, a *Archive, text string) (list []int) {
+// matchingNumbers returns the run numbers that match a filter.
+func matchingNumbers(t testing.TB, a *Archive, text string) (list []int) {
 	t.Helper()
 	f, err := filter.Parse(text)
 	if err != nil {
@@ -164,7 +164,7 @@ func TestFiltersFindRuns(t *testing.T) {
 		"params.label > 'a' and number = 1":                             {1},
 		"id = 'x'' OR 1=1 --'":                                          nil,
 	} {
-		if got := numbers(t, a, text); !slices.Equal(got, want) {
+		if got := matchingNumbers(t, a, text); !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", text, got, want)
 		}
 	}
@@ -176,39 +176,39 @@ func TestIndexIsRebuiltFromStore(t *testing.T) {
 	reference := open(t, "", store)
 	first := write(t, reference, Head{}, 5, testRecords(1, 50))
 	follow(t, reference, first)
-	again := testRecord(17)
-	again.Run.Tags = map[string]string{"seen": "twice"}                                 // archived a second time
+	rearchived := testRecord(17)
+	rearchived.Run.Tags = map[string]string{"seen": "twice"}                            // archived a second time
 	if _, err := reference.Write(t.Context(), first, testRecords(90, 95)); err != nil { // an orphan from a deposed leader
 		t.Fatal(err)
 	}
-	last := write(t, reference, first, 5, append(testRecords(51, 80), again))
+	last := write(t, reference, first, 5, append(testRecords(51, 80), rearchived))
 	follow(t, reference, last)
 	want := digest(t, reference)
 
 	path := filepath.Join(t.TempDir(), "runs.db")
-	late := open(t, path, store)
-	follow(t, late, first)
-	follow(t, late, last)
-	if digest(t, late) != want {
+	lagging := open(t, path, store)
+	follow(t, lagging, first)
+	follow(t, lagging, last)
+	if digest(t, lagging) != want {
 		t.Error("an index that was behind differs")
 	}
-	follow(t, late, first) // A restarting coordinator starts from an older state.
-	if digest(t, late) != want {
+	follow(t, lagging, first) // A restarting coordinator starts from an older state.
+	if digest(t, lagging) != want {
 		t.Error("an older state has changed the index")
 	}
-	late.Close()
+	lagging.Close()
 
 	other := newStore(t)
-	foreign := open(t, path, other)
-	foreignHead := write(t, foreign, Head{}, 5, testRecords(1, 10))
-	follow(t, foreign, foreignHead)
-	if got := numbers(t, foreign, ""); len(got) != 10 {
+	otherCluster := open(t, path, other)
+	foreignHead := write(t, otherCluster, Head{}, 5, testRecords(1, 10))
+	follow(t, otherCluster, foreignHead)
+	if got := matchingNumbers(t, otherCluster, ""); len(got) != 10 {
 		t.Errorf("index rebuilt for another cluster lists %v, want 10 runs", got)
 	}
-	foreign.Close()
+	otherCluster.Close()
 	follow(t, open(t, path, store), last)
 
-	for damage, content := range map[string][]byte{"no database": []byte("this is none"), "empty": nil} {
+	for name, content := range map[string][]byte{"no database": []byte("this is none"), "empty": nil} {
 		path := filepath.Join(t.TempDir(), "runs.db")
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
@@ -216,7 +216,7 @@ func TestIndexIsRebuiltFromStore(t *testing.T) {
 		rebuilt := open(t, path, store)
 		follow(t, rebuilt, last)
 		if digest(t, rebuilt) != want {
-			t.Errorf("%s: the new index differs", damage)
+			t.Errorf("%s: the new index differs", name)
 		}
 	}
 }
@@ -231,20 +231,20 @@ func TestLostBatchHidesOnlyItsRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	missing, damaged := objects[1].Key, objects[3].Key
+	missing, corrupt := objects[1].Key, objects[3].Key
 	saved := make(map[string][]byte)
-	for _, key := range []string{missing, damaged} {
+	for _, key := range []string{missing, corrupt} {
 		if saved[key], err = store.Get(ctx, key, maxBatchBytes); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := errors.Join(store.Delete(ctx, missing), store.Put(ctx, damaged, []byte("damaged"))); err != nil {
+	if err := errors.Join(store.Delete(ctx, missing), store.Put(ctx, corrupt, []byte("damaged"))); err != nil {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "runs.db")
 	a := open(t, path, store)
 	follow(t, a, last)
-	if got := numbers(t, a, "number < 22"); !slices.Equal(got, []int{21, 15, 14, 13, 12, 11, 5, 4, 3, 2, 1}) {
+	if got := matchingNumbers(t, a, "number < 22"); !slices.Equal(got, []int{21, 15, 14, 13, 12, 11, 5, 4, 3, 2, 1}) {
 		t.Errorf("without two batches the list is %v", got)
 	}
 	a.Close()
@@ -313,7 +313,7 @@ func TestLookUpArchivedRun(t *testing.T) {
 	if err != nil || record.Run.Number != 13 || record.Run.Inputs["data"] != `"/data/table.csv"` {
 		t.Errorf("the record is %v, %v", record, err)
 	}
-	for what, find := range map[string]func() (string, error){
+	for name, find := range map[string]func() (string, error){
 		"by request": func() (string, error) { return a.IDByRequest("request 13") },
 		"last of ann": func() (string, error) {
 			id, _, err := a.Last(ctx, "ann")
@@ -328,7 +328,7 @@ func TestLookUpArchivedRun(t *testing.T) {
 		},
 	} {
 		if got, err := find(); err != nil || got != id {
-			t.Errorf("%s: %q, %v", what, got, err)
+			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
 	if _, err := a.Record(ctx, "x"); err != ErrNotFound {
@@ -343,19 +343,19 @@ func TestLiveRunsAreListed(t *testing.T) {
 	follow(t, a, head)
 	live := testRecord(3).Run // resumed after it was archived
 	live.EndedAt, live.State = nil, weirv1.RunState_RUN_STATE_RUNNING
-	reflect := func(l Live) {
+	syncLive := func(l Live) {
 		t.Helper()
 		if err := a.SyncLive(t.Context(), func(map[string]uint64) Live { return l }); err != nil {
 			t.Fatal(err)
 		}
 	}
-	reflect(Live{Changed: []*weirv1.Run{live, testRecord(6).Run}, Revisions: []uint64{9, 9}})
-	if got := numbers(t, a, ""); !slices.Equal(got, []int{3, 6, 5, 4, 2, 1}) {
+	syncLive(Live{Changed: []*weirv1.Run{live, testRecord(6).Run}, Revisions: []uint64{9, 9}})
+	if got := matchingNumbers(t, a, ""); !slices.Equal(got, []int{3, 6, 5, 4, 2, 1}) {
 		t.Errorf("the list is %v", got)
 	}
 	follow(t, a, write(t, a, head, 7, []*weirv1.RunRecord{testRecord(3)}))
-	reflect(Live{Gone: []string{testRecord(3).Run.Id, testRecord(6).Run.Id}})
-	if got := numbers(t, a, ""); !slices.Equal(got, []int{5, 4, 3, 2, 1}) {
+	syncLive(Live{Gone: []string{testRecord(3).Run.Id, testRecord(6).Run.Id}})
+	if got := matchingNumbers(t, a, ""); !slices.Equal(got, []int{5, 4, 3, 2, 1}) {
 		t.Errorf("after one run was archived and one dropped, got %v", got)
 	}
 }
@@ -373,7 +373,7 @@ func TestRunsStayListedDuringArchiving(t *testing.T) {
 		if err := a.SyncLive(t.Context(), func(map[string]uint64) Live { return live }); err != nil {
 			t.Fatal(err)
 		}
-		if got := numbers(t, a, ""); !slices.Equal(got, []int{7, 6, 5, 4, 3, 2, 1}) {
+		if got := matchingNumbers(t, a, ""); !slices.Equal(got, []int{7, 6, 5, 4, 3, 2, 1}) {
 			t.Errorf("the list is %v", got)
 		}
 	}
@@ -399,7 +399,7 @@ func TestWriteTransactionLocksImmediately(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := numbers(t, a, ""); !slices.Equal(got, []int{1}) {
+	if got := matchingNumbers(t, a, ""); !slices.Equal(got, []int{1}) {
 		t.Errorf("the list is %v", got)
 	}
 }

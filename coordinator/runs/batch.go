@@ -46,27 +46,27 @@ func parseKey(key string) (h Head, ok bool) {
 	return Head{n, digest}, ok && err == nil && len(digest) == 2*sha256.Size
 }
 
-// Write stores records as the successor of the batch after, and returns the new head. The batch becomes part of the
+// Write stores records as the successor of the batch prev, and returns the new head. The batch becomes part of the
 // archive only when the replicated state references it.
-func (a *Archive) Write(ctx context.Context, after Head, records []*weirv1.RunRecord) (Head, error) {
-	return a.append(ctx, after, &weirv1.RunBatch{Records: records})
+func (a *Archive) Write(ctx context.Context, prev Head, records []*weirv1.RunRecord) (Head, error) {
+	return a.append(ctx, prev, &weirv1.RunBatch{Records: records})
 }
 
-// append stores batch as the successor of after.
-func (a *Archive) append(ctx context.Context, after Head, batch *weirv1.RunBatch) (Head, error) {
-	batch.Number, batch.Previous = after.Number+1, after.Digest
+// append stores batch as the successor of prev.
+func (a *Archive) append(ctx context.Context, prev Head, batch *weirv1.RunBatch) (Head, error) {
+	batch.Number, batch.Previous = prev.Number+1, prev.Digest
 	content, err := proto.Marshal(batch)
 	if err != nil {
-		return Head{}, fmt.Errorf("runs: encode batch %d: %w", after.Number+1, err)
+		return Head{}, fmt.Errorf("runs: encode batch %d: %w", prev.Number+1, err)
 	}
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err != nil {
-		return Head{}, fmt.Errorf("runs: compress batch %d: %w", after.Number+1, err)
+		return Head{}, fmt.Errorf("runs: compress batch %d: %w", prev.Number+1, err)
 	}
 	defer encoder.Close()
 	content = encoder.EncodeAll(content, nil)
 	sum := sha256.Sum256(content)
-	head := Head{after.Number + 1, hex.EncodeToString(sum[:])}
+	head := Head{prev.Number + 1, hex.EncodeToString(sum[:])}
 	if _, err := a.store.Create(ctx, head.key(), content); err != nil {
 		return Head{}, fmt.Errorf("runs: %w", err)
 	}
@@ -103,10 +103,10 @@ func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 	return batch, nil
 }
 
-// chain returns the heads in the range (after, until], oldest first. It reads a batch only if the listing does not
+// chain returns the heads in the range (prev, until], oldest first. It reads a batch only if the listing does not
 // identify its predecessor.
-func (a *Archive) chain(ctx context.Context, after, until Head) ([]Head, error) {
-	if until.Number == after.Number+1 {
+func (a *Archive) chain(ctx context.Context, prev, until Head) ([]Head, error) {
+	if until.Number == prev.Number+1 {
 		return []Head{until}, nil
 	}
 	objects, err := a.store.List(ctx, keyPrefix)
@@ -119,15 +119,15 @@ func (a *Archive) chain(ctx context.Context, after, until Head) ([]Head, error) 
 			stored[h.Number] = append(stored[h.Number], h)
 		}
 	}
-	heads := make([]Head, until.Number-after.Number)
+	heads := make([]Head, until.Number-prev.Number)
 	for next := until; ; {
-		heads[next.Number-after.Number-1] = next
+		heads[next.Number-prev.Number-1] = next
 		number := next.Number - 1
-		if number == after.Number {
+		if number == prev.Number {
 			return heads, nil
 		}
-		if before := stored[number]; len(before) == 1 {
-			next = before[0]
+		if candidates := stored[number]; len(candidates) == 1 {
+			next = candidates[0]
 			continue
 		}
 		batch, err := a.read(ctx, next)

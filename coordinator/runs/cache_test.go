@@ -31,8 +31,8 @@ func TestRecordIsCached(t *testing.T) {
 		if err != nil || record.Run.Id != id || record.Run.Note == "changed" {
 			t.Fatalf("read %d: %v, %v", i, record, err)
 		}
-		if cost := store.reads.Load() - before; cost > 0 && i > 0 {
-			t.Errorf("read %d fetched %d objects, want 0", i, cost)
+		if reads := store.reads.Load() - before; reads > 0 && i > 0 {
+			t.Errorf("read %d fetched %d objects, want 0", i, reads)
 		}
 		record.Run.Note = "changed" // Callers may modify the record.
 	}

@@ -39,11 +39,11 @@ func (a *Archive) Complete(ctx context.Context, d filter.Draft, now time.Time, l
 		return nil, a.readError(err)
 	}
 	defer tx.Rollback() // The transaction is read-only.
-	p := completer{queryBuilder: queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}, draft: d, now: now, limit: limit}
-	if err := p.complete(); err != nil {
+	c := completer{queryBuilder: queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}, draft: d, now: now, limit: limit}
+	if err := c.complete(); err != nil {
 		return nil, a.readError(err)
 	}
-	return p.found[:min(len(p.found), limit)], nil
+	return c.found[:min(len(c.found), limit)], nil
 }
 
 type completer struct {
@@ -76,11 +76,11 @@ func (p *completer) complete() error {
 }
 
 func (p *completer) add(text, detail string) {
-	before := p.draft.Finished
-	if before != "" && !strings.HasSuffix(before, " ") && !strings.HasSuffix(before, "(") {
-		before += " "
+	finished := p.draft.Finished
+	if finished != "" && !strings.HasSuffix(finished, " ") && !strings.HasSuffix(finished, "(") {
+		finished += " "
 	}
-	p.found = append(p.found, Completion{Text: text, Filter: before + text, Detail: detail})
+	p.found = append(p.found, Completion{Text: text, Filter: finished + text, Detail: detail})
 }
 
 // addKeywords adds the keywords that start with the typed prefix. list alternates between keywords and their details.
@@ -228,12 +228,12 @@ func (p *completer) addPercentiles(found []foundValue) {
 		total += v.count
 	}
 	for _, part := range []struct {
-		share  float64
-		detail string
+		quantile float64
+		detail   string
 	}{{0.5, "median"}, {0.9, "90th percentile"}, {0.1, "10th percentile"}} {
-		at := int(math.Ceil(part.share * float64(total)))
+		rank := int(math.Ceil(part.quantile * float64(total)))
 		for _, v := range found {
-			if at -= v.count; at <= 0 {
+			if rank -= v.count; rank <= 0 {
 				p.addValue(summary.FormatMetric(v.Number), part.detail)
 				break
 			}
@@ -249,7 +249,7 @@ func (p *completer) valuesOf(f filter.Field) ([]foundValue, error) {
 		return nil, nil // Names in backticks have not been validated.
 	}
 	if f.Kind != filter.Attribute {
-		family, of, err := p.family(f)
+		family, familyArgs, err := p.family(f)
 		if err != nil {
 			return nil, err
 		}
@@ -257,7 +257,7 @@ func (p *completer) valuesOf(f filter.Field) ([]foundValue, error) {
 		if p.tx.teams != nil {
 			own = " AND run IN (SELECT number FROM run)"
 		}
-		newest, args = "SELECT value FROM value WHERE "+family+own+" ORDER BY run DESC LIMIT ?", of
+		newest, args = "SELECT value FROM value WHERE "+family+own+" ORDER BY run DESC LIMIT ?", familyArgs
 	}
 	counts := make(map[filter.Value]int)
 	err := forEachRow(p.tx.QueryContext(p.ctx, newest, append(args, sampleSize)...))(func(scan func(...any) error) error {

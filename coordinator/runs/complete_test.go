@@ -31,16 +31,16 @@ func TestCompletionsUseExistingValues(t *testing.T) {
 		"no such thing = and something": "",
 		"run.`no such thing` = ":        "",
 	} {
-		proposals, err := a.Complete(t.Context(), filter.ParseDraft(text), now, 5)
+		completions, err := a.Complete(t.Context(), filter.ParseDraft(text), now, 5)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := ""
-		if len(proposals) > 0 {
-			got = proposals[0].Filter
+		if len(completions) > 0 {
+			got = completions[0].Filter
 		}
 		if got != want {
-			t.Errorf("%s: the first of %+v is %q, want %q", text, proposals, got, want)
+			t.Errorf("%s: the first of %+v is %q, want %q", text, completions, got, want)
 		}
 	}
 }

@@ -25,11 +25,11 @@ func (a *Archive) Follow(ctx context.Context, head Head) error {
 		return err
 	}
 	defer unlock()
-	have, err := a.base(ctx, head)
-	if err != nil || have.Number >= head.Number {
+	indexed, err := a.base(ctx, head)
+	if err != nil || indexed.Number >= head.Number {
 		return err
 	}
-	err = a.follow(ctx, have, head)
+	err = a.follow(ctx, indexed, head)
 	if errors.Is(err, errOtherCluster) {
 		if err = a.lockAndReset(ctx, err); err == nil {
 			err = a.follow(ctx, Head{}, head)
@@ -41,8 +41,8 @@ func (a *Archive) Follow(ctx context.Context, head Head) error {
 // errOtherCluster means that the index's last batch is not part of this cluster's hash chain.
 var errOtherCluster = errors.New("runs: the index belongs to another cluster")
 
-func (a *Archive) follow(ctx context.Context, have, head Head) error {
-	heads, err := a.chain(ctx, have, head)
+func (a *Archive) follow(ctx context.Context, indexed, head Head) error {
+	heads, err := a.chain(ctx, indexed, head)
 	if err != nil {
 		return err
 	}
@@ -53,36 +53,36 @@ func (a *Archive) follow(ctx context.Context, have, head Head) error {
 	readers.Go(func() {
 		defer close(batches)
 		for _, h := range heads {
-			one := make(chan batch, 1)
+			result := make(chan batch, 1)
 			select {
-			case batches <- one:
-				readers.Go(func() { one <- a.prepare(ctx, h) })
+			case batches <- result:
+				readers.Go(func() { result <- a.prepare(ctx, h) })
 			case <-ctx.Done():
 				return
 			}
 		}
 	})
-	var waiting []batch
-	count, first := 0, have
-	for one := range batches {
-		next := <-one
+	var pending []batch
+	count, first := 0, indexed
+	for result := range batches {
+		next := <-result
 		if errors.Is(next.err, errLost) {
 			a.logger.Error("run lists are incomplete; restore the missing records to the blob store and restart this coordinator", "error", next.err)
 		} else if next.err != nil {
 			return next.err
-		} else if next.previous != have.Digest {
-			if have == first && have.Number > 0 {
+		} else if next.previous != indexed.Digest {
+			if indexed == first && indexed.Number > 0 {
 				return errOtherCluster
 			}
-			return fmt.Errorf("runs: archive batches are out of sequence: got %s after %s", next.head.key(), have.key())
+			return fmt.Errorf("runs: archive batches are out of sequence: got %s after %s", next.head.key(), indexed.key())
 		}
-		have = next.head
-		waiting = append(waiting, next)
-		if count += len(next.rows) + len(next.removed); count >= runsPerTx || have == head {
-			if err := a.add(ctx, waiting); err != nil {
+		indexed = next.head
+		pending = append(pending, next)
+		if count += len(next.rows) + len(next.removed); count >= runsPerTx || indexed == head {
+			if err := a.add(ctx, pending); err != nil {
 				return err
 			}
-			waiting, count = nil, 0
+			pending, count = nil, 0
 		}
 	}
 	return context.Cause(ctx)

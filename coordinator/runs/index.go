@@ -246,7 +246,7 @@ func (w *writer) put(r row) error {
 	active := s.EndedAt == nil
 	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
 		nullIfEmpty(s.Workflow), summary.State(s.State), nullIfEmpty(s.User), nullIfEmpty(s.Note), nullIfEmpty(s.Parent), nullIfEmpty(r.request),
-		milliseconds(s.SubmittedAt), milliseconds(s.StartedAt), milliseconds(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team); err != nil {
+		unixMillis(s.SubmittedAt), unixMillis(s.StartedAt), unixMillis(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team); err != nil {
 		return err
 	}
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(s)
@@ -368,7 +368,7 @@ func nullIfEmpty(s string) any {
 	return s
 }
 
-func milliseconds(t *timestamppb.Timestamp) any {
+func unixMillis(t *timestamppb.Timestamp) any {
 	if t == nil {
 		return nil
 	}

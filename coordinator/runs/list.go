@@ -59,25 +59,25 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		return page, a.readError(err)
 	}
 	defer tx.Rollback() // The transaction is read-only.
-	s := queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}
-	if err := s.build(q); err != nil {
+	b := queryBuilder{ctx: ctx, tx: reader{tx, a.teams}}
+	if err := b.build(q); err != nil {
 		return page, a.readError(err)
 	}
-	page.Unknown = s.unknown
-	query, args := " FROM run WHERE "+strings.Join(s.where, " AND "), s.args
+	page.Unknown = b.unknown
+	query, args := " FROM run WHERE "+strings.Join(b.where, " AND "), b.args
 	count := len(q.Filter.Conditions) == 0 // With conditions, counting costs as much as the search, so one query does both.
 	if count {
-		if err := s.tx.QueryRowContext(ctx, "SELECT count(*)"+query, args...).Scan(&page.Total); err != nil {
+		if err := b.tx.QueryRowContext(ctx, "SELECT count(*)"+query, args...).Scan(&page.Total); err != nil {
 			return page, a.readError(err)
 		}
 	}
-	query, args = "SELECT number"+query+" ORDER BY "+strings.Join(s.order, ", "), append(args, s.orderArgs...)
+	query, args = "SELECT number"+query+" ORDER BY "+strings.Join(b.order, ", "), append(args, b.orderArgs...)
 	if count {
 		query, args = query+" LIMIT ? OFFSET ?", append(args, q.Limit, q.Skip)
 	}
 	var numbers []int64
 	found := 0
-	if err := forEachRow(s.tx.QueryContext(ctx, query, args...))(func(scan func(...any) error) error {
+	if err := forEachRow(b.tx.QueryContext(ctx, query, args...))(func(scan func(...any) error) error {
 		var number int64
 		if found++; !count && (found <= q.Skip || len(numbers) == q.Limit) {
 			return nil
@@ -106,7 +106,7 @@ func (a *Archive) List(ctx context.Context, q Query) (Page, error) {
 		}
 		if summary.Steps == 0 { // A logged run has no steps that record its children, so count them here.
 			const children = "SELECT count(*) FROM run WHERE parent > ? AND parent < ?"
-			if err := s.tx.QueryRowContext(ctx, children, summary.Id+"/", summary.Id+"0").Scan(&summary.Children); err != nil {
+			if err := b.tx.QueryRowContext(ctx, children, summary.Id+"/", summary.Id+"0").Scan(&summary.Children); err != nil {
 				return page, a.readError(err)
 			}
 		}

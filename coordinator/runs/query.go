@@ -223,22 +223,22 @@ func (s *queryBuilder) sort(o filter.Order) error {
 		direction = " DESC NULLS LAST"
 	}
 	if o.Field.Kind == filter.Attribute {
-		by := s.column(o.Field.Name)
+		column := s.column(o.Field.Name)
 		if s.mlflow && o.Field.Name == filter.State {
-			by = mlflowStatus
+			column = mlflowStatus
 		}
-		s.order = append(s.order, by+direction)
+		s.order = append(s.order, column+direction)
 		return nil
 	}
 	family, args, err := s.family(o.Field)
 	if err != nil {
 		return err
 	}
-	by, rows := "value", " FROM value WHERE "+family+" AND run = run.number)"
+	column, rows := "value", " FROM value WHERE "+family+" AND run = run.number)"
 	if s.mlflow && o.Field.Kind == filter.Param {
-		by = asText
+		column = asText
 	}
-	s.order, s.orderArgs = append(s.order, "(SELECT max("+by+")"+rows+direction), append(s.orderArgs, args...)
+	s.order, s.orderArgs = append(s.order, "(SELECT max("+column+")"+rows+direction), append(s.orderArgs, args...)
 	if s.mlflow && o.Field.Kind == filter.Metric { // NaN comes after all numbers, and before the runs without the metric.
 		s.order, s.orderArgs = append(s.order, "NOT EXISTS (SELECT 1"+rows), append(s.orderArgs, args...)
 	}

@@ -10,8 +10,8 @@ import (
 // no index has a row for it, so it cannot be read.
 
 // WriteTombstones is Write for runs that are being removed.
-func (a *Archive) WriteTombstones(ctx context.Context, after Head, removed []*weirv1.RemovedRun) (Head, error) {
-	return a.append(ctx, after, &weirv1.RunBatch{Removed: removed})
+func (a *Archive) WriteTombstones(ctx context.Context, prev Head, removed []*weirv1.RemovedRun) (Head, error) {
+	return a.append(ctx, prev, &weirv1.RunBatch{Removed: removed})
 }
 
 // Children returns the ids of the archived child runs of a run.

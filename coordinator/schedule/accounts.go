@@ -20,8 +20,8 @@ type accounts struct {
 	// capacity is the total of all nodes, serving is the part that serving allocations use, and guaranteed is the sum
 	// of all quotas.
 	capacity, serving, guaranteed amount
-	// accrued is the time up to which past usage has been accounted for.
-	accrued time.Time
+	// accruedAt is the time up to which past usage has been accounted for.
+	accruedAt time.Time
 }
 
 // account tracks the usage and limit of a team, or of a user across all teams.
@@ -56,7 +56,7 @@ type team struct {
 
 	// The fields below are reset in every pass.
 	plannedProtected amount
-	ahead            float64
+	pendingShare     float64
 }
 
 // member is a user within one team. Fair share is computed per member, and each member has one line per priority.
@@ -68,10 +68,10 @@ type member struct {
 	used amount
 	// now is used as a share of the cluster, as of the last pass. recent is the exponential moving average of now.
 	now, recent   float64
-	lines         [numLevels]line
+	queues        [numLevels]gangQueue
 	gangs, allocs int
 
-	ahead float64 // cluster share needed by the member's gangs that this pass has considered so far
+	pendingShare float64 // cluster share needed by the member's gangs that this pass has considered so far
 }
 
 func newAccounts() accounts {
@@ -143,32 +143,32 @@ func (m *member) capPriority(requested weirv1.Priority) level {
 func (m *member) accounts() [2]*account { return [2]*account{m.user, &m.team.account} }
 
 // count adds an allocation to the usage totals if sign is 1, and removes it if sign is -1.
-func (m *member) count(h *alloc, sign int) {
+func (m *member) count(al *alloc, sign int) {
 	times := int64(sign)
 	m.allocs += sign
-	if h.Preemptibility == UntilPreempted {
-		m.team.preemptible[h.priority] += sign
+	if al.Preemptibility == UntilPreempted {
+		m.team.preemptible[al.priority] += sign
 	}
-	reclaimable := h.Preemptibility == UntilNeeded || h.Preemptibility == Leaving
+	reclaimable := al.Preemptibility == UntilNeeded || al.Preemptibility == Leaving
 	for _, a := range m.accounts() {
-		a.used.add(h.total, times)
+		a.used.add(al.total, times)
 		if reclaimable {
-			a.reclaimable.add(h.total, times)
+			a.reclaimable.add(al.total, times)
 		}
-		if h.Preemptibility == UntilNeeded && sign > 0 {
-			a.spares[h] = true
+		if al.Preemptibility == UntilNeeded && sign > 0 {
+			a.spares[al] = true
 		} else {
-			delete(a.spares, h)
+			delete(a.spares, al)
 		}
 	}
 	if !reclaimable {
-		m.used.add(h.total, times)
+		m.used.add(al.total, times)
 	}
-	if !reclaimable && (h.Preemptibility == UntilEnd || h.Guaranteed) {
-		m.team.protected.add(h.total, times)
+	if !reclaimable && (al.Preemptibility == UntilEnd || al.Guaranteed) {
+		m.team.protected.add(al.total, times)
 	}
-	if !reclaimable && h.Guaranteed {
-		m.team.withinQuota.add(h.total, times)
+	if !reclaimable && al.Guaranteed {
+		m.team.withinQuota.add(al.total, times)
 	}
 }
 
@@ -179,21 +179,21 @@ const minUsage = 1e-9
 // accrue updates the members' past usage for the time since the last call, and resets the per-pass fields.
 func (a *accounts) accrue(now time.Time, halfLife time.Duration) {
 	decay := 0.0
-	if !a.accrued.IsZero() && now.After(a.accrued) {
-		decay = -math.Expm1(-math.Ln2 * float64(now.Sub(a.accrued)) / float64(halfLife))
+	if !a.accruedAt.IsZero() && now.After(a.accruedAt) {
+		decay = -math.Expm1(-math.Ln2 * float64(now.Sub(a.accruedAt)) / float64(halfLife))
 	}
-	if now.After(a.accrued) {
-		a.accrued = now
+	if now.After(a.accruedAt) {
+		a.accruedAt = now
 	}
 	for _, t := range a.teams {
-		t.recent, t.now, t.ahead = 0, 0, 0
+		t.recent, t.now, t.pendingShare = 0, 0, 0
 		t.plannedProtected = amount{}
 		t.beginPass()
 	}
 	a.queued = a.queued[:0]
 	for key, m := range a.members {
 		m.recent += decay * (m.now - m.recent)
-		m.now, m.ahead = min(m.used.dominantShare(a.capacity), 1), 0
+		m.now, m.pendingShare = min(m.used.dominantShare(a.capacity), 1), 0
 		m.user.beginPass()
 		m.team.recent += quantize(m.recent)
 		m.team.now += quantize(m.now)
@@ -223,9 +223,11 @@ func (a *accounts) removeMember(key [2]string, m *member) {
 // usage counts as much as past usage. Otherwise the first of two new users could take all of an empty cluster.
 func score(recent, now, weight float64) float64 { return (recent + now) / 2 / weight }
 
-func (t *team) score() float64 { return score(t.recent, t.now+t.ahead, t.allowance.Weight) }
+func (t *team) score() float64 { return score(t.recent, t.now+t.pendingShare, t.allowance.Weight) }
 
-func (m *member) score() float64 { return score(m.recent, m.now+m.ahead, m.user.allowance.Weight) }
+func (m *member) score() float64 {
+	return score(m.recent, m.now+m.pendingShare, m.user.allowance.Weight)
+}
 
 func (a *accounts) sortedMembers() []*member {
 	return slices.SortedFunc(maps.Values(a.members), func(x, y *member) int {
@@ -235,16 +237,16 @@ func (a *accounts) sortedMembers() []*member {
 
 // Shares returns the fair-share state as of the last pass: each team, followed by its users.
 func (q *Queue) Shares() (shares []*weirv1.Share) {
-	var whole *weirv1.Share
+	var teamShare *weirv1.Share
 	for _, m := range q.sortedMembers() {
-		if t := m.team; whole == nil || whole.Team != t.name {
-			whole = &weirv1.Share{
+		if t := m.team; teamShare == nil || teamShare.Team != t.name {
+			teamShare = &weirv1.Share{
 				Team: t.name, Allowance: t.allowance, Lately: t.recent, Now: t.now, Score: score(t.recent, t.now, t.allowance.Weight), Used: t.used.proto(),
 			}
-			shares = append(shares, whole)
+			shares = append(shares, teamShare)
 		}
-		waiting := uint32(m.gangs - len(m.lines[spare].entries))
-		whole.Waiting += waiting
+		waiting := uint32(m.gangs - len(m.queues[spare].entries))
+		teamShare.Waiting += waiting
 		shares = append(shares, &weirv1.Share{
 			Team: m.team.name, Person: cmp.Or(m.user.name, Unknown), Allowance: m.user.allowance, Lately: m.recent, Now: m.now,
 			Score: score(m.recent, m.now, m.user.allowance.Weight), Used: m.used.proto(), Waiting: waiting,

@@ -33,12 +33,12 @@ func (t *team) hasBelow(priority level) bool {
 // isDeniedVictims reports whether other teams have allocations that the gang might preempt if it were not confined.
 func (p *pass) isDeniedVictims(e *entry, tier Tier) bool {
 	return e.Kind == Start && p.isConfined(e, tier) &&
-		!slices.Equal(p.evictable.byPriority[:e.priority], e.member.team.preemptible[:e.priority])
+		!slices.Equal(p.numEvictable.byPriority[:e.priority], e.member.team.preemptible[:e.priority])
 }
 
-// reach identifies the set of allocations that a claim can preempt. If preemption fails for one gang, it also fails for
-// later gangs of the same shape and reach in that pass.
-type reach struct {
+// victimScope identifies the set of allocations that a claim can preempt. If preemption fails for one gang, it also
+// fails for later gangs of the same shape and victim scope in that pass.
+type victimScope struct {
 	tier     Tier
 	priority level
 	confined bool
@@ -47,8 +47,8 @@ type reach struct {
 	team *team
 }
 
-func (c claim) reach() reach {
-	r := reach{tier: c.tier, priority: c.priority, confined: c.confined}
+func (c claim) victimScope() victimScope {
+	r := victimScope{tier: c.tier, priority: c.priority, confined: c.confined}
 	if c.confined && c.member.team.hasBelow(c.priority) {
 		r.team = c.member.team
 	}

@@ -7,11 +7,11 @@ import (
 )
 
 // EstimateStarts returns the expected start times of the first count waiting gangs, or zero where there is no estimate.
-// ends estimates when an allocation will finish; if it returns zero, the time limit is used, if there is one.
+// endOf estimates when an allocation will finish; if it returns zero, the time limit is used, if there is one.
 //
 // The estimate assumes that gangs start in queue order and run until their time limits. A gang may start sooner,
 // through backfill or because work finishes early, or later, if new work is queued ahead of it.
-func (p *Plan) EstimateStarts(count int, ends func(*Allocation) time.Time) []time.Time {
+func (p *Plan) EstimateStarts(count int, endOf func(*Allocation) time.Time) []time.Time {
 	expected := make([]time.Time, min(count, len(p.Waiting)))
 	forecasts := make(map[*class]*forecast)
 	for i := range expected {
@@ -24,7 +24,7 @@ func (p *Plan) EstimateStarts(count int, ends func(*Allocation) time.Time) []tim
 		case weirv1.WaitCause_WAIT_CAUSE_RESERVATION, weirv1.WaitCause_WAIT_CAUSE_ROOM, weirv1.WaitCause_WAIT_CAUSE_TURN:
 			f := forecasts[w.shape.class]
 			if f == nil && len(forecasts) < maxForecasts {
-				f = p.newForecast(w.nodes, ends)
+				f = p.newForecast(w.nodes, endOf)
 				forecasts[w.shape.class] = f
 			}
 			expected[i] = f.start(w)
@@ -42,8 +42,8 @@ const maxForecasts = 16
 // forecast simulates the future of the nodes of one class.
 type forecast struct {
 	*simulation
-	now     time.Time
-	leaving heap[departure]
+	now        time.Time
+	departures heap[departure]
 	// exhausted is set once a gang has no estimate, because the gangs behind it then have none either.
 	exhausted bool
 }
@@ -58,22 +58,22 @@ type departure struct {
 func (p *Plan) newForecast(nodes []int32, ends func(*Allocation) time.Time) *forecast {
 	f := &forecast{simulation: newSimulation(p.reader()), now: p.now}
 	f.reset(nodes)
-	var leaving []departure
+	var departures []departure
 	for _, n := range nodes {
-		for _, t := range f.held[n] {
-			at := t.Ends
-			if estimate := ends(t.Allocation); !estimate.IsZero() && (at.IsZero() || estimate.Before(at)) {
-				at = estimate
+		for _, t := range f.allocsByNode[n] {
+			endAt := t.Ends
+			if estimate := ends(t.Allocation); !estimate.IsZero() && (endAt.IsZero() || estimate.Before(endAt)) {
+				endAt = estimate
 			}
 			if t.Preemptibility == Leaving || t.Preemptibility == UntilNeeded {
-				at = p.now
+				endAt = p.now
 			}
-			if !at.IsZero() {
-				leaving = append(leaving, departure{at, n, t.resources})
+			if !endAt.IsZero() {
+				departures = append(departures, departure{endAt, n, t.resources})
 			}
 		}
 	}
-	f.leaving = newHeap(leaving, func(a, b *departure) bool { return a.at.Before(b.at) })
+	f.departures = newHeap(departures, func(a, b *departure) bool { return a.at.Before(b.at) })
 	return f
 }
 
@@ -85,10 +85,10 @@ func (f *forecast) start(w *Waiting) time.Time {
 	f.setShape(w.shape)
 	bindings := f.tryFit(preference{})
 	for bindings == nil {
-		if f.exhausted = f.leaving.empty(); f.exhausted {
+		if f.exhausted = f.departures.isEmpty(); f.exhausted {
 			return time.Time{}
 		}
-		next := f.leaving.pop()
+		next := f.departures.pop()
 		if f.add(next.node, next.resources); next.at.After(f.now) {
 			f.now = next.at
 		}
@@ -97,7 +97,7 @@ func (f *forecast) start(w *Waiting) time.Time {
 	for _, b := range bindings {
 		f.avail[b.node] = f.avail[b.node].Minus(b.total)
 		if w.TimeLimit > 0 {
-			f.leaving.push(departure{f.now.Add(w.TimeLimit), b.node, b.total})
+			f.departures.push(departure{f.now.Add(w.TimeLimit), b.node, b.total})
 		}
 	}
 	return f.now
@@ -105,5 +105,5 @@ func (f *forecast) start(w *Waiting) time.Time {
 
 // reader returns a view of the plan's cluster with private scratch space, so that goroutines can search concurrently.
 func (p *Plan) reader() *cluster {
-	return &cluster{nodes: p.cluster.nodes, sameAsPrev: p.cluster.sameAsPrev, held: p.cluster.held, free: p.cluster.free, permanent: p.cluster.permanent}
+	return &cluster{nodes: p.cluster.nodes, sameAsPrev: p.cluster.sameAsPrev, allocsByNode: p.cluster.allocsByNode, free: p.cluster.free, permanent: p.cluster.permanent}
 }

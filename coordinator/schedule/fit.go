@@ -10,15 +10,15 @@ import (
 // cluster holds the nodes and the allocations on them. Nodes are identified by their index in nodes.
 type cluster struct {
 	// nodes is sorted by name. It and each element of held are copy-on-write, so snapshots can share them.
-	nodes []Node
-	held  [][]nodeAlloc
+	nodes        []Node
+	allocsByNode [][]nodeAlloc
 	// sameAsPrev[n] is set if nodes n and n-1 are ordinary machines with the same capacity.
 	sameAsPrev []bool
 	// free is the unallocated capacity of each node, and permanent is the part that Permanent allocations use.
 	free, permanent []Resources
 
-	// work counts visits to nodes and allocations. It bounds a pass like a timeout would, but deterministically.
-	work int
+	// visits counts visits to nodes and allocations. It bounds a pass like a timeout would, but deterministically.
+	visits int
 	// candidates is a scratch buffer for fit.
 	candidates []candidate
 }
@@ -30,19 +30,19 @@ type nodeAlloc struct {
 }
 
 func newCluster(nodes []Node) *cluster {
-	f := &cluster{nodes: slices.Clone(nodes), held: make([][]nodeAlloc, len(nodes)), free: make([]Resources, len(nodes)), permanent: make([]Resources, len(nodes))}
+	f := &cluster{nodes: slices.Clone(nodes), allocsByNode: make([][]nodeAlloc, len(nodes)), free: make([]Resources, len(nodes)), permanent: make([]Resources, len(nodes))}
 	slices.SortFunc(f.nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 	for n := range f.nodes {
 		f.free[n] = f.nodes[n].Capacity
-		own := func(n int) bool { return f.nodes[n].Record.GetEngine() == "" && f.nodes[n].Record.GetLargest() == nil }
-		f.sameAsPrev = append(f.sameAsPrev, n > 0 && f.free[n] == f.free[n-1] && own(n) && own(n-1))
+		isPlainNode := func(n int) bool { return f.nodes[n].Record.GetEngine() == "" && f.nodes[n].Record.GetLargest() == nil }
+		f.sameAsPrev = append(f.sameAsPrev, n > 0 && f.free[n] == f.free[n-1] && isPlainNode(n) && isPlainNode(n-1))
 	}
 	return f
 }
 
 // snapshot returns a copy that is unaffected by later changes to f.
 func (f *cluster) snapshot() *cluster {
-	return &cluster{nodes: f.nodes, sameAsPrev: f.sameAsPrev, held: slices.Clone(f.held), free: slices.Clone(f.free), permanent: slices.Clone(f.permanent)}
+	return &cluster{nodes: f.nodes, sameAsPrev: f.sameAsPrev, allocsByNode: slices.Clone(f.allocsByNode), free: slices.Clone(f.free), permanent: slices.Clone(f.permanent)}
 }
 
 func (f *cluster) freeOn(n int32) Resources { return f.free[n] }
@@ -52,12 +52,12 @@ func (f *cluster) emptyOn(n int32) Resources { return f.nodes[n].Capacity.Minus(
 
 // fitCount returns how many processes of group g fit on node n if it has the given free resources.
 func (f *cluster) fitCount(s *shape, g *group, n int32, avail Resources) int64 {
-	count := avail.times(g.each, g.count)
+	count := avail.fitCount(g.perProcess, g.count)
 	if count == 0 {
 		return 0
 	}
 	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node represents many machines.
-		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Covers(g.each) {
+		if s.wholeNodes || record.Largest != nil && !FromProto(record.Largest).Covers(g.perProcess) {
 			return 0
 		}
 		return count
@@ -109,7 +109,7 @@ const (
 	numRanks
 )
 
-func better(a, b *candidate) bool {
+func isBetter(a, b *candidate) bool {
 	for i := range a.rank {
 		if a.rank[i] != b.rank[i] {
 			return a.rank[i] < b.rank[i]
@@ -138,23 +138,23 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 		candidates, total := f.candidates[:0], int64(0)
 		// In a run of identical nodes with the same free resources, only the first g.count can be chosen, so the rest
 		// are skipped.
-		plain := i == 0 && !s.wholeNodes && prefer.cost == nil && len(prefer.peers) == 0 && len(prefer.near)+len(prefer.avoid) == 0
+		isSimple := i == 0 && !s.wholeNodes && prefer.cost == nil && len(prefer.peers) == 0 && len(prefer.near)+len(prefer.avoid) == 0
 		last, lastAvail, inRow := int32(-2), Resources{}, int64(0)
 		for _, n := range nodes {
-			left := avail(n)
-			if !left.Covers(g.each) {
+			remaining := avail(n)
+			if !remaining.Covers(g.perProcess) {
 				continue
 			}
-			if inRow++; !plain || n != last+1 || !f.sameAsPrev[n] || left != lastAvail {
-				inRow, lastAvail = 1, left
+			if inRow++; !isSimple || n != last+1 || !f.sameAsPrev[n] || remaining != lastAvail {
+				inRow, lastAvail = 1, remaining
 			}
 			if last = n; inRow > g.count {
 				continue
 			}
 			if i > 0 {
-				left = left.Minus(taken[n].total)
+				remaining = remaining.Minus(taken[n].total)
 			}
-			count := f.fitCount(s, g, n, left)
+			count := f.fitCount(s, g, n, remaining)
 			if i > 0 && s.perNode > 0 {
 				count = min(count, s.perNode-taken[n].count)
 			}
@@ -162,15 +162,15 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 				continue
 			}
 			total += count
-			c := f.rank(g, n, left, count, &prefer)
+			c := f.rank(g, n, remaining, count, &prefer)
 			if g.count > 1 || len(candidates) == 0 {
 				candidates = append(candidates, c)
-			} else if better(&c, &candidates[0]) {
+			} else if isBetter(&c, &candidates[0]) {
 				candidates[0] = c
 			}
-			f.work += 4
+			f.visits += 4
 		}
-		f.candidates, f.work = candidates, f.work+len(nodes)
+		f.candidates, f.visits = candidates, f.visits+len(nodes)
 		if total < g.count {
 			return nil, placed + total
 		}
@@ -196,18 +196,18 @@ func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *
 	c := candidate{node: n, count: count}
 	c.rank[byMemory], c.rank[byCPU] = avail.MemoryBytes, avail.CPUMillis
 	if prefer.cost != nil {
-		c.rank[byCost] = prefer.cost(n, g.each)
+		c.rank[byCost] = prefer.cost(n, g.perProcess)
 	}
 	if i := slices.Index(prefer.avoid, node.Name); i >= 0 {
 		c.rank[byAvoidance] = int64(len(prefer.avoid) - i)
 	}
-	if spreads(g.role) && len(prefer.peers) > 0 {
+	if isSpreadRole(g.role) && len(prefer.peers) > 0 {
 		c.rank[byPeers] = int64(prefer.peers[Location{g.role, node.Name}])
 	}
 	switch {
-	case g.each.GPUs > 0:
+	case g.perProcess.GPUs > 0:
 		c.rank[byGPUs] = avail.GPUs
-	case !g.each.hasDevices() && node.Capacity.hasDevices():
+	case !g.perProcess.hasDevices() && node.Capacity.hasDevices():
 		c.rank[byFitness] = 2 // leave its CPUs for processes that use its devices
 	}
 	switch g.role {
@@ -227,33 +227,33 @@ func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *
 
 // choose assigns the processes of a group to the best candidates. Together, the candidates must fit the whole group.
 func choose(g *group, candidates []candidate) (bindings []binding) {
-	best := newHeap(candidates, better)
-	for left := g.count; left > 0; {
-		if g.role == weirv1.Role_ROLE_COMMAND && best.top().count > left { // Put the remainder on the fullest node that fits it.
+	best := newHeap(candidates, isBetter)
+	for remaining := g.count; remaining > 0; {
+		if g.role == weirv1.Role_ROLE_COMMAND && best.top().count > remaining { // Put the remainder on the fullest node that fits it.
 			for i := range best.items {
-				best.items[i].rank[byCount] = -min(best.items[i].count, left)
+				best.items[i].rank[byCount] = -min(best.items[i].count, remaining)
 			}
-			best = newHeap(best.items, better)
+			best = newHeap(best.items, isBetter)
 		}
 		c := best.top()
-		count := min(c.count, left)
-		if spreads(g.role) {
+		count := min(c.count, remaining)
+		if isSpreadRole(g.role) {
 			count = 1
 		}
-		bindings = append(bindings, binding{c.node, count, Resources{}.plusTimes(g.each, count)})
-		left -= count
+		bindings = append(bindings, binding{c.node, count, Resources{}.plusTimes(g.perProcess, count)})
+		remaining -= count
 		if c.count -= count; c.count == 0 {
 			best.pop()
 			continue
 		}
 		c.rank[byPeers]++
-		c.rank[byMemory] -= g.each.MemoryBytes
+		c.rank[byMemory] -= g.perProcess.MemoryBytes
 		best.fix()
 	}
 	return bindings
 }
 
-func spreads(role weirv1.Role) bool {
+func isSpreadRole(role weirv1.Role) bool {
 	return role == weirv1.Role_ROLE_PS || role == weirv1.Role_ROLE_SERVE
 }
 
@@ -293,13 +293,13 @@ func (v *simulation) setShape(s *shape) {
 			missing -= v.fitCount(s, &s.groups[i], n, v.avail[n])
 		}
 		v.missing = append(v.missing, missing)
-		v.work += len(v.nodes)
+		v.visits += len(v.nodes)
 	}
 }
 
 // overlaps reports whether an allocation uses any of the simulated nodes.
-func (v *simulation) overlaps(h *alloc) bool {
-	return slices.ContainsFunc(h.nodes, func(n int32) bool { return n >= 0 && v.included[n] })
+func (v *simulation) overlaps(al *alloc) bool {
+	return slices.ContainsFunc(al.nodes, func(n int32) bool { return n >= 0 && v.included[n] })
 }
 
 // add frees resources on node n, if it is part of the simulation.
@@ -313,7 +313,7 @@ func (v *simulation) add(n int32, r Resources) {
 		g := &v.shape.groups[i]
 		v.missing[i] -= v.fitCount(v.shape, g, n, v.avail[n]) - v.fitCount(v.shape, g, n, before)
 	}
-	v.work += 4
+	v.visits += 4
 }
 
 // tryFit places the shape on the simulated free resources. It returns nil if the shape does not fit.

@@ -26,7 +26,7 @@ const (
 
 // accepts reports whether the node runs the gang's kind of work.
 func (n *Node) accepts(gang *Gang) bool {
-	return gang.serves() || RunsSteps(n.Record)
+	return gang.isServing() || RunsSteps(n.Record)
 }
 
 // RunsSteps reports whether a node accepts tasks other than serving processes.
@@ -80,8 +80,8 @@ func label(node *weirv1.Node, name string) string {
 	case labelKernels:
 		return node.GetCpuClass()
 	}
-	if taken, ok := node.GetGivenLabels()[name]; ok {
-		return taken
+	if value, ok := node.GetGivenLabels()[name]; ok {
+		return value
 	}
 	return node.GetLabels()[name]
 }
@@ -89,8 +89,8 @@ func label(node *weirv1.Node, name string) string {
 // Matches reports whether a node satisfies a selector.
 func Matches(node *weirv1.Node, where []*weirv1.Where) bool {
 	for _, requirement := range where {
-		has := label(node, requirement.Label)
-		if slices.ContainsFunc(requirement.Values, func(value string) bool { return has != "" && matchValue(has, value) }) == requirement.Not {
+		actual := label(node, requirement.Label)
+		if slices.ContainsFunc(requirement.Values, func(value string) bool { return actual != "" && matchValue(actual, value) }) == requirement.Not {
 			return false
 		}
 	}

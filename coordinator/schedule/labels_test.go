@@ -10,14 +10,14 @@ import (
 )
 
 func TestServingOnlyNodeRejectsSteps(t *testing.T) {
-	kept := node("kept", 4000, 8*gib)
-	kept.Record = &weirv1.Node{Name: "kept", Labels: map[string]string{"only": "serving"}}
+	servingOnly := node("kept", 4000, 8*gib)
+	servingOnly.Record = &weirv1.Node{Name: "kept", Labels: map[string]string{"only": "serving"}}
 	training := gang("training", weirv1.Role_ROLE_WORKER, 1, gib)
-	plan := schedule.PlaceOnFree([]schedule.Node{kept}, []schedule.Gang{training, replica("model")})
+	plan := schedule.PlaceOnFree([]schedule.Node{servingOnly}, []schedule.Gang{training, replica("model")})
 	if len(plan.Placements) != 1 || !strings.HasPrefix(plan.Placements[0].TaskId, "model") || !strings.Contains(reasons(plan)["training"], "only=serving") {
 		t.Errorf("got placements %v and wait reason %q, want only the replica placed", plan.Placements, reasons(plan)["training"])
 	}
-	plan = schedule.PlaceOnFree([]schedule.Node{kept, node("free", 4000, 8*gib)}, []schedule.Gang{training})
+	plan = schedule.PlaceOnFree([]schedule.Node{servingOnly, node("free", 4000, 8*gib)}, []schedule.Gang{training})
 	if len(plan.Placements) != 1 || plan.Placements[0].Node != "free" {
 		t.Errorf("got placements %v, want the training job on the other node", plan.Placements)
 	}

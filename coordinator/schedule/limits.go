@@ -34,11 +34,11 @@ func (p *pass) checkLimits(e *entry, needs amount) violation {
 			if needs[m] > a.limit[m] {
 				return violation{causes[i], m, a.limit[m], true}
 			}
-			taken := a.used[m] + a.planned[m]
+			used := a.used[m] + a.planned[m]
 			if e.Kind == Spare { // A spare would be preempted immediately for its owner's waiting gangs.
-				taken += a.requested[m]
+				used += a.requested[m]
 			}
-			if first.cause == 0 && needs[m] > 0 && (a.blocked[m] || taken+needs[m] > a.limit[m]) {
+			if first.cause == 0 && needs[m] > 0 && (a.blocked[m] || used+needs[m] > a.limit[m]) {
 				first = violation{cause: causes[i], measure: m, bound: a.limit[m]}
 			}
 		}
@@ -51,35 +51,35 @@ func (p *pass) checkLimits(e *entry, needs amount) violation {
 
 // block makes later gangs wait if they need the same resource from the same account. Otherwise a stream of small gangs
 // could starve a large one (QU3).
-func (p *pass) block(e *entry, b violation) {
+func (p *pass) block(e *entry, v violation) {
 	a := e.member.user
 	switch {
-	case b.permanent || e.Kind == Spare:
+	case v.permanent || e.Kind == Spare:
 		return
-	case b.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA:
-		p.quotaBlocked[b.measure] = true
+	case v.cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA:
+		p.quotaBlocked[v.measure] = true
 		return
-	case b.cause == weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
+	case v.cause == weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:
 		a = &e.member.team.account
 	}
-	if !a.blocked[b.measure] {
-		a.blocked[b.measure] = true
-		p.preemptSpares(e, a, b.measure, e.needs[b.measure])
+	if !a.blocked[v.measure] {
+		a.blocked[v.measure] = true
+		p.preemptSpares(e, a, v.measure, e.needs[v.measure])
 	}
 }
 
 // preemptSpares preempts an account's spare workers if they are all that keeps gang e over a limit.
 func (p *pass) preemptSpares(e *entry, a *account, m measure, needs int64) {
-	over := a.used[m] - a.reclaimable[m] + a.planned[m] + needs - a.limit[m]
-	if over > 0 {
+	excess := a.used[m] - a.reclaimable[m] + a.planned[m] + needs - a.limit[m]
+	if excess > 0 {
 		return
 	}
 	spares := slices.SortedFunc(maps.Keys(a.spares), func(x, y *alloc) int { return cmp.Compare(x.Key, y.Key) })
-	for _, h := range spares {
-		if over+h.total[m] <= 0 { // The gang is within the limit even if this spare stays.
-			over += h.total[m]
+	for _, al := range spares {
+		if excess+al.total[m] <= 0 { // The gang is within the limit even if this spare stays.
+			excess += al.total[m]
 		} else {
-			p.preempt(h, e, WhyNeeded)
+			p.preempt(al, e, WhyNeeded)
 		}
 	}
 }
@@ -91,13 +91,13 @@ func (p *pass) checkQuota(t *team, needs amount) violation {
 		if p.guaranteed[m] == 0 || needs[m] == 0 {
 			continue
 		}
-		common := max(p.capacity[m]-p.serving[m]-p.guaranteed[m], 0)
-		found := violation{cause: weirv1.WaitCause_WAIT_CAUSE_QUOTA, measure: m, bound: common + t.quotaOf(m)}
+		unreserved := max(p.capacity[m]-p.serving[m]-p.guaranteed[m], 0)
+		found := violation{cause: weirv1.WaitCause_WAIT_CAUSE_QUOTA, measure: m, bound: unreserved + t.quotaOf(m)}
 		if found.permanent = needs[m] > found.bound; found.permanent {
 			return found
 		}
-		more := t.borrowed(m, needs[m]) - t.borrowed(m, 0)
-		if first.cause == 0 && more > 0 && (p.quotaBlocked[m] || p.borrowed[m]+more > common) {
+		extra := t.borrowed(m, needs[m]) - t.borrowed(m, 0)
+		if first.cause == 0 && extra > 0 && (p.quotaBlocked[m] || p.borrowed[m]+extra > unreserved) {
 			first = found
 		}
 	}
@@ -136,8 +136,8 @@ func (t *team) committed() amount { return t.used.plus(t.reclaimable, -1) }
 // protects reports whether the team's quota protects an allocation from preemption, given the amount that was already
 // reclaimed from the team. An allocation that started within the quota stays protected when the team later borrows
 // capacity. Otherwise it could be preempted, fall within the quota again, and preempt in turn, in a cycle (QU4).
-func (t *team) protects(h *alloc, taken amount) bool {
-	return h.Guaranteed && t.covers(h.total, t.withinQuota) || t.covers(h.total, t.committed().plus(taken, -1))
+func (t *team) protects(al *alloc, taken amount) bool {
+	return al.Guaranteed && t.covers(al.total, t.withinQuota) || t.covers(al.total, t.committed().plus(taken, -1))
 }
 
 // isGuaranteed reports whether a gang is within its team's quota, counting the gangs planned earlier in this pass.

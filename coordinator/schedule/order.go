@@ -11,7 +11,7 @@ type Tier int
 
 // The tiers, in scheduling order.
 const (
-	// Urgent gangs are serving replicas and the missing processes of running steps.
+	// The Urgent tier holds the replicas of deployments and the missing processes of running steps.
 	Urgent Tier = iota
 	// Guaranteed gangs are within their team's quota. They are ordered by priority, then by fair share.
 	Guaranteed
@@ -21,8 +21,8 @@ const (
 	Ordinary
 )
 
-// line holds the gangs of one member and priority, in arrival order.
-type line struct {
+// gangQueue holds the gangs of one member and priority, in arrival order.
+type gangQueue struct {
 	entries []*entry
 	// front is the first eligible gang, and frontSince is when it became the front.
 	front      *entry
@@ -36,12 +36,12 @@ func byArrival(a, b *entry) int {
 	return cmp.Compare(a.Key, b.Key)
 }
 
-func (l *line) insert(e *entry) {
+func (l *gangQueue) insert(e *entry) {
 	i, _ := slices.BinarySearchFunc(l.entries, e, byArrival)
 	l.entries = slices.Insert(l.entries, i, e)
 }
 
-func (l *line) remove(e *entry) {
+func (l *gangQueue) remove(e *entry) {
 	i, _ := slices.BinarySearchFunc(l.entries, e, byArrival)
 	if i == 0 { // The common case needs no copying.
 		l.entries[0], l.entries = nil, l.entries[1:]
@@ -50,10 +50,10 @@ func (l *line) remove(e *entry) {
 	l.entries = slices.Delete(l.entries, i, i+1)
 }
 
-// age updates the front of the line. eligible reports whether e is waiting only for its turn. The first eligible gang
-// is the front, and only the front ages.
-func (l *line) age(e *entry, eligible bool, now time.Time) {
-	if l.front != nil && (l.front.line != l || l.front == e && !eligible) {
+// updateFront updates the front of the line. eligible reports whether e is waiting only for its turn. The first
+// eligible gang is the front, and only the front ages.
+func (l *gangQueue) updateFront(e *entry, eligible bool, now time.Time) {
+	if l.front != nil && (l.front.queue != l || l.front == e && !eligible) {
 		l.front = nil
 	}
 	if eligible && (l.front == nil || byArrival(e, l.front) < 0) {
@@ -63,84 +63,84 @@ func (l *line) age(e *entry, eligible bool, now time.Time) {
 
 // walk considers the gangs in queue order until the pass runs out of budget.
 func (p *pass) walk() {
-	p.pinned = slices.DeleteFunc(p.pinned, func(e *entry) bool { return e.line == nil })
+	p.pinned = slices.DeleteFunc(p.pinned, func(e *entry) bool { return e.queue == nil })
 	for _, e := range p.urgent.entries {
 		p.consider(e, Urgent)
 	}
 	if p.guaranteed != (amount{}) {
 		for priority := high; priority >= low; priority-- {
-			p.round(Guaranteed, priority)
+			p.runRound(Guaranteed, priority)
 		}
 	}
-	for _, e := range p.overdue() {
+	for _, e := range p.overdueGangs() {
 		p.consider(e, Overdue)
 	}
 	for priority := high; priority >= spare; priority-- {
-		p.round(Ordinary, priority)
+		p.runRound(Ordinary, priority)
 	}
 }
 
-// overdue returns the gangs that have waited longer than max_wait, oldest first. Only the front of a line ages;
+// overdueGangs returns the gangs that have waited longer than max_wait, oldest first. Only the front of a line ages;
 // otherwise one user's whole backlog would eventually move ahead of everyone else.
-func (p *pass) overdue() (found []*entry) {
+func (p *pass) overdueGangs() (found []*entry) {
 	for _, m := range p.queued {
 		for priority := low; priority <= high; priority++ {
-			l := &m.lines[priority]
-			if l.front != nil && l.front.line == l && l.front.seen != p.passes && !l.frontSince.Add(p.settings.maxWait).After(p.now) {
+			l := &m.queues[priority]
+			if l.front != nil && l.front.queue == l && l.front.seen != p.numPasses && !l.frontSince.Add(p.settings.maxWait).After(p.now) {
 				found = append(found, l.front)
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b *entry) int { return cmp.Or(a.line.frontSince.Compare(b.line.frontSince), byArrival(a, b)) })
+	slices.SortFunc(found, func(a, b *entry) int { return cmp.Or(a.queue.frontSince.Compare(b.queue.frontSince), byArrival(a, b)) })
 	return found
 }
 
-// turn holds the part of a member's line that a round has not yet considered.
-type turn struct {
+// cursor holds the part of a member's line that a round has not yet considered.
+type cursor struct {
 	member *member
 	rest   []*entry
 	score  float64
 }
 
-// teamTurn holds the members of a team that have gangs left in a round.
-type teamTurn struct {
-	members heap[turn]
+// teamCursor holds the members of a team that have gangs left in a round.
+type teamCursor struct {
+	members heap[cursor]
 	score   float64
 }
 
-func earlier(a, b *turn) bool {
+func lessMember(a, b *cursor) bool {
 	if a.score != b.score {
 		return a.score < b.score
 	}
 	return byArrival(a.rest[0], b.rest[0]) < 0
 }
 
-func earlierTeam(a, b *teamTurn) bool {
+func lessTeam(a, b *teamCursor) bool {
 	if a.score != b.score {
 		return a.score < b.score
 	}
 	return byArrival(a.members.top().rest[0], b.members.top().rest[0]) < 0
 }
 
-// round considers the gangs of one tier and priority. Pinned gangs come first. After that, it repeatedly picks the team
-// with the lowest fair-share score, and the user with the lowest score in that team. Each gang raises both scores as if
-// it were running, so owners alternate.
-func (p *pass) round(tier Tier, priority level) {
-	belongs := func(e *entry) bool { return tier != Guaranteed || p.isGuaranteed(e) }
+// runRound considers the gangs of one tier and priority. Pinned gangs come first. After that, it repeatedly picks the
+// team with the lowest fair-share score, and the user with the lowest score in that team. Each gang raises both scores
+// as if it were running, so owners alternate.
+func (p *pass) runRound(tier Tier, priority level) {
+	inTier := func(e *entry) bool { return tier != Guaranteed || p.isGuaranteed(e) }
 	for _, e := range p.pinned {
-		if e.seen != p.passes && e.priority == priority && belongs(e) {
+		if e.seen != p.numPasses && e.priority == priority && inTier(e) {
 			p.consider(e, tier)
 		}
 	}
-	teams := p.turns(tier, priority)
-	for !teams.empty() && !p.plan.Partial {
+	teams := p.cursors(tier, priority)
+	for !teams.isEmpty() && !p.plan.Partial {
 		team := teams.top()
 		next := team.members.top()
 		m, e := next.member, next.rest[0]
 		switch {
-		case e.seen == p.passes:
+		case e.seen == p.numPasses:
 			next.rest = next.rest[1:]
-		case belongs(e):
+		case inTier(e):
 			p.consider(e, tier)
 			next.rest = next.rest[1:]
 		case p.mayBeGuaranteed(e): // It is waiting for quota, and the rest of its line must not overtake it in this tier.
@@ -153,7 +153,7 @@ func (p *pass) round(tier Tier, priority level) {
 		} else {
 			team.members.pop()
 		}
-		if team.members.empty() {
+		if team.members.isEmpty() {
 			teams.pop()
 		} else {
 			teams.fix()
@@ -161,20 +161,20 @@ func (p *pass) round(tier Tier, priority level) {
 	}
 }
 
-func (p *pass) turns(tier Tier, priority level) heap[teamTurn] {
-	byTeam := make(map[*team][]turn)
+func (p *pass) cursors(tier Tier, priority level) heap[teamCursor] {
+	byTeam := make(map[*team][]cursor)
 	for _, m := range p.queued {
-		if rest := m.lines[priority].entries; len(rest) > 0 && (tier != Guaranteed || m.team.allowance.Quota != nil) {
+		if rest := m.queues[priority].entries; len(rest) > 0 && (tier != Guaranteed || m.team.allowance.Quota != nil) {
 			score, _ := p.scores(m)
-			byTeam[m.team] = append(byTeam[m.team], turn{m, rest, score})
+			byTeam[m.team] = append(byTeam[m.team], cursor{m, rest, score})
 		}
 	}
-	teams := make([]teamTurn, 0, len(byTeam))
+	teams := make([]teamCursor, 0, len(byTeam))
 	for _, turns := range byTeam {
 		_, score := p.scores(turns[0].member)
-		teams = append(teams, teamTurn{newHeap(turns, earlier), score})
+		teams = append(teams, teamCursor{newHeap(turns, lessMember), score})
 	}
-	return newHeap(teams, earlierTeam)
+	return newHeap(teams, lessTeam)
 }
 
 func (p *pass) scores(m *member) (ofUser, ofTeam float64) {

@@ -103,7 +103,7 @@ type pass struct {
 // Pass runs one scheduling pass and returns its plan. It also accounts for past usage, so it must be called after every
 // change, even if no gang is waiting.
 func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
-	q.passes++
+	q.numPasses++
 	q.accrue(now, q.settings.halfLife)
 	maps.DeleteFunc(q.shapes, func(_ string, s *shape) bool { return s.gangs == 0 })
 	maps.DeleteFunc(q.classes, func(_ string, c *class) bool { return c.gangs == 0 })
@@ -113,15 +113,15 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	p := &pass{Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Location]int)}
 	p.plan, p.existing.keys = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}, q.keys
 	if depth == Full {
-		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.waiting)
+		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.numWaiting)
 	}
 	for _, c := range q.classes {
 		c.least, c.open, c.head = c.least[:0], nil, nil
 	}
 	for _, s := range q.shapes {
-		s.refusedFrom, s.displaceFailsFrom, s.stuck, s.obstacleAt = -1, indefinitely, s.stuck[:0], -1
+		s.refusedFrom, s.displaceFailsFrom, s.failedScopes, s.blockerAt = -1, unlimitedBorrow, s.failedScopes[:0], -1
 		for _, g := range s.groups {
-			s.class.lowerLeast(g.each)
+			s.class.lowerLeast(g.perProcess)
 		}
 	}
 	for _, t := range q.teams {
@@ -136,7 +136,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	return p.plan
 }
 
-func (p *pass) wake(at time.Time) {
+func (p *pass) wakeAt(at time.Time) {
 	if p.plan.WakeAt.IsZero() || at.Before(p.plan.WakeAt) {
 		p.plan.WakeAt = at
 	}
@@ -145,7 +145,7 @@ func (p *pass) wake(at time.Time) {
 // visit charges one gang to the budget and reports whether the pass may continue.
 func (p *pass) visit() bool {
 	decided := len(p.plan.Started)+len(p.plan.Preemptions) > 0
-	if p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.work > p.maxWork || len(p.plan.Placements) >= maxPlacements {
+	if p.gangsLeft == 0 || p.visitsLeft == 0 || decided && p.visits > p.maxWork || len(p.plan.Placements) >= maxPlacements {
 		p.plan.Partial, p.plan.Inconclusive = true, true
 		return false
 	}
@@ -158,21 +158,21 @@ func (p *pass) consider(e *entry, tier Tier) {
 	if !p.visit() {
 		return
 	}
-	e.seen = p.passes
+	e.seen = p.numPasses
 	w := Waiting{Gang: e.Gang, Tier: tier, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
 	eligible := false // whether it can eventually start with the current nodes and limits
 	switch {
 	case e.NotBefore.After(p.now):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_PAUSE
-		p.wake(e.NotBefore)
+		p.wakeAt(e.NotBefore)
 	case !p.isPossible(e):
 		w.Cause = weirv1.WaitCause_WAIT_CAUSE_NODES
 	default:
 		w.violation = p.checkLimits(e, e.needs)
 		if eligible = !w.violation.permanent; eligible && e.member != nil {
 			part := e.needs.dominantShare(p.capacity)
-			e.member.ahead += part
-			e.member.team.ahead += part
+			e.member.pendingShare += part
+			e.member.team.pendingShare += part
 		}
 		if w.violation.cause != 0 {
 			p.block(e, w.violation)
@@ -189,9 +189,9 @@ func (p *pass) consider(e *entry, tier Tier) {
 // addWaiting records in the plan that a gang does not start.
 func (p *pass) addWaiting(e *entry, w Waiting, eligible bool) {
 	// A gang does not age while it waits for its own user's limit.
-	e.line.age(e, eligible && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, p.now)
-	if due := e.line.frontSince.Add(p.settings.maxWait); e.line.front == e && due.After(p.now) {
-		p.wake(due)
+	e.queue.updateFront(e, eligible && w.Cause != weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT, p.now)
+	if due := e.queue.frontSince.Add(p.settings.maxWait); e.queue.front == e && due.After(p.now) {
+		p.wakeAt(due)
 	}
 	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM || w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
 		for _, a := range e.member.accounts() {
@@ -235,10 +235,10 @@ func (p *pass) tryStart(e *entry, w *Waiting) (started bool) {
 	if bindings, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); bindings != nil {
 		return p.start(e, w, bindings, false)
 	}
-	if bindings := p.findFree(e, indefinitely); bindings != nil {
+	if bindings := p.findFree(e, unlimitedBorrow); bindings != nil {
 		return p.start(e, w, bindings, false)
 	}
-	if p.reservations != nil && borrowTime(e) != indefinitely {
+	if p.reservations != nil && borrowTime(e) != unlimitedBorrow {
 		if bindings := p.findFree(e, borrowTime(e)); bindings != nil {
 			return p.start(e, w, bindings, true)
 		}
@@ -251,7 +251,7 @@ func (p *pass) tryStart(e *entry, w *Waiting) (started bool) {
 		return p.start(e, w, bindings, false)
 	}
 	if w.Reservation == nil && w.violation.cause == 0 && p.reservations != nil && !p.displaceSpares(e, w) {
-		w.Reservation = p.obstacle(e.shape)
+		w.Reservation = p.blockingReservation(e.shape)
 		if w.Reservation != nil {
 			w.Cause = weirv1.WaitCause_WAIT_CAUSE_TURN
 		}
@@ -261,18 +261,18 @@ func (p *pass) tryStart(e *entry, w *Waiting) (started bool) {
 
 // findFree places a gang on resources that are free now, including reserved ones that it may borrow for the given
 // duration. It returns nil if the gang does not fit.
-func (p *pass) findFree(e *entry, borrows time.Duration) []binding {
+func (p *pass) findFree(e *entry, borrowFor time.Duration) []binding {
 	s := e.shape
-	if s.refusedFrom >= 0 && borrows >= s.refusedFrom {
+	if s.refusedFrom >= 0 && borrowFor >= s.refusedFrom {
 		return nil
 	}
 	avail := p.freeOn
 	if p.reservations != nil {
-		avail = func(n int32) Resources { return p.availableOn(n, borrows) }
+		avail = func(n int32) Resources { return p.availableOn(n, borrowFor) }
 	}
 	bindings, _ := p.fit(s, p.openNodes(s.class), avail, p.preferenceOf(e))
 	if bindings == nil {
-		s.refusedFrom = borrows
+		s.refusedFrom = borrowFor
 	}
 	return bindings
 }
@@ -286,7 +286,7 @@ func (p *pass) openNodes(c *class) []int32 {
 				c.open = append(c.open, n)
 			}
 		}
-		p.work += len(c.nodes)
+		p.visits += len(c.nodes)
 	}
 	return c.open
 }
@@ -298,12 +298,12 @@ func (p *pass) preemptStalled(e *entry) {
 		e.stalledSince = p.now
 	}
 	if due := e.stalledSince.Add(stallTimeout); due.After(p.now) {
-		p.wake(due)
+		p.wakeAt(due)
 		return
 	}
 	// Resources on unresponsive nodes are useless to other gangs, and the step can continue if the nodes return.
 	responsive := func(n int32) bool { return n >= 0 && !slices.Contains(p.unresponsive, p.nodes[n].Name) }
-	if h := p.running[e.Work()]; e.Preemptible && h != nil && slices.ContainsFunc(h.nodes, responsive) {
-		p.preempt(h, e, WhyStalled)
+	if al := p.running[e.Work()]; e.Preemptible && al != nil && slices.ContainsFunc(al.nodes, responsive) {
+		p.preempt(al, e, WhyStalled)
 	}
 }

@@ -13,13 +13,13 @@ import (
 
 // Usage returns past usage and the age of each line, as of the last pass.
 func (q *Queue) Usage() *weirv1.Usage {
-	usage := &weirv1.Usage{Time: timestamppb.New(q.accrued)}
+	usage := &weirv1.Usage{Time: timestamppb.New(q.accruedAt)}
 	for _, m := range q.sortedMembers() {
 		if m.recent >= minUsage {
 			usage.People = append(usage.People, &weirv1.PersonUsage{Team: m.team.name, Person: m.user.name, Part: m.recent})
 		}
 		for priority := low; priority <= high; priority++ {
-			if l := &m.lines[priority]; l.front != nil && l.front.line == l {
+			if l := &m.queues[priority]; l.front != nil && l.front.queue == l {
 				usage.Fronts = append(usage.Fronts, &weirv1.Front{Gang: l.front.Key, Since: timestamppb.New(l.frontSince)})
 			}
 		}
@@ -31,7 +31,7 @@ func (q *Queue) Usage() *weirv1.Usage {
 func (q *Queue) Heads() *weirv1.Heads {
 	heads := new(weirv1.Heads)
 	for _, e := range q.pinned {
-		if e.line != nil && e.cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION {
+		if e.queue != nil && e.cause != weirv1.WaitCause_WAIT_CAUSE_PREEMPTION {
 			heads.Gangs = append(heads.Gangs, e.Key)
 		}
 	}
@@ -43,13 +43,13 @@ func (q *Queue) Heads() *weirv1.Heads {
 func (q *Queue) Restore(usage *weirv1.Usage, heads *weirv1.Heads) {
 	for _, u := range usage.GetPeople() {
 		if u.GetPart() > 0 && u.GetPart() <= 1 {
-			q.memberOf(u.Team, u.Person, &q.settings).recent, q.accrued = u.Part, usage.Time.AsTime()
+			q.memberOf(u.Team, u.Person, &q.settings).recent, q.accruedAt = u.Part, usage.Time.AsTime()
 		}
 	}
 	if len(usage.GetFronts())+len(heads.GetGangs()) == 0 {
 		return
 	}
-	byKey := make(map[string]*entry, q.waiting)
+	byKey := make(map[string]*entry, q.numWaiting)
 	for _, s := range q.sources {
 		for _, e := range s.entries {
 			if e.Kind == Start && e.member != nil {
@@ -59,7 +59,7 @@ func (q *Queue) Restore(usage *weirv1.Usage, heads *weirv1.Heads) {
 	}
 	for _, front := range usage.GetFronts() {
 		if e := byKey[front.GetGang()]; e != nil && !front.GetSince().AsTime().Before(e.Since) { // The gang has not run since the recording.
-			e.line.front, e.line.frontSince = e, front.Since.AsTime()
+			e.queue.front, e.queue.frontSince = e, front.Since.AsTime()
 		}
 	}
 	for _, key := range heads.GetGangs() {

@@ -49,8 +49,8 @@ func TestLowerOfTwoHighestPrioritiesApplies(t *testing.T) {
 }
 
 func TestNamedLimitInheritsUnsetFields(t *testing.T) {
-	common := &weirv1.Amount{CpuMillis: new(uint64(1)), MemoryBytes: new(uint64(2)), Gpus: new(uint64(3)), Steps: new(uint64(4))}
-	all := map[string]*weirv1.Allowance{schedule.Wildcard: {Limit: common}, "ann": {Limit: &weirv1.Amount{Steps: new(uint64(9))}}}
+	defaults := &weirv1.Amount{CpuMillis: new(uint64(1)), MemoryBytes: new(uint64(2)), Gpus: new(uint64(3)), Steps: new(uint64(4))}
+	all := map[string]*weirv1.Allowance{schedule.Wildcard: {Limit: defaults}, "ann": {Limit: &weirv1.Amount{Steps: new(uint64(9))}}}
 	if got := schedule.AllowanceOf(all, "ann").Limit; got.GetCpuMillis() != 1 || got.GetMemoryBytes() != 2 || got.GetGpus() != 3 || got.GetSteps() != 9 {
 		t.Errorf("limit %v", got)
 	}

@@ -19,7 +19,7 @@ type Why int
 
 // The reasons for a preemption.
 const (
-	whyNot Why = iota
+	notPreemptible Why = iota
 	// WhyNeeded means that the victim is a spare worker.
 	WhyNeeded
 	// WhyBackfilled means that the victim was backfilled on capacity reserved for the gang.
@@ -36,8 +36,8 @@ const (
 type claim struct {
 	*entry
 	tier Tier
-	// head is set if no earlier gang of its class is waiting.
-	head bool
+	// isHead is set if no earlier gang of its class is waiting.
+	isHead bool
 	// mark is the gang's Mark. It is set only for a head.
 	mark string
 	// confined is set if its priority preempts only work of its own team.
@@ -47,40 +47,41 @@ type claim struct {
 // victim is an allocation that a gang may preempt.
 type victim struct {
 	*alloc
-	why Why
+	reason Why
 }
 
 // mayPreempt is a fast check of whether a gang that is not a head has any possible victim.
 func (p *pass) mayPreempt(c claim) bool {
 	if c.confined {
-		return p.evictable.immediate > 0 || c.Kind == Start && c.member.team.hasBelow(c.priority)
+		return p.numEvictable.numImmediate > 0 || c.Kind == Start && c.member.team.hasBelow(c.priority)
 	}
 	below := c.priority
 	if c.tier == Guaranteed {
 		below = numLevels
 	}
-	return p.evictable.immediate > 0 || c.Kind == Start && slices.Max(p.evictable.byPriority[:below]) > 0
+	return p.numEvictable.numImmediate > 0 || c.Kind == Start && slices.Max(p.numEvictable.byPriority[:below]) > 0
 }
 
-// why returns the reason for which the claim may preempt h, or whyNot. It ignores the quota of h's team.
-func (c claim) why(h *alloc) Why {
+// preemptReason returns the reason for which the claim may preempt al, or notPreemptible. It ignores the quota of al's
+// team.
+func (c claim) preemptReason(al *alloc) Why {
 	switch {
-	case h.Preemptibility == UntilNeeded || h.Preemptibility == Leaving:
+	case al.Preemptibility == UntilNeeded || al.Preemptibility == Leaving:
 		return WhyNeeded
-	case h.Preemptibility != UntilPreempted:
-		return whyNot
-	case len(h.BackfilledFor) > 0 && (c.priority >= h.priority || c.tier < Ordinary) && slices.Contains(h.BackfilledFor, c.mark):
+	case al.Preemptibility != UntilPreempted:
+		return notPreemptible
+	case len(al.BackfilledFor) > 0 && (c.priority >= al.priority || c.tier < Ordinary) && slices.Contains(al.BackfilledFor, c.mark):
 		return WhyBackfilled
 	case c.Kind != Start || c.member == nil:
-		return whyNot
-	case c.tier == Guaranteed && h.member.team != c.member.team:
+		return notPreemptible
+	case c.tier == Guaranteed && al.member.team != c.member.team:
 		return WhyQuota
-	case c.confined && h.member.team != c.member.team:
-		return whyNot
-	case h.priority < c.priority && !h.Overdue:
+	case c.confined && al.member.team != c.member.team:
+		return notPreemptible
+	case al.priority < c.priority && !al.Overdue:
 		return WhyPriority
 	}
-	return whyNot
+	return notPreemptible
 }
 
 // byPreemption returns a way to fit a gang on nodes by preemption alone. If it returns nil, all possible victims have
@@ -90,11 +91,11 @@ func (c claim) why(h *alloc) Why {
 // use up that amount without freeing enough on any one node. The first search therefore ignores the running total, and
 // a second, strict search runs only if the first fails or violates a quota.
 func (p *pass) byPreemption(c claim, nodes []int32, victims *lazySort, prefer preference) *option {
-	w, overdrawn := p.evict(c, nodes, victims, prefer, false)
-	if overdrawn && (w == nil || !respectsQuotas(w.victims)) {
-		w, _ = p.evict(c, nodes, victims, prefer, true)
+	opt, overdrawn := p.evict(c, nodes, victims, prefer, false)
+	if overdrawn && (opt == nil || !respectsQuotas(opt.victims)) {
+		opt, _ = p.evict(c, nodes, victims, prefer, true)
 	}
-	return w
+	return opt
 }
 
 // reclaimed totals the resources taken from each team.
@@ -102,7 +103,7 @@ type reclaimed map[*team]amount
 
 // add counts a victim and returns true, unless its team's quota protects it, given the earlier victims.
 func (t reclaimed) add(v victim) bool {
-	if v.why != WhyQuota && v.why != WhyPriority {
+	if v.reason != WhyQuota && v.reason != WhyPriority {
 		return true
 	}
 	team := v.member.team
@@ -121,23 +122,23 @@ func respectsQuotas(victims []victim) bool {
 // evict removes victims from a new simulation, cheapest first, until the gang fits. If strict is set, it skips victims
 // once their team is down to its quota. Otherwise overdrawn reports whether it removed such a victim.
 func (p *pass) evict(c claim, nodes []int32, victims *lazySort, prefer preference, strict bool) (w *option, overdrawn bool) {
-	v := p.sim
-	v.reset(nodes)
-	v.setShape(c.shape)
-	p.searches++
+	sim := p.sim
+	sim.reset(nodes)
+	sim.setShape(c.shape)
+	p.numSearches++
 	var removed []victim
 	taken := make(reclaimed)
-	bindings := v.tryFit(prefer)
+	bindings := sim.tryFit(prefer)
 	for key := range victims.all() {
 		if bindings != nil {
 			break
 		}
-		p.work += 30
-		next := victim{key.alloc, c.why(key.alloc)}
+		p.visits += 30
+		next := victim{key.alloc, c.preemptReason(key.alloc)}
 		if p.preempted[next.alloc] {
-			next.why = WhyNeeded
+			next.reason = WhyNeeded
 		}
-		if next.why == whyNot || !v.overlaps(next.alloc) {
+		if next.reason == notPreemptible || !sim.overlaps(next.alloc) {
 			continue
 		}
 		if !taken.add(next) {
@@ -148,29 +149,29 @@ func (p *pass) evict(c claim, nodes []int32, victims *lazySort, prefer preferenc
 		}
 		p.vacate(next.alloc)
 		removed = append(removed, next)
-		bindings = v.tryFit(prefer)
+		bindings = sim.tryFit(prefer)
 	}
 	if bindings == nil {
 		return nil, overdrawn
 	}
 	w = &option{bindings: bindings, needs: needsOf(bindings)}
 	for _, next := range slices.Backward(removed) { // Reprieve the victims that turn out to be unnecessary, most expensive first.
-		if w.needsResourcesOf(next.alloc, v) {
+		if w.needsResourcesOf(next.alloc, sim) {
 			w.victims = append(w.victims, next)
 			continue
 		}
 		for i, n := range next.nodes {
-			if n >= 0 && v.included[n] {
-				v.avail[n] = v.avail[n].Minus(next.Held[i].Resources)
+			if n >= 0 && sim.included[n] {
+				sim.avail[n] = sim.avail[n].Minus(next.Held[i].Resources)
 			}
 		}
 	}
 	return w, overdrawn
 }
 
-func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
-	for i, n := range h.nodes {
-		if needs, used := w.needs[n]; used && !v.avail[n].Minus(h.Held[i].Resources).Covers(needs) {
+func (opt *option) needsResourcesOf(al *alloc, v *simulation) bool {
+	for i, n := range al.nodes {
+		if needs, used := opt.needs[n]; used && !v.avail[n].Minus(al.Held[i].Resources).Covers(needs) {
 			return true
 		}
 	}
@@ -180,15 +181,15 @@ func (w *option) needsResourcesOf(h *alloc, v *simulation) bool {
 // displaceSpares preempts spare workers on reserved nodes for a gang that may backfill there. It reports whether that
 // frees enough resources.
 func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
-	s, borrows := e.shape, borrowTime(e)
-	if p.evictable.immediate == 0 || borrows >= s.displaceFailsFrom || e.WholeNodes {
+	s, borrowFor := e.shape, borrowTime(e)
+	if p.numEvictable.numImmediate == 0 || borrowFor >= s.displaceFailsFrom || e.WholeNodes {
 		return false
 	}
 	isReclaimable := func(t nodeAlloc) bool { return t.Preemptibility == UntilNeeded || t.Preemptibility == Leaving }
 	bindings, _ := p.fit(s, s.class.nodes, func(n int32) Resources {
-		avail := p.availableOn(n, borrows)
-		if p.reservations[n] != nil && p.reservations[n].lends(p.now, borrows) {
-			for _, t := range p.held[n] {
+		avail := p.availableOn(n, borrowFor)
+		if p.reservations[n] != nil && p.reservations[n].canLend(p.now, borrowFor) {
+			for _, t := range p.allocsByNode[n] {
 				if isReclaimable(t) {
 					avail = avail.Plus(t.resources)
 				}
@@ -197,21 +198,21 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 		return avail
 	}, p.preferenceOf(e))
 	if bindings == nil {
-		s.displaceFailsFrom = borrows
+		s.displaceFailsFrom = borrowFor
 		return false
 	}
 	w.Cause, w.Reservation = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION, &Reservation{For: e.Gang, Imminent: true}
 	p.charge(e, w.Tier, e.needs)
 	for _, b := range bindings {
-		p.allocate(b, borrows)
+		p.allocate(b, borrowFor)
 	}
 	for _, n := range slices.Sorted(maps.Keys(needsOf(bindings))) {
 		w.Reservation.Nodes = append(w.Reservation.Nodes, p.nodes[n].Name)
-		left := p.free[n] // negative by the amount that must be freed
+		remaining := p.free[n] // negative by the amount that must be freed
 		for _, preemptibility := range [...]Preemptibility{Leaving, UntilNeeded} {
-			for _, t := range p.held[n] {
-				if t.Preemptibility == preemptibility && left.isOverdrawn() {
-					left = left.Plus(t.resources)
+			for _, t := range p.allocsByNode[n] {
+				if t.Preemptibility == preemptibility && remaining.isOverdrawn() {
+					remaining = remaining.Plus(t.resources)
 					p.preempt(t.alloc, e, WhyNeeded)
 				}
 			}
@@ -221,13 +222,13 @@ func (p *pass) displaceSpares(e *entry, w *Waiting) bool {
 }
 
 // preempt adds a preemption to the plan, unless the allocation is already leaving.
-func (p *pass) preempt(h *alloc, e *entry, why Why) {
-	if h.Preemptibility == Leaving || p.preempted[h] {
+func (p *pass) preempt(al *alloc, e *entry, why Why) {
+	if al.Preemptibility == Leaving || p.preempted[al] {
 		return
 	}
 	if p.preempted == nil {
 		p.preempted = make(map[*alloc]bool)
 	}
-	p.preempted[h] = true
-	p.plan.Preemptions = append(p.plan.Preemptions, Preemption{h.Allocation, e.Gang, why})
+	p.preempted[al] = true
+	p.plan.Preemptions = append(p.plan.Preemptions, Preemption{al.Allocation, e.Gang, why})
 }

@@ -30,7 +30,7 @@ func (p *Plan) Reason(w *Waiting) string {
 
 // quarantineOf describes the quarantined nodes that a gang could otherwise use, or returns "".
 func (p *Plan) quarantineOf(gang *Gang) (text string) {
-	more := 0
+	numOthers := 0
 	for i := range p.quarantined {
 		node := &p.quarantined[i]
 		switch {
@@ -38,11 +38,11 @@ func (p *Plan) quarantineOf(gang *Gang) (text string) {
 		case text == "":
 			text = fmt.Sprintf("node %s is quarantined: %s", node.Name, node.Record.GetFault().GetReason())
 		default:
-			more++
+			numOthers++
 		}
 	}
-	if more > 0 {
-		text += fmt.Sprintf(" (and %d more; see 'weir node ls')", more)
+	if numOthers > 0 {
+		text += fmt.Sprintf(" (and %d more; see 'weir node ls')", numOthers)
 	}
 	return text
 }

@@ -20,27 +20,27 @@ type Queue struct {
 	// layout is incremented whenever the nodes or their Permanent allocations change. It invalidates shape.possible.
 	layout uint64
 
-	sources map[string]*source
-	classes map[string]*class
-	shapes  map[string]*shape
-	waiting int // number of waiting gangs
+	sources    map[string]*source
+	classes    map[string]*class
+	shapes     map[string]*shape
+	numWaiting int // number of waiting gangs
 	// running holds the main allocation of each running step, by key.
 	running map[string]*alloc
 
 	accounts
 	// urgent holds the gangs that precede all other lines: serving replicas and the missing processes of running steps.
-	urgent line
+	urgent gangQueue
 	// pinned lists the gangs for which capacity has been held, in the order in which they were pinned.
 	pinned []*entry
-	// evictable counts the allocations that can be preempted.
-	evictable struct {
-		immediate  int // spare and leaving allocations
-		byPriority [numLevels]int
+	// numEvictable counts the allocations that can be preempted.
+	numEvictable struct {
+		numImmediate int // spare and leaving allocations
+		byPriority   [numLevels]int
 	}
 	// keys holds the sort keys of all allocations except Permanent ones, in no particular order.
 	keys []sortKey
 	// Counters of allocations, passes and searches for capacity.
-	serial, passes, searches uint64
+	serial, numPasses, numSearches uint64
 }
 
 // source holds the gangs and allocations of one run or deployment, as passed to Put.
@@ -54,8 +54,8 @@ type entry struct {
 	*Gang
 	shape    *shape
 	needs    amount
-	member   *member // nil for serving replicas
-	line     *line   // nil once it has left the queue
+	member   *member    // nil for serving replicas
+	queue    *gangQueue // nil once it has left the queue
 	priority level
 
 	// stalledSince is when a Stalled gang first failed to start.
@@ -88,7 +88,7 @@ func New() *Queue {
 }
 
 // HasWaiting reports whether any gang is waiting.
-func (q *Queue) HasWaiting() bool { return q.waiting > 0 }
+func (q *Queue) HasWaiting() bool { return q.numWaiting > 0 }
 
 // InUse reports whether any team held resources in the last pass.
 func (q *Queue) InUse() bool {
@@ -109,8 +109,8 @@ func (q *Queue) SetNodes(nodes []Node) {
 		q.capacity.add(amountOf(node.Capacity), 1)
 	}
 	for _, s := range q.sources {
-		for _, h := range s.allocs {
-			q.attach(h)
+		for _, al := range s.allocs {
+			q.attach(al)
 		}
 	}
 	for _, c := range q.classes {
@@ -132,8 +132,8 @@ func (q *Queue) Configure(s *weirv1.QueueSettings) {
 		for _, e := range q.sources[name].entries {
 			gangs = append(gangs, *e.Gang)
 		}
-		for _, h := range q.sources[name].allocs {
-			allocs = append(allocs, *h.Allocation)
+		for _, al := range q.sources[name].allocs {
+			allocs = append(allocs, *al.Allocation)
 		}
 		q.Put(name, gangs, allocs)
 	}
@@ -144,11 +144,11 @@ func (q *Queue) Configure(s *weirv1.QueueSettings) {
 func (q *Queue) Put(name string, gangs []Gang, allocs []Allocation) {
 	var next source
 	known := make(map[string]*entry)
-	if before := q.sources[name]; before != nil {
-		for _, h := range before.allocs {
-			q.removeAlloc(h)
+	if old := q.sources[name]; old != nil {
+		for _, al := range old.allocs {
+			q.removeAlloc(al)
 		}
-		for _, e := range before.entries {
+		for _, e := range old.entries {
 			q.dequeue(e)
 			known[e.Key] = e
 		}
@@ -191,85 +191,85 @@ func (q *Queue) enqueue(e *entry) {
 	e.shape.gangs++
 	c.gangs++
 
-	e.needs, e.member, e.priority, e.line = amountOf(e.Needs()), nil, normal, &q.urgent
-	if !e.serves() {
+	e.needs, e.member, e.priority, e.queue = amountOf(e.Needs()), nil, normal, &q.urgent
+	if !e.isServing() {
 		e.member = q.memberOf(e.Team, e.User, &q.settings)
 		e.member.gangs++
 		e.priority = e.member.capPriority(e.Priority)
 		switch e.Kind {
 		case Start:
-			e.needs[steps], e.line = 1, &e.member.lines[e.priority]
+			e.needs[steps], e.queue = 1, &e.member.queues[e.priority]
 		case Spare:
-			e.line = &e.member.lines[spare]
+			e.queue = &e.member.queues[spare]
 		}
 	}
-	e.line.insert(e)
-	q.waiting++
+	e.queue.insert(e)
+	q.numWaiting++
 }
 
 func (q *Queue) dequeue(e *entry) {
-	e.line.remove(e)
-	e.line = nil
+	e.queue.remove(e)
+	e.queue = nil
 	e.shape.gangs--
 	e.shape.class.gangs--
 	if e.member != nil {
 		e.member.gangs--
 	}
-	q.waiting--
+	q.numWaiting--
 }
 
 func (q *Queue) addAlloc(spec *Allocation) *alloc {
 	q.serial++
-	h := &alloc{Allocation: spec, serial: q.serial}
-	for _, usage := range h.Held {
-		h.total.add(amountOf(usage.Resources), 1)
+	al := &alloc{Allocation: spec, serial: q.serial}
+	for _, usage := range al.Held {
+		al.total.add(amountOf(usage.Resources), 1)
 	}
-	if h.Preemptibility == UntilEnd || h.Preemptibility == UntilPreempted {
-		h.total[steps] = 1
+	if al.Preemptibility == UntilEnd || al.Preemptibility == UntilPreempted {
+		al.total[steps] = 1
 	}
-	if h.Preemptibility != Permanent {
-		h.member = q.memberOf(h.Team, h.User, &q.settings)
-		h.priority = h.member.capPriority(h.Priority)
-		h.slot, q.keys = len(q.keys), append(q.keys, sortKeyOf(h))
+	if al.Preemptibility != Permanent {
+		al.member = q.memberOf(al.Team, al.User, &q.settings)
+		al.priority = al.member.capPriority(al.Priority)
+		al.slot, q.keys = len(q.keys), append(q.keys, sortKeyOf(al))
 	}
-	q.count(h, 1)
-	q.attach(h)
-	return h
+	q.count(al, 1)
+	q.attach(al)
+	return al
 }
 
-func (q *Queue) removeAlloc(h *alloc) {
-	q.count(h, -1)
-	if last := len(q.keys) - 1; h.Preemptibility != Permanent {
-		q.keys[last].slot = h.slot
-		q.keys[h.slot], q.keys[last] = q.keys[last], sortKey{}
+func (q *Queue) removeAlloc(al *alloc) {
+	q.count(al, -1)
+	if last := len(q.keys) - 1; al.Preemptibility != Permanent {
+		q.keys[last].slot = al.slot
+		q.keys[al.slot], q.keys[last] = q.keys[last], sortKey{}
 		q.keys = q.keys[:last]
 	}
-	for i, n := range h.nodes {
+	for i, n := range al.nodes {
 		if n >= 0 {
-			q.cluster.held[n] = slices.DeleteFunc(slices.Clone(q.cluster.held[n]), func(t nodeAlloc) bool { return t.alloc == h })
-			q.adjustFree(h, n, h.Held[i].Resources, -1)
+			q.cluster.allocsByNode[n] = slices.DeleteFunc(slices.Clone(q.cluster.allocsByNode[n]), func(t nodeAlloc) bool { return t.alloc == al })
+			q.adjustFree(al, n, al.Held[i].Resources, -1)
 		}
 	}
 }
 
 // attach adds an allocation to its nodes.
-func (q *Queue) attach(h *alloc) {
-	h.nodes = h.nodes[:0]
-	for _, usage := range h.Held {
+func (q *Queue) attach(al *alloc) {
+	al.nodes = al.nodes[:0]
+	for _, usage := range al.Held {
 		n, known := q.index[usage.Node]
 		if !known {
-			h.nodes = append(h.nodes, -1)
+			al.nodes = append(al.nodes, -1)
 			continue
 		}
-		h.nodes = append(h.nodes, n)
-		q.cluster.held[n] = append(slices.Clip(q.cluster.held[n]), nodeAlloc{h, usage.Resources})
-		q.adjustFree(h, n, usage.Resources, 1)
+		al.nodes = append(al.nodes, n)
+		q.cluster.allocsByNode[n] = append(slices.Clip(q.cluster.allocsByNode[n]), nodeAlloc{al, usage.Resources})
+		q.adjustFree(al, n, usage.Resources, 1)
 	}
 }
 
-func (q *Queue) adjustFree(h *alloc, n int32, r Resources, sign int64) {
+func (q *Queue) adjustFree(al *alloc, n int32, r Resources, sign int64) {
 	q.cluster.free[n] = q.cluster.free[n].plusTimes(r, -sign)
-	if h.Preemptibility == Permanent {
+	if al.Preemptibility == Permanent {
 		q.cluster.permanent[n] = q.cluster.permanent[n].plusTimes(r, sign)
 		q.serving.add(amountOf(r), sign)
 		q.layout++
@@ -277,19 +277,19 @@ func (q *Queue) adjustFree(h *alloc, n int32, r Resources, sign int64) {
 }
 
 // count adds an allocation to the totals if sign is 1, and removes it if sign is -1.
-func (q *Queue) count(h *alloc, sign int) {
-	switch h.Preemptibility {
+func (q *Queue) count(al *alloc, sign int) {
+	switch al.Preemptibility {
 	case Permanent:
 		return
 	case UntilNeeded, Leaving:
-		q.evictable.immediate += sign
+		q.numEvictable.numImmediate += sign
 	case UntilPreempted:
-		q.evictable.byPriority[h.priority] += sign
+		q.numEvictable.byPriority[al.priority] += sign
 	}
-	if h.total[steps] > 0 && sign > 0 {
-		q.running[h.Key] = h
-	} else if q.running[h.Key] == h {
-		delete(q.running, h.Key)
+	if al.total[steps] > 0 && sign > 0 {
+		q.running[al.Key] = al
+	} else if q.running[al.Key] == al {
+		delete(q.running, al.Key)
 	}
-	h.member.count(h, sign)
+	al.member.count(al, sign)
 }

@@ -173,9 +173,9 @@ func (s *harness) submit(name, owner, size string, words []string) {
 	for _, word := range words {
 		if kind, known := kinds[word]; known {
 			g.Kind, g.Preemptible = kind, true
-		} else if timeout, has := strings.CutPrefix(word, "timeout="); has {
+		} else if timeout, ok := strings.CutPrefix(word, "timeout="); ok {
 			g.TimeLimit = s.duration(timeout)
-		} else if grace, has := strings.CutPrefix(word, "grace="); has {
+		} else if grace, ok := strings.CutPrefix(word, "grace="); ok {
 			g.Grace = s.duration(grace)
 		} else {
 			g.Priority = weirv1.Priority(weirv1.Priority_value["PRIORITY_"+strings.ToUpper(word)])
@@ -186,7 +186,7 @@ func (s *harness) submit(name, owner, size string, words []string) {
 }
 
 func (s *harness) pass() {
-	for acted := true; acted; acted = len(s.plan.Started)+len(s.plan.Preemptions) > 0 {
+	for changed := true; changed; changed = len(s.plan.Started)+len(s.plan.Preemptions) > 0 {
 		s.plan = s.queue.Pass(s.now, schedule.Quick)
 		placements := s.plan.Placements
 		for _, g := range s.plan.Started {
@@ -195,9 +195,9 @@ func (s *harness) pass() {
 		}
 		for _, p := range s.plan.Preemptions {
 			s.printf("%s is preempted %s", p.Victim.Name, p.Reason())
-			h := *p.Victim
-			h.Preemptibility = schedule.Leaving
-			s.hold(h)
+			al := *p.Victim
+			al.Preemptibility = schedule.Leaving
+			s.addAllocation(al)
 		}
 	}
 	for i, w := range s.plan.Waiting {
@@ -206,40 +206,40 @@ func (s *harness) pass() {
 }
 
 func (s *harness) start(g *schedule.Gang, placements []*weirv1.Placement) {
-	h := schedule.Allocation{Key: g.Key, Name: g.Name, Team: g.Team, User: g.User, Priority: g.Priority, Started: s.now, Saved: s.now}
+	al := schedule.Allocation{Key: g.Key, Name: g.Name, Team: g.Team, User: g.User, Priority: g.Priority, Started: s.now, Saved: s.now}
 	switch {
 	case g.Kind == schedule.Spare:
-		h.Preemptibility = schedule.UntilNeeded
+		al.Preemptibility = schedule.UntilNeeded
 	case g.Preemptible:
-		h.Preemptibility = schedule.UntilPreempted
+		al.Preemptibility = schedule.UntilPreempted
 	}
 	if g.TimeLimit > 0 {
-		h.Ends = s.now.Add(g.TimeLimit)
+		al.Ends = s.now.Add(g.TimeLimit)
 	}
 	held := make(map[string]schedule.Resources)
 	for _, p := range placements {
 		held[p.Node] = held[p.Node].Plus(g.Tasks[0].Resources)
-		h.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
+		al.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
 	}
-	nodes, how := slices.Sorted(maps.Keys(held)), ""
+	nodes, suffix := slices.Sorted(maps.Keys(held)), ""
 	for _, node := range nodes {
-		h.Held = append(h.Held, schedule.NodeUsage{Node: node, Resources: held[node]})
+		al.Held = append(al.Held, schedule.NodeUsage{Node: node, Resources: held[node]})
 	}
-	if h.BackfilledFor != nil {
-		how = ", backfilled before"
+	if al.BackfilledFor != nil {
+		suffix = ", backfilled before"
 		for _, name := range slices.Sorted(maps.Keys(s.gangs)) {
-			if other := s.gangs[name]; slices.Contains(h.BackfilledFor, other.Mark()) {
-				how += " " + name
+			if other := s.gangs[name]; slices.Contains(al.BackfilledFor, other.Mark()) {
+				suffix += " " + name
 			}
 		}
 	}
-	s.printf("%s starts on %s%s", g.Name, strings.Join(nodes, " "), how)
-	s.hold(h)
+	s.printf("%s starts on %s%s", g.Name, strings.Join(nodes, " "), suffix)
+	s.addAllocation(al)
 }
 
-func (s *harness) hold(h schedule.Allocation) {
-	s.allocs[h.Key] = h
-	s.queue.Put(h.Key, nil, []schedule.Allocation{h})
+func (s *harness) addAllocation(al schedule.Allocation) {
+	s.allocs[al.Key] = al
+	s.queue.Put(al.Key, nil, []schedule.Allocation{al})
 }
 
 func TestPastUsageIsRestored(t *testing.T) {
@@ -263,7 +263,7 @@ func TestQuickPassReportsPartialPlan(t *testing.T) {
 	busy := schedule.Allocation{Held: []schedule.NodeUsage{{Node: "a", Resources: schedule.Resources{CPUMillis: 2000}}}}
 	var gangs []schedule.Gang
 	for i := range schedule.QuickGangs + 1 {
-		gangs = append(gangs, with(gang(fmt.Sprint(i), weirv1.Role_ROLE_WORKER, 2, gib), func(g *schedule.Gang) { g.Arrival.Step, g.Preemptible = i, true }))
+		gangs = append(gangs, withChange(gang(fmt.Sprint(i), weirv1.Role_ROLE_WORKER, 2, gib), func(g *schedule.Gang) { g.Arrival.Step, g.Preemptible = i, true }))
 	}
 	gangs[schedule.QuickGangs].Tasks = gangs[schedule.QuickGangs].Tasks[:1]
 	q.Put("", gangs, []schedule.Allocation{busy})

@@ -58,12 +58,12 @@ func (p *Plan) cause(w *Waiting) string {
 	return shortage()
 }
 
-func (w *Waiting) limitReason(who string) string {
+func (w *Waiting) limitReason(subject string) string {
 	limit := w.violation.measure.format(w.violation.bound)
 	if w.violation.permanent {
-		return fmt.Sprintf("the request exceeds the limit of %s (%s)", who, limit)
+		return fmt.Sprintf("the request exceeds the limit of %s (%s)", subject, limit)
 	}
-	return fmt.Sprintf("%s has a limit of %s, which is used up by work that is running or ahead in the queue", who, limit)
+	return fmt.Sprintf("%s has a limit of %s, which is used up by work that is running or ahead in the queue", subject, limit)
 }
 
 // ExplainPosition explains the queue position of p.Waiting[index]. shares is the result of Queue.Shares.
@@ -92,16 +92,16 @@ func (p *Plan) ExplainPosition(index int, shares []*weirv1.Share) (lines []strin
 	for i := range p.Waiting[:index] {
 		counts[precedence(&p.Waiting[i], w)]++
 	}
-	var before []string
-	for why, count := range counts {
+	var ahead []string
+	for reason, count := range counts {
 		if count > 0 {
-			before = append(before, humanize.Count(count)+" "+precedences[why])
+			ahead = append(ahead, humanize.Count(count)+" "+precedences[reason])
 		}
 	}
 	if index == 0 {
 		addf("It is first in the queue, with priority %s.", priorityName(w.Priority))
 	} else {
-		addf("It has priority %s. Ahead of it: %s.", priorityName(w.Priority), strings.Join(before, "; "))
+		addf("It has priority %s. Ahead of it: %s.", priorityName(w.Priority), strings.Join(ahead, "; "))
 	}
 	for _, s := range shares {
 		if s.Team == w.Team && (s.Person == "" || s.Person == cmp.Or(w.User, Unknown)) {
@@ -155,8 +155,8 @@ func (p *Plan) Advice(w *Waiting) (advice []string) {
 	switch w.Cause {
 	case weirv1.WaitCause_WAIT_CAUSE_TURN:
 		if r := w.Reservation; !w.Preemptible && !r.Imminent {
-			if left := r.Start.Sub(p.now); !r.Start.IsZero() && left > time.Minute {
-				advice = append(advice, fmt.Sprintf("With a timeout (sbatch --time) below %s, it could start now as backfill.", humanize.Duration(left)))
+			if remaining := r.Start.Sub(p.now); !r.Start.IsZero() && remaining > time.Minute {
+				advice = append(advice, fmt.Sprintf("With a timeout (sbatch --time) below %s, it could start now as backfill.", humanize.Duration(remaining)))
 			}
 			advice = append(advice, preemptible)
 		}
@@ -182,7 +182,7 @@ func (p *Plan) unlimitedBlockers(w *Waiting) string {
 		if _, reserved := slices.BinarySearch(w.Reservation.Nodes, p.cluster.nodes[n].Name); !reserved {
 			continue
 		}
-		for _, t := range p.cluster.held[n] {
+		for _, t := range p.cluster.allocsByNode[n] {
 			if t.Ends.IsZero() && (t.Preemptibility == UntilEnd || t.Preemptibility == UntilPreempted && !slices.Contains(t.BackfilledFor, w.Mark())) {
 				names = append(names, nameFor(p.viewer(w), t.Name, t.Team))
 			}

@@ -32,8 +32,8 @@ type nodeReservation struct {
 	extra Resources
 }
 
-// indefinitely is the borrow time of a gang that is not preemptible and has no time limit.
-const indefinitely = time.Duration(math.MaxInt64)
+// unlimitedBorrow is the borrow time of a gang that is not preemptible and has no time limit.
+const unlimitedBorrow = time.Duration(math.MaxInt64)
 
 // maxBackfillGrace is the longest grace period of a gang that backfills as preemptible work. It bounds the head's
 // delay.
@@ -48,48 +48,49 @@ func borrowTime(e *entry) time.Duration {
 	case e.TimeLimit > 0:
 		return e.TimeLimit
 	}
-	return indefinitely
+	return unlimitedBorrow
 }
 
-// lends reports whether the reserved resources may be borrowed for the given duration.
-func (r *Reservation) lends(now time.Time, borrows time.Duration) bool {
-	return !r.Imminent && (borrows == 0 || borrows != indefinitely && !r.Start.IsZero() && borrows <= r.Start.Sub(now))
+// canLend reports whether the reserved resources may be borrowed for the given duration.
+func (r *Reservation) canLend(now time.Time, borrowFor time.Duration) bool {
+	return !r.Imminent && (borrowFor == 0 || borrowFor != unlimitedBorrow && !r.Start.IsZero() && borrowFor <= r.Start.Sub(now))
 }
 
 // availableOn returns the resources of node n that are available now to a gang with the given borrow time.
-func (p *pass) availableOn(n int32, borrows time.Duration) Resources {
-	if h := p.reservations[n]; h != nil && !h.lends(p.now, borrows) {
-		return p.free[n].atMost(h.extra)
+func (p *pass) availableOn(n int32, borrowFor time.Duration) Resources {
+	if reservation := p.reservations[n]; reservation != nil && !reservation.canLend(p.now, borrowFor) {
+		return p.free[n].atMost(reservation.extra)
 	}
 	return p.free[n]
 }
 
 // allocate subtracts a binding from the node's free resources and from the extra capacity of its reservation.
-func (p *pass) allocate(b binding, borrows time.Duration) {
+func (p *pass) allocate(b binding, borrowFor time.Duration) {
 	p.free[b.node] = p.free[b.node].Minus(b.total)
 	if p.reservations == nil {
 		return
 	}
 	// Preemptible gangs also use up extra, because they may not be marked as backfilled.
-	if h := p.reservations[b.node]; h != nil && (borrows == 0 || !h.lends(p.now, borrows)) {
-		h.extra = h.extra.Minus(b.total)
+	if reservation := p.reservations[b.node]; reservation != nil && (borrowFor == 0 || !reservation.canLend(p.now, borrowFor)) {
+		reservation.extra = reservation.extra.Minus(b.total)
 	}
 }
 
-// obstacle returns a reservation that alone prevents a gang of this shape from starting now, or nil if there is none.
-func (p *pass) obstacle(s *shape) *Reservation {
+// blockingReservation returns a reservation that alone prevents a gang of this shape from starting now, or nil if there
+// is none.
+func (p *pass) blockingReservation(s *shape) *Reservation {
 	// Free capacity only shrinks during a pass, so a shape that did not fit need not be tried again.
-	if s.obstacleAt < 0 || s.obstacle != nil && s.obstacleAt != len(p.plan.Started) && p.work < p.maxWork {
-		s.obstacle, s.obstacleAt = nil, len(p.plan.Started)
+	if s.blockerAt < 0 || s.blocker != nil && s.blockerAt != len(p.plan.Started) && p.visits < p.maxWork {
+		s.blocker, s.blockerAt = nil, len(p.plan.Started)
 		bindings, _ := p.fit(s, p.openNodes(s.class), p.freeOn, preference{})
 		if bindings == nil {
 			s.refusedFrom = 0
 		}
 		if i := slices.IndexFunc(bindings, func(b binding) bool { return p.reservations[b.node] != nil }); i >= 0 {
-			s.obstacle = p.reservations[bindings[i].node].Reservation
+			s.blocker = p.reservations[bindings[i].node].Reservation
 		}
 	}
-	return s.obstacle
+	return s.blocker
 }
 
 // option is one way to free capacity for a gang.
@@ -99,60 +100,60 @@ type option struct {
 	needs map[int32]Resources
 	// victims are preempted only when no other allocation blocks the gang.
 	victims []victim
-	// waits is set if the gang must wait for allocations that it cannot preempt. start is when they finish. If that is
-	// unknown, start is zero and cost measures how much of the needed capacity they hold.
-	waits bool
-	start time.Time
-	cost  int64
+	// mustWait is set if the gang must wait for allocations that it cannot preempt. start is when they finish. If that
+	// is unknown, start is zero and cost measures how much of the needed capacity they hold.
+	mustWait bool
+	start    time.Time
+	cost     int64
 }
 
-// beats reports whether w is enough of an improvement to abandon the capacity held for last. Requiring an earlier start
-// or half the cost ensures that a reservation cannot move forever (QU2).
-func (w *option) beats(last *option) bool {
+// isBetterThan reports whether opt is enough of an improvement to abandon the capacity held for last. Requiring an
+// earlier start or half the cost ensures that a reservation cannot move forever (QU2).
+func (opt *option) isBetterThan(last *option) bool {
 	switch {
-	case w == nil || last == nil:
-		return w != nil
-	case !w.waits || !last.waits:
-		return last.waits
-	case w.start.IsZero():
-		return last.start.IsZero() && 2*w.cost < last.cost
+	case opt == nil || last == nil:
+		return opt != nil
+	case !opt.mustWait || !last.mustWait:
+		return last.mustWait
+	case opt.start.IsZero():
+		return last.start.IsZero() && 2*opt.cost < last.cost
 	}
-	return last.start.IsZero() || w.start.Before(last.start)
+	return last.start.IsZero() || opt.start.Before(last.start)
 }
 
 // preemptOrReserve preempts allocations for a gang that does not fit, or reserves nodes if the gang is the head of its
 // class. It returns bindings only in the rare case that it finds a free placement that the greedy search missed.
 func (p *pass) preemptOrReserve(e *entry, w *Waiting) []binding {
 	s := e.shape
-	c := claim{entry: e, tier: w.Tier, head: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Tier)}
-	if c.head {
+	c := claim{entry: e, tier: w.Tier, isHead: s.class.head == nil && e.Kind != Repair, confined: p.isConfined(e, w.Tier)}
+	if c.isHead {
 		c.mark = e.Mark()
 	}
-	if !c.head && (!p.mayPreempt(c) || slices.Contains(s.stuck, c.reach()) && e.reserved == nil) {
+	if !c.isHead && (!p.mayPreempt(c) || slices.Contains(s.failedScopes, c.victimScope()) && e.reserved == nil) {
 		e.reserved = nil
 		return nil
 	}
 	last := p.lastReserved(e)
 	best := p.findOption(c, last, p.allocsOn(last), nil)
 	switch {
-	case best != nil && !best.waits:
-	case p.work < p.maxWork || best == nil && c.head && p.reservations == nil:
-		if other := p.findOption(c, p.unreserved(s.class.nodes), &p.existing, p.added); other.beats(best) {
+	case best != nil && !best.mustWait:
+	case p.visits < p.maxWork || best == nil && c.isHead && p.reservations == nil:
+		if other := p.findOption(c, p.unreserved(s.class.nodes), &p.existing, p.added); other.isBetterThan(best) {
 			best = other
 		}
 	default:
 		p.plan.Inconclusive = true
 	}
 	if best == nil {
-		if e.reserved = nil; !slices.Contains(s.stuck, c.reach()) {
-			s.stuck = append(s.stuck, c.reach())
+		if e.reserved = nil; !slices.Contains(s.failedScopes, c.victimScope()) {
+			s.failedScopes = append(s.failedScopes, c.victimScope())
 		}
-		if c.head && p.reservations != nil { // Its nodes are reserved for the head of another class. Prevent a later gang from becoming the head.
+		if c.isHead && p.reservations != nil { // Its nodes are reserved for the head of another class. Prevent a later gang from becoming the head.
 			s.class.head = p.anyReservation(s.class.nodes)
 		}
 		return nil
 	}
-	if !best.waits && len(best.victims) == 0 {
+	if !best.mustWait && len(best.victims) == 0 {
 		return best.bindings
 	}
 	if needs, allowed := p.checkBindings(e, w, best.bindings); allowed {
@@ -175,7 +176,7 @@ func (p *pass) anyReservation(nodes []int32) *Reservation {
 func (p *pass) lastReserved(e *entry) (nodes []int32) {
 	for _, name := range e.reserved {
 		if n, known := p.index[name]; known {
-			if _, provides := slices.BinarySearch(e.shape.class.nodes, n); provides {
+			if _, inClass := slices.BinarySearch(e.shape.class.nodes, n); inClass {
 				nodes = append(nodes, n)
 			}
 		}
@@ -192,15 +193,15 @@ func (p *pass) unreserved(nodes []int32) []int32 {
 
 // reserve reserves the nodes of an option for a gang, and preempts the victims if nothing else blocks the gang.
 func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
-	r := &Reservation{For: e.Gang, Start: opt.start, Imminent: !opt.waits}
+	r := &Reservation{For: e.Gang, Start: opt.start, Imminent: !opt.mustWait}
 	if p.reservations == nil {
 		p.reservations = make([]*nodeReservation, len(p.nodes))
 	}
 	kept := r.Imminent
 	for _, n := range slices.Sorted(maps.Keys(opt.needs)) {
 		atStart := p.free[n]
-		for _, t := range p.held[n] {
-			if t.Preemptibility == Leaving || opt.waits && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
+		for _, t := range p.allocsByNode[n] {
+			if t.Preemptibility == Leaving || opt.mustWait && !t.Ends.IsZero() && !t.Ends.After(opt.start) {
 				atStart = atStart.Plus(t.resources)
 			}
 		}
@@ -209,16 +210,16 @@ func (p *pass) reserve(e *entry, w *Waiting, opt *option) {
 		kept = kept || p.free[n].shortfall(opt.needs[n]) < 1000
 	}
 	e.reserved, w.Reservation = r.Nodes, r
-	if kept && !e.pinned && e.line != &p.urgent { // Capacity is idling for this gang, which would be wasted if fair share moved another gang ahead of it.
+	if kept && !e.pinned && e.queue != &p.urgent { // Capacity is idling for this gang, which would be wasted if fair share moved another gang ahead of it.
 		e.pinned, p.pinned = true, append(p.pinned, e)
 	}
-	if opt.waits {
+	if opt.mustWait {
 		w.Cause, e.shape.class.head = weirv1.WaitCause_WAIT_CAUSE_RESERVATION, r
 		return
 	}
 	w.Cause = weirv1.WaitCause_WAIT_CAUSE_PREEMPTION
 	for _, v := range opt.victims {
-		p.preempt(v.alloc, e, v.why)
+		p.preempt(v.alloc, e, v.reason)
 	}
 }
 
@@ -232,50 +233,50 @@ func (p *pass) findOption(c claim, nodes []int32, allocs *allocSet, added []sort
 	if p.sim == nil {
 		p.sim = newSimulation(p.cluster)
 	}
-	v, prefer := p.sim, p.preferenceOf(c.entry)
-	if w := p.byPreemption(c, nodes, p.victims(allocs, c), prefer); w != nil || !c.head {
+	sim, prefer := p.sim, p.preferenceOf(c.entry)
+	if w := p.byPreemption(c, nodes, p.victims(allocs, c), prefer); w != nil || !c.isHead {
 		return w
 	}
 
 	bounded, unlimited := p.byEnd(allocs.keys, added)
 	var start time.Time
 	for next := range bounded.all() {
-		p.work += 30
+		p.visits += 30
 		if next.Ends.After(start) && !start.IsZero() { // Remove all allocations that end at the same time before trying.
-			if bindings := v.tryFit(prefer); bindings != nil {
-				return &option{bindings: bindings, needs: needsOf(bindings), waits: true, start: start}
+			if bindings := sim.tryFit(prefer); bindings != nil {
+				return &option{bindings: bindings, needs: needsOf(bindings), mustWait: true, start: start}
 			}
 		}
-		if v.overlaps(next.alloc) && p.vacate(next.alloc) {
+		if sim.overlaps(next.alloc) && p.vacate(next.alloc) {
 			start = next.Ends
 		}
 	}
-	if bindings := v.tryFit(prefer); bindings != nil {
-		return &option{bindings: bindings, needs: needsOf(bindings), waits: true, start: start}
+	if bindings := sim.tryFit(prefer); bindings != nil {
+		return &option{bindings: bindings, needs: needsOf(bindings), mustWait: true, start: start}
 	}
 
-	before, old := slices.Clone(v.avail), make(map[int32]bool)
-	for _, h := range unlimited {
-		if p.vacate(h) && c.Since.Sub(h.Started) > p.settings.maxWait { // An allocation this old may never finish, so avoid its nodes.
-			for _, n := range h.nodes {
+	initialAvail, old := slices.Clone(sim.avail), make(map[int32]bool)
+	for _, al := range unlimited {
+		if p.vacate(al) && c.Since.Sub(al.Started) > p.settings.maxWait { // An allocation this old may never finish, so avoid its nodes.
+			for _, n := range al.nodes {
 				old[n] = true
 			}
 		}
 	}
 	prefer.cost = func(n int32, needs Resources) int64 {
-		lack := before[n].shortfall(needs)
+		shortfall := initialAvail[n].shortfall(needs)
 		if len(old) > 0 && old[n] {
-			return 1000 * lack
+			return 1000 * shortfall
 		}
-		return lack
+		return shortfall
 	}
-	bindings := v.tryFit(prefer)
+	bindings := sim.tryFit(prefer)
 	if bindings == nil { // The greedy search depends on node order, and isPossible succeeded without preferences.
-		if bindings = v.tryFit(preference{}); bindings == nil {
+		if bindings = sim.tryFit(preference{}); bindings == nil {
 			return nil
 		}
 	}
-	w := &option{bindings: bindings, needs: needsOf(bindings), waits: true}
+	w := &option{bindings: bindings, needs: needsOf(bindings), mustWait: true}
 	for n, needs := range w.needs {
 		w.cost += prefer.cost(n, needs)
 	}
@@ -283,13 +284,13 @@ func (p *pass) findOption(c claim, nodes []int32, allocs *allocSet, added []sort
 }
 
 // vacate removes an allocation from the simulation. It returns false if the allocation was already removed.
-func (p *pass) vacate(h *alloc) bool {
-	if h.lastSearch == p.searches {
+func (p *pass) vacate(al *alloc) bool {
+	if al.lastSearch == p.numSearches {
 		return false
 	}
-	h.lastSearch, p.work = p.searches, p.work+20
-	for i, n := range h.nodes {
-		p.sim.add(n, h.Held[i].Resources)
+	al.lastSearch, p.visits = p.numSearches, p.visits+20
+	for i, n := range al.nodes {
+		p.sim.add(n, al.Held[i].Resources)
 	}
 	return true
 }

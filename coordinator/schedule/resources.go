@@ -40,14 +40,14 @@ func FromProto(p *weirv1.Resources) Resources {
 
 // Proto is the inverse of FromProto. It clamps negative amounts to 0.
 func (r Resources) Proto() *weirv1.Resources {
-	narrow := func(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
-	p := &weirv1.Resources{CpuMillis: narrow(r.CPUMillis), MemoryBytes: uint64(max(r.MemoryBytes, 0)), Gpus: narrow(r.GPUs)}
+	toUint32 := func(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
+	p := &weirv1.Resources{CpuMillis: toUint32(r.CPUMillis), MemoryBytes: uint64(max(r.MemoryBytes, 0)), Gpus: toUint32(r.GPUs)}
 	for kind, n := range r.others.all() {
 		if n > 0 {
 			if p.Devices == nil {
 				p.Devices = make(map[string]uint32)
 			}
-			p.Devices[kind] = narrow(n)
+			p.Devices[kind] = toUint32(n)
 		}
 	}
 	return p
@@ -68,43 +68,43 @@ func (r Resources) plusTimes(o Resources, n int64) Resources {
 
 // atMost returns the element-wise minimum of r and o, clamped to 0.
 func (r Resources) atMost(o Resources) Resources {
-	least := func(a, b int64) int64 { return max(min(a, b), 0) }
+	clampedMin := func(a, b int64) int64 { return max(min(a, b), 0) }
 	if r.others != "" {
-		r.others = r.others.combine(o.others, least)
+		r.others = r.others.combine(o.others, clampedMin)
 	}
-	return Resources{least(r.CPUMillis, o.CPUMillis), least(r.MemoryBytes, o.MemoryBytes), least(r.GPUs, o.GPUs), r.others}
+	return Resources{clampedMin(r.CPUMillis, o.CPUMillis), clampedMin(r.MemoryBytes, o.MemoryBytes), clampedMin(r.GPUs, o.GPUs), r.others}
 }
 
 // Covers reports whether o fits into r.
 func (r Resources) Covers(o Resources) bool {
 	return r.CPUMillis >= o.CPUMillis && r.MemoryBytes >= o.MemoryBytes && (o.GPUs <= 0 || r.GPUs >= o.GPUs) &&
-		(o.others == "" || r.others.times(o.others, 1) == 1)
+		(o.others == "" || r.others.fitCount(o.others, 1) == 1)
 }
 
-// times returns how many times o fits into r, up to most.
-func (r Resources) times(o Resources, most int64) int64 {
+// fitCount returns how many times o fits into r, up to limit.
+func (r Resources) fitCount(o Resources, limit int64) int64 {
 	if !r.Covers(o) {
 		return 0
 	}
-	if most == 1 {
+	if limit == 1 {
 		return 1
 	}
 	for _, pair := range [...][2]int64{{r.CPUMillis, o.CPUMillis}, {r.MemoryBytes, o.MemoryBytes}, {r.GPUs, o.GPUs}} {
 		if pair[1] > 0 {
-			most = min(most, pair[0]/pair[1])
+			limit = min(limit, pair[0]/pair[1])
 		}
 	}
 	if o.others != "" {
-		return r.others.times(o.others, most)
+		return r.others.fitCount(o.others, limit)
 	}
-	return most
+	return limit
 }
 
 // shortfall returns the largest fraction of any resource of o that r lacks, in thousandths.
 func (r Resources) shortfall(o Resources) (most int64) {
-	note := func(has, needs int64) {
+	note := func(available, needs int64) {
 		if needs > 0 {
-			most = max(most, int64(math.Ceil(1000*float64(needs-max(has, 0))/float64(needs))))
+			most = max(most, int64(math.Ceil(1000*float64(needs-max(available, 0))/float64(needs))))
 		}
 	}
 	note(r.CPUMillis, o.CPUMillis)
@@ -134,7 +134,7 @@ func (r Resources) DevicesOf(kind string) int64 {
 	if kind == GPU {
 		return r.GPUs
 	}
-	return r.others.of(kind)
+	return r.others.count(kind)
 }
 
 // devices encodes nonzero device counts, sorted by kind, as in "fpga=1 tpu=2". It is a string so that Resources is
@@ -163,7 +163,7 @@ func (d devices) all() iter.Seq2[string, int64] {
 	}
 }
 
-func (d devices) of(kind string) int64 {
+func (d devices) count(kind string) int64 {
 	for other, n := range d.all() {
 		if other == kind {
 			return n
@@ -177,17 +177,17 @@ func (d devices) combine(o devices, f func(a, b int64) int64) devices {
 	counts := maps.Collect(o.all())
 	maps.Insert(counts, d.all())
 	for kind := range counts {
-		counts[kind] = f(d.of(kind), o.of(kind))
+		counts[kind] = f(d.count(kind), o.count(kind))
 	}
 	return encodeDevices(counts)
 }
 
-// times returns how many times wanted fits into d, up to most.
-func (d devices) times(wanted devices, most int64) int64 {
-	for kind, n := range wanted.all() {
+// fitCount returns how many times request fits into d, up to limit.
+func (d devices) fitCount(request devices, limit int64) int64 {
+	for kind, n := range request.all() {
 		if n > 0 {
-			most = min(most, max(d.of(kind), 0)/n)
+			limit = min(limit, max(d.count(kind), 0)/n)
 		}
 	}
-	return most
+	return limit
 }

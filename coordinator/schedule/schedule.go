@@ -139,7 +139,7 @@ func (g *Gang) Mark() string {
 
 func (g *Gang) spreadGroup() string { return cmp.Or(g.SpreadGroup, g.Work()) }
 
-func (g *Gang) serves() bool { return len(g.Tasks) > 0 && g.Tasks[0].Role == weirv1.Role_ROLE_SERVE }
+func (g *Gang) isServing() bool { return len(g.Tasks) > 0 && g.Tasks[0].Role == weirv1.Role_ROLE_SERVE }
 
 // Needs returns the total resources of the gang's tasks.
 func (g *Gang) Needs() (sum Resources) {
@@ -179,13 +179,13 @@ type Allocation struct {
 }
 
 // AddMarks merges in the marks from the placement of one of the allocation's processes.
-func (h *Allocation) AddMarks(backfilledFor []string, overdue, guaranteed bool) {
+func (al *Allocation) AddMarks(backfilledFor []string, overdue, guaranteed bool) {
 	for _, work := range backfilledFor {
-		if !slices.Contains(h.BackfilledFor, work) {
-			h.BackfilledFor = append(h.BackfilledFor, work)
+		if !slices.Contains(al.BackfilledFor, work) {
+			al.BackfilledFor = append(al.BackfilledFor, work)
 		}
 	}
-	h.Overdue, h.Guaranteed = h.Overdue || overdue, h.Guaranteed || guaranteed
+	al.Overdue, al.Guaranteed = al.Overdue || overdue, al.Guaranteed || guaranteed
 }
 
 // NodeUsage is the resources that an allocation holds on one node.

@@ -57,7 +57,7 @@ func gang(key string, role weirv1.Role, count int, memory int64) schedule.Gang {
 	return g
 }
 
-func with(g schedule.Gang, change func(*schedule.Gang)) schedule.Gang {
+func withChange(g schedule.Gang, change func(*schedule.Gang)) schedule.Gang {
 	change(&g)
 	return g
 }
@@ -166,15 +166,15 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"workers prefer nodes with their data",
 			[]schedule.Node{node("a", 8000, 4*gib), node("b", 8000, 8*gib)},
-			[]schedule.Gang{with(gang("g", worker, 1, gib), func(g *schedule.Gang) { g.Near = []string{"b"} })},
+			[]schedule.Gang{withChange(gang("g", worker, 1, gib), func(g *schedule.Gang) { g.Near = []string{"b"} })},
 			[]string{"g/0 on b"},
 		},
 		{
 			"one process on each node",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
 			[]schedule.Gang{
-				with(gang("g", command, 2, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
-				with(gang("h", command, 3, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
+				withChange(gang("g", command, 2, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
+				withChange(gang("h", command, 3, gib), func(g *schedule.Gang) { g.PerNode = 1 }),
 			},
 			[]string{"g/0 on a", "g/1 on b", "h: 2 of 3 tasks fit; the next needs 1 CPU and 1 GiB on a node that has fewer than 1 of these tasks"},
 		},
@@ -187,7 +187,7 @@ func TestPlaceOnFree(t *testing.T) {
 		{
 			"a whole node is shared with no other run",
 			[]schedule.Node{node("a", 8000, 8*gib), node("b", 8000, 8*gib)},
-			[]schedule.Gang{gang("f", command, 1, gib), with(gang("g", command, 1, gib), func(g *schedule.Gang) { g.WholeNodes = true }), gang("h", command, 7, gib)},
+			[]schedule.Gang{gang("f", command, 1, gib), withChange(gang("g", command, 1, gib), func(g *schedule.Gang) { g.WholeNodes = true }), gang("h", command, 7, gib)},
 			[]string{"f/0 on a", "g/0 on b", "h/0 on a", "h/1 on a", "h/2 on a", "h/3 on a", "h/4 on a", "h/5 on a", "h/6 on a"},
 		},
 		{
@@ -275,14 +275,14 @@ func TestPlanInvariants(t *testing.T) {
 			key, _, _ := strings.Cut(p.TaskId, "/")
 			placed[key]++
 		}
-		for name, left := range free {
-			if !left.Covers(schedule.Resources{}) {
-				t.Errorf("node %s is overcommitted: %v", name, left)
+		for name, remaining := range free {
+			if !remaining.Covers(schedule.Resources{}) {
+				t.Errorf("node %s is overcommitted: %v", name, remaining)
 			}
 		}
 		for _, g := range gangs {
-			waits := reasons(plan)[g.Key] != ""
-			if n := placed[g.Key]; waits && n != 0 || !waits && n != len(g.Tasks) {
+			isWaiting := reasons(plan)[g.Key] != ""
+			if n := placed[g.Key]; isWaiting && n != 0 || !isWaiting && n != len(g.Tasks) {
 				t.Errorf("gang %s: %d of %d placed, reason %q", g.Key, n, len(g.Tasks), reasons(plan)[g.Key])
 			}
 		}

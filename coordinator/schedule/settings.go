@@ -37,15 +37,15 @@ func settingsOf(s *weirv1.QueueSettings) settings {
 // AllowanceOf returns the effective allowance of a team or user. Unset fields other than the quota are inherited from
 // Wildcard.
 func AllowanceOf(all map[string]*weirv1.Allowance, name string) *weirv1.Allowance {
-	own, common := all[name], all[Wildcard]
+	named, defaults := all[name], all[Wildcard]
 	a := &weirv1.Allowance{
-		Weight: cmp.Or(own.GetWeight(), common.GetWeight(), 1), Quota: own.GetQuota(), Limit: cmp.Or(own.GetLimit(), common.GetLimit()),
-		HighestPriority: cmp.Or(own.GetHighestPriority(), common.GetHighestPriority(), weirv1.Priority_PRIORITY_HIGH),
+		Weight: cmp.Or(named.GetWeight(), defaults.GetWeight(), 1), Quota: named.GetQuota(), Limit: cmp.Or(named.GetLimit(), defaults.GetLimit()),
+		HighestPriority: cmp.Or(named.GetHighestPriority(), defaults.GetHighestPriority(), weirv1.Priority_PRIORITY_HIGH),
 	}
-	if mine, theirs := own.GetLimit(), common.GetLimit(); mine != nil && theirs != nil {
+	if namedLimit, defaultLimit := named.GetLimit(), defaults.GetLimit(); namedLimit != nil && defaultLimit != nil {
 		a.Limit = &weirv1.Amount{
-			CpuMillis: cmp.Or(mine.CpuMillis, theirs.CpuMillis), MemoryBytes: cmp.Or(mine.MemoryBytes, theirs.MemoryBytes),
-			Gpus: cmp.Or(mine.Gpus, theirs.Gpus), Steps: cmp.Or(mine.Steps, theirs.Steps),
+			CpuMillis: cmp.Or(namedLimit.CpuMillis, defaultLimit.CpuMillis), MemoryBytes: cmp.Or(namedLimit.MemoryBytes, defaultLimit.MemoryBytes),
+			Gpus: cmp.Or(namedLimit.Gpus, defaultLimit.Gpus), Steps: cmp.Or(namedLimit.Steps, defaultLimit.Steps),
 		}
 	}
 	return a
@@ -110,8 +110,8 @@ func boundOf(a *weirv1.Amount) (bound amount) {
 }
 
 func (a amount) proto() *weirv1.Amount {
-	of := func(m measure) *uint64 { return new(uint64(max(a[m], 0))) }
-	return &weirv1.Amount{CpuMillis: of(cpu), MemoryBytes: of(memory), Gpus: of(gpus), Steps: of(steps)}
+	field := func(m measure) *uint64 { return new(uint64(max(a[m], 0))) }
+	return &weirv1.Amount{CpuMillis: field(cpu), MemoryBytes: field(memory), Gpus: field(gpus), Steps: field(steps)}
 }
 
 func (a *amount) add(b amount, times int64) {
@@ -125,15 +125,15 @@ func (a amount) plus(b amount, times int64) amount {
 	return a
 }
 
-// dominantShare returns the largest fraction that a has of any resource of whole. Source: Ghodsi et al. 2011, Dominant
+// dominantShare returns the largest fraction that a has of any resource of total. Source: Ghodsi et al. 2011, Dominant
 // Resource Fairness.
-func (a amount) dominantShare(whole amount) (part float64) {
+func (a amount) dominantShare(total amount) (share float64) {
 	for m := range steps {
-		if whole[m] > 0 {
-			part = max(part, float64(a[m])/float64(whole[m]))
+		if total[m] > 0 {
+			share = max(share, float64(a[m])/float64(total[m]))
 		}
 	}
-	return part
+	return share
 }
 
 // maxAllowances limits the number of teams, and the number of users, in the settings.
@@ -174,10 +174,10 @@ func checkAllowance(a *weirv1.Allowance, limit *weirv1.Amount, mayHaveQuota bool
 	case a.Quota.Steps != nil:
 		return "quota: 'steps' is not supported; a quota can guarantee only 'cpu', 'memory' and 'gpus'"
 	}
-	most := boundOf(limit)
+	bound := boundOf(limit)
 	for m, n := range boundOf(a.Quota) {
-		if n != unbounded && n > most[m] {
-			return fmt.Sprintf("quota of %s exceeds the limit of %s", measure(m).format(n), measure(m).format(most[m]))
+		if n != unbounded && n > bound[m] {
+			return fmt.Sprintf("quota of %s exceeds the limit of %s", measure(m).format(n), measure(m).format(bound[m]))
 		}
 	}
 	return ""

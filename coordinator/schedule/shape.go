@@ -28,7 +28,7 @@ type class struct {
 
 func classKey(g *Gang) string {
 	key := make([]byte, 0, 64)
-	key = strconv.AppendBool(key, g.serves())
+	key = strconv.AppendBool(key, g.isServing())
 	key = strconv.AppendUint(key, uint64(g.Edition), 10)
 	key = append(append(key, ' '), g.Numerics...)
 	if len(g.Where) > 0 {
@@ -87,16 +87,16 @@ type shape struct {
 	// The fields below cache results within one pass, during which free capacity only shrinks.
 	refusedFrom       time.Duration // gangs with at least this borrow time do not fit; negative if none has failed
 	displaceFailsFrom time.Duration // the same, even after displacing spare workers
-	stuck             []reach       // claims for which preemption failed
-	obstacle          *Reservation  // see pass.obstacle
-	obstacleAt        int           // len(Plan.Started) when obstacle was computed; negative if it was not
+	failedScopes      []victimScope // claims for which preemption failed
+	blocker           *Reservation  // see pass.blockingReservation
+	blockerAt         int           // len(Plan.Started) when obstacle was computed; negative if it was not
 }
 
 // group is a set of identical processes.
 type group struct {
-	role  weirv1.Role
-	each  Resources
-	count int64
+	role       weirv1.Role
+	perProcess Resources
+	count      int64
 }
 
 // largestFirst returns tasks in placement order. It does not modify its argument.
@@ -116,8 +116,8 @@ func largestFirst(tasks []Task) []Task {
 func newShape(g *Gang, c *class) *shape {
 	s := &shape{class: c, perNode: int64(g.PerNode), wholeNodes: g.WholeNodes}
 	for _, task := range largestFirst(g.Tasks) {
-		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != task.Role || s.groups[last].each != task.Resources {
-			s.groups = append(s.groups, group{role: task.Role, each: task.Resources})
+		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != task.Role || s.groups[last].perProcess != task.Resources {
+			s.groups = append(s.groups, group{role: task.Role, perProcess: task.Resources})
 		}
 		s.groups[len(s.groups)-1].count++
 	}
@@ -130,10 +130,10 @@ func (s *shape) key(class string) string {
 	number := func(n int64) { key = strconv.AppendInt(append(key, ' '), n, 10) }
 	number(s.perNode)
 	for _, g := range s.groups {
-		for _, n := range [...]int64{int64(g.role), g.count, g.each.CPUMillis, g.each.MemoryBytes, g.each.GPUs} {
+		for _, n := range [...]int64{int64(g.role), g.count, g.perProcess.CPUMillis, g.perProcess.MemoryBytes, g.perProcess.GPUs} {
 			number(n)
 		}
-		key = append(key, g.each.others...)
+		key = append(key, g.perProcess.others...)
 	}
 	return string(key)
 }

@@ -57,16 +57,16 @@ func (f *cluster) explainNoNode(gang *Gang) string {
 // shortage describes the resource that one process lacks.
 func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Resources, gang *Gang, viewer string) string {
 	for kind, count := range need.Devices() {
-		most := slices.MaxFunc(nodes, func(a, b int32) int {
+		bestNode := slices.MaxFunc(nodes, func(a, b int32) int {
 			return cmp.Or(cmp.Compare(avail(a).DevicesOf(kind), avail(b).DevicesOf(kind)),
 				cmp.Compare(f.nodes[a].Capacity.DevicesOf(kind), f.nodes[b].Capacity.DevicesOf(kind)))
 		})
-		has := avail(most).DevicesOf(kind)
-		if has >= count {
+		available := avail(bestNode).DevicesOf(kind)
+		if available >= count {
 			continue
 		}
-		free := fmt.Sprintf("node %s has %d free", f.nodes[most].Name, max(has, 0))
-		if f.nodes[most].Capacity.DevicesOf(kind) <= 0 {
+		free := fmt.Sprintf("node %s has %d free", f.nodes[bestNode].Name, max(available, 0))
+		if f.nodes[bestNode].Capacity.DevicesOf(kind) <= 0 {
 			free = "no node has one"
 		}
 		format := func(n int64) string { return FormatDevices(kind, n) }
@@ -74,11 +74,11 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 	}
 	var largest Resources // the most that one process could get
 	for _, n := range nodes {
-		left := avail(n)
+		remaining := avail(n)
 		if machine := f.nodes[n].Record.GetLargest(); machine != nil {
-			left = left.atMost(FromProto(machine))
+			remaining = remaining.atMost(FromProto(machine))
 		}
-		largest.CPUMillis, largest.MemoryBytes = max(largest.CPUMillis, left.CPUMillis), max(largest.MemoryBytes, left.MemoryBytes)
+		largest.CPUMillis, largest.MemoryBytes = max(largest.CPUMillis, remaining.CPUMillis), max(largest.MemoryBytes, remaining.MemoryBytes)
 	}
 	cpuOf := func(r Resources) int64 { return r.CPUMillis }
 	switch {
@@ -121,7 +121,7 @@ func (f *cluster) describeAllocs(nodes []int32, team string, scarce func(Resourc
 	}
 	held := make(map[string]int64)
 	for _, n := range nodes {
-		for _, t := range f.held[n] {
+		for _, t := range f.allocsByNode[n] {
 			if amount := scarce(t.resources); amount > 0 {
 				held[nameFor(team, t.Name, t.Team)] += amount
 			}
@@ -135,12 +135,12 @@ func (f *cluster) describeAllocs(nodes []int32, team string, scarce func(Resourc
 	for _, name := range names[:min(len(names), maxNamedAllocs)] {
 		parts = append(parts, fmt.Sprintf("%s by %s", format(held[name]), name))
 	}
-	if more := len(names) - len(parts); more > 0 {
+	if omitted := len(names) - len(parts); omitted > 0 {
 		var rest int64
 		for _, name := range names[len(parts):] {
 			rest += held[name]
 		}
-		parts = append(parts, fmt.Sprintf("%s by %d more", format(rest), more))
+		parts = append(parts, fmt.Sprintf("%s by %d more", format(rest), omitted))
 	}
 	return " (in use: " + strings.Join(parts, ", ") + ")"
 }

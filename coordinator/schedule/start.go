@@ -46,7 +46,7 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 				placement.Rest = rest.Proto()
 			}
 			p.plan.Placements = append(p.plan.Placements, placement)
-			if spreads(task.Role) && e.line == &p.urgent { // More gangs of its spread group may follow.
+			if isSpreadRole(task.Role) && e.queue == &p.urgent { // More gangs of its spread group may follow.
 				p.peersOf(e)[Location{task.Role, placement.Node}]++
 			}
 		}
@@ -59,14 +59,14 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 // addStarted records a started gang as an allocation for the rest of the pass, so that reservations account for its
 // end.
 func (p *pass) addStarted(e *entry, bindings []binding) {
-	h := &Allocation{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
+	al := &Allocation{Key: e.Key, Name: e.Name, Team: e.Team, Started: p.now}
 	if e.TimeLimit > 0 {
-		h.Ends = p.now.Add(e.TimeLimit)
+		al.Ends = p.now.Add(e.TimeLimit)
 	}
-	if e.serves() {
-		h.Preemptibility = Permanent
+	if e.isServing() {
+		al.Preemptibility = Permanent
 	}
-	p.occupy(h, bindings, borrowTime(e))
+	p.occupy(al, bindings, borrowTime(e))
 }
 
 // blockUnresponsive assigns the free resources of unresponsive nodes to a placeholder allocation without a time limit.
@@ -78,21 +78,21 @@ func (p *pass) blockUnresponsive() {
 		}
 	}
 	if len(bindings) > 0 {
-		p.occupy(&Allocation{Name: "an unresponsive node", Started: p.now}, bindings, indefinitely)
+		p.occupy(&Allocation{Name: "an unresponsive node", Started: p.now}, bindings, unlimitedBorrow)
 	}
 }
 
 // occupy adds an allocation to the pass's snapshot of the cluster.
-func (p *pass) occupy(spec *Allocation, bindings []binding, borrows time.Duration) {
+func (p *pass) occupy(spec *Allocation, bindings []binding, borrowFor time.Duration) {
 	p.serial++
-	h := &alloc{Allocation: spec, serial: p.serial}
+	al := &alloc{Allocation: spec, serial: p.serial}
 	for _, b := range bindings {
-		p.allocate(b, borrows)
-		h.nodes, h.Held = append(h.nodes, b.node), append(h.Held, NodeUsage{p.nodes[b.node].Name, b.total})
-		p.held[b.node] = append(slices.Clip(p.held[b.node]), nodeAlloc{h, b.total})
+		p.allocate(b, borrowFor)
+		al.nodes, al.Held = append(al.nodes, b.node), append(al.Held, NodeUsage{p.nodes[b.node].Name, b.total})
+		p.allocsByNode[b.node] = append(slices.Clip(p.allocsByNode[b.node]), nodeAlloc{al, b.total})
 	}
-	if h.Preemptibility != Permanent {
-		p.added = append(p.added, sortKeyOf(h))
+	if al.Preemptibility != Permanent {
+		p.added = append(p.added, sortKeyOf(al))
 	}
 }
 
@@ -110,7 +110,7 @@ func (p *pass) peersOf(e *entry) map[Location]int {
 }
 
 func (p *pass) preferenceOf(e *entry) preference {
-	if e.line != &p.urgent { // It has no parameter servers yet, or requests none.
+	if e.queue != &p.urgent { // It has no parameter servers yet, or requests none.
 		return preference{near: e.Near, avoid: e.Avoid}
 	}
 	return preference{near: e.Near, avoid: e.Avoid, peers: p.peersOf(e)}

@@ -14,47 +14,47 @@ type sortKey struct {
 	*alloc
 	serial uint64 // breaks ties
 	total  amount
-	// saved and ends are Unix nanoseconds; ends is 0 without a time limit.
-	saved, ends int64
+	// savedAt and endsAt are Unix nanoseconds; endsAt is 0 without a time limit.
+	savedAt, endsAt int64
 	// minPreemptor is the lowest priority that may preempt the allocation, judging by its preemptibility alone. It is
 	// numLevels if no priority may.
 	minPreemptor   level
 	preemptibility Preemptibility
 }
 
-func sortKeyOf(h *alloc) sortKey {
-	c := sortKey{alloc: h, serial: h.serial, total: h.total, saved: h.Saved.UnixNano(), preemptibility: h.Preemptibility, minPreemptor: spare}
-	if !h.Ends.IsZero() {
-		c.ends = h.Ends.UnixNano()
+func sortKeyOf(al *alloc) sortKey {
+	key := sortKey{alloc: al, serial: al.serial, total: al.total, savedAt: al.Saved.UnixNano(), preemptibility: al.Preemptibility, minPreemptor: spare}
+	if !al.Ends.IsZero() {
+		key.endsAt = al.Ends.UnixNano()
 	}
 	switch {
-	case h.Preemptibility == UntilEnd:
-		c.minPreemptor = numLevels
-	case h.Preemptibility == UntilPreempted && len(h.BackfilledFor) == 0:
-		c.minPreemptor = h.priority + 1
+	case al.Preemptibility == UntilEnd:
+		key.minPreemptor = numLevels
+	case al.Preemptibility == UntilPreempted && len(al.BackfilledFor) == 0:
+		key.minPreemptor = al.priority + 1
 	}
-	return c
+	return key
 }
 
-// ranked is an allocation with its rank in some order.
-type ranked struct {
+// rankedAlloc is an allocation with its rank in some order.
+type rankedAlloc struct {
 	*sortKey
 	rank float64
 }
 
 // lazySort yields allocations in ascending rank, and sorts only as far as it is iterated.
 type lazySort struct {
-	sorted []ranked
-	rest   heap[ranked]
+	sorted []rankedAlloc
+	rest   heap[rankedAlloc]
 }
 
-func newLazySort(all []ranked) *lazySort {
-	return &lazySort{rest: newHeap(all, func(a, b *ranked) bool { return a.rank < b.rank || a.rank == b.rank && a.serial < b.serial })}
+func newLazySort(all []rankedAlloc) *lazySort {
+	return &lazySort{rest: newHeap(all, func(a, b *rankedAlloc) bool { return a.rank < b.rank || a.rank == b.rank && a.serial < b.serial })}
 }
 
-func (l *lazySort) all() iter.Seq[ranked] {
-	return func(yield func(ranked) bool) {
-		for i := 0; i < len(l.sorted) || !l.rest.empty(); i++ {
+func (l *lazySort) all() iter.Seq[rankedAlloc] {
+	return func(yield func(rankedAlloc) bool) {
+		for i := 0; i < len(l.sorted) || !l.rest.isEmpty(); i++ {
 			if i == len(l.sorted) {
 				l.sorted = append(l.sorted, l.rest.pop())
 			}
@@ -74,16 +74,16 @@ type allocSet struct {
 
 // allocsOn returns the allocations on a small set of nodes, except Permanent ones.
 func (p *pass) allocsOn(nodes []int32) *allocSet {
-	p.searches++
+	p.numSearches++
 	r := new(allocSet)
 	for _, n := range nodes {
-		for _, t := range p.held[n] {
-			if t.lastSearch != p.searches && t.Preemptibility != Permanent {
-				t.lastSearch, r.keys = p.searches, append(r.keys, sortKeyOf(t.alloc))
+		for _, t := range p.allocsByNode[n] {
+			if t.lastSearch != p.numSearches && t.Preemptibility != Permanent {
+				t.lastSearch, r.keys = p.numSearches, append(r.keys, sortKeyOf(t.alloc))
 			}
 		}
 	}
-	p.work += 20 * len(r.keys)
+	p.visits += 20 * len(r.keys)
 	return r
 }
 
@@ -93,41 +93,41 @@ const restartCost = 10 * time.Second
 // victims returns the allocations that a claim may be able to preempt, cheapest first: leaving allocations, then spare
 // workers, then the rest by lost work, which is their dominant share times the time since their last checkpoint.
 func (p *pass) victims(r *allocSet, c claim) *lazySort {
-	reach := c.priority
+	maxPriority := c.priority
 	if c.tier == Guaranteed {
-		reach = numLevels
+		maxPriority = numLevels
 	}
-	if r.byLoss[reach] == nil {
-		var all []ranked
+	if r.byLoss[maxPriority] == nil {
+		var all []rankedAlloc
 		for i := range r.keys {
-			switch one := &r.keys[i]; {
-			case one.minPreemptor > reach || one.preemptibility == UntilEnd:
-			case one.preemptibility == Leaving:
-				all = append(all, ranked{one, -1})
-			case one.preemptibility == UntilNeeded:
-				all = append(all, ranked{one, 0})
+			switch key := &r.keys[i]; {
+			case key.minPreemptor > maxPriority || key.preemptibility == UntilEnd:
+			case key.preemptibility == Leaving:
+				all = append(all, rankedAlloc{key, -1})
+			case key.preemptibility == UntilNeeded:
+				all = append(all, rankedAlloc{key, 0})
 			default:
-				all = append(all, ranked{one, one.total.dominantShare(p.capacity) * float64(max(p.now.UnixNano()-one.saved, 0)+int64(restartCost))})
+				all = append(all, rankedAlloc{key, key.total.dominantShare(p.capacity) * float64(max(p.now.UnixNano()-key.savedAt, 0)+int64(restartCost))})
 			}
 		}
-		r.byLoss[reach], p.work = newLazySort(all), p.work+len(r.keys)+3*len(all)
+		r.byLoss[maxPriority], p.visits = newLazySort(all), p.visits+len(r.keys)+3*len(all)
 	}
-	return r.byLoss[reach]
+	return r.byLoss[maxPriority]
 }
 
 // byEnd returns the allocations that have a time limit, ordered by it, and separately those that have none.
 func (p *pass) byEnd(lists ...[]sortKey) (bounded *lazySort, unlimited []*alloc) {
-	var all []ranked
+	var all []rankedAlloc
 	for _, keys := range lists {
 		all = slices.Grow(all, len(keys))
 		for i := range keys {
-			if one := &keys[i]; one.ends == 0 {
+			if one := &keys[i]; one.endsAt == 0 {
 				unlimited = append(unlimited, one.alloc)
 			} else {
-				all = append(all, ranked{one, float64(one.ends - p.now.UnixNano())})
+				all = append(all, rankedAlloc{one, float64(one.endsAt - p.now.UnixNano())})
 			}
 		}
-		p.work += 4 * len(keys)
+		p.visits += 4 * len(keys)
 	}
 	return newLazySort(all), unlimited
 }

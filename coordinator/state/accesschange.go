@@ -32,7 +32,7 @@ func (c change) changeAccess(request *weirv1.AccessChange) error {
 			return fmt.Errorf("%w: the audit log has already advanced past this point", ErrStale)
 		}
 		c.access().Audit = request.Audited
-		c.lookup.access = false // The audit mark affects no permissions.
+		c.lookup.accessChanged = false // The audit mark affects no permissions.
 		return nil
 	}
 	return fmt.Errorf("%w: unknown access change", ErrInvalid)
@@ -53,7 +53,7 @@ func (c change) grant(grant *weirv1.TokenGrant) error {
 	if user == nil && !c.HasUser(token.Person) || user != nil && user.Name != token.Person {
 		return fmt.Errorf("%w: user %q", ErrNotFound, token.Person)
 	}
-	if own := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.now) }; countFunc(c.state.GetAccess().GetTokens(), own) >= maxTokens {
+	if isOwnToken := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.now) }; countFunc(c.state.GetAccess().GetTokens(), isOwnToken) >= maxTokens {
 		return fmt.Errorf("%w: user %s has reached the limit of %d tokens; revoke unused ones", ErrInvalid, token.Person, maxTokens)
 	}
 	if user != nil {
@@ -182,10 +182,10 @@ func (c change) changeMember(request *weirv1.ChangeTeamRequest) error {
 
 // isLastAdmin reports whether the user is the only cluster admin.
 func (c change) isLastAdmin(name string) bool {
-	admin := func(p *weirv1.Person) bool { return p.Everywhere == weirv1.Right_RIGHT_ADMIN }
-	others := func(p *weirv1.Person) bool { return admin(p) && p.Name != name }
+	isAdmin := func(p *weirv1.Person) bool { return p.Everywhere == weirv1.Right_RIGHT_ADMIN }
+	isOtherAdmin := func(p *weirv1.Person) bool { return isAdmin(p) && p.Name != name }
 	i, found := findUser(c.access().People, name)
-	return found && admin(c.access().People[i]) && !slices.ContainsFunc(c.access().People, others)
+	return found && isAdmin(c.access().People[i]) && !slices.ContainsFunc(c.access().People, isOtherAdmin)
 }
 
 func (c change) lastAdminError(name string) error {
@@ -228,7 +228,7 @@ func (m *Machine) Access() *weirv1.Access { return m.state.Access }
 
 // access returns the access control state for modification, and sets Changes.Access for the current entry.
 func (c change) access() *weirv1.Access {
-	c.lookup.access = true
+	c.lookup.accessChanged = true
 	if c.state.Access == nil {
 		c.state.Access = new(weirv1.Access)
 	}

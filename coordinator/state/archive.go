@@ -30,32 +30,32 @@ const (
 
 // ArchivableRuns returns the records for the next archive batch, oldest first, or nil if there are too few.
 func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
-	stay, stayBytes := 0, 0
-	var leaving []*weirv1.Run
+	numKept, keptBytes := 0, 0
+	var archivable []*weirv1.Run
 	for _, run := range slices.Backward(m.state.Runs) {
 		if !m.canArchive(run) {
 			continue
 		}
 		size := proto.Size(run)
-		if stay++; stay <= keepFinishedRuns && stayBytes+size <= keepFinishedBytes {
-			stayBytes += size
+		if numKept++; numKept <= keepFinishedRuns && keptBytes+size <= keepFinishedBytes {
+			keptBytes += size
 		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay {
-			leaving = append(leaving, run)
+			archivable = append(archivable, run)
 		}
 	}
-	slices.Reverse(leaving)
+	slices.Reverse(archivable)
 	bytes := 0
-	for i, run := range leaving {
+	for i, run := range archivable {
 		if bytes += proto.Size(run); i == maxBatchRuns || bytes > maxBatchBytes && i > 0 {
-			leaving = leaving[:i]
+			archivable = archivable[:i]
 			break
 		}
 	}
-	if len(leaving) < batchRuns && bytes < batchBytes {
+	if len(archivable) < batchRuns && bytes < batchBytes {
 		return nil
 	}
-	records := make([]*weirv1.RunRecord, len(leaving))
-	for i, run := range leaving {
+	records := make([]*weirv1.RunRecord, len(archivable))
+	for i, run := range archivable {
 		records[i] = &weirv1.RunRecord{Run: proto.CloneOf(run), Checkpoints: m.Checkpoints(run.Id)}
 	}
 	return records
@@ -70,26 +70,26 @@ func (m *Machine) canArchive(run *weirv1.Run) bool {
 		return false
 	}
 	// PossiblyIdle needs the run that created a deployment with the legacy reservation.
-	return !slices.ContainsFunc(m.fresh().servers, func(o *owner) bool {
+	return !slices.ContainsFunc(m.currentIndex().servers, func(o *owner) bool {
 		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == legacyCPUMillis
 	})
 }
 
 // ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
-// are listed in again. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
-func (m *Machine) ChangedRuns(seen map[string]uint64, again map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, gone []string) {
+// are listed in forced. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
+func (m *Machine) ChangedRuns(seen map[string]uint64, forced map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, removed []string) {
 	for _, run := range slices.Backward(m.visibleRuns()) {
-		if revision := m.Revision(run.Id); (seen[run.Id] != revision || again[run.Id]) && len(changed) < limit {
+		if revision := m.Revision(run.Id); (seen[run.Id] != revision || forced[run.Id]) && len(changed) < limit {
 			changed, revisions = append(changed, summaryOf(run)), append(revisions, revision)
 		}
 	}
 	for id := range seen {
 		if m.Revision(id) == 0 {
-			gone = append(gone, id)
+			removed = append(removed, id)
 		}
 	}
-	slices.Sort(gone)
-	return changed, revisions, gone
+	slices.Sort(removed)
+	return changed, revisions, removed
 }
 
 // LastRunNumber returns the highest run number assigned so far.
@@ -144,13 +144,13 @@ func (c change) archiveRuns(departure *weirv1.Departure) error {
 		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", ErrStale, departure.GetBatch(), archive.Batches)
 	}
 	archive.Batches, archive.Digest = departure.Batch, departure.Digest
-	gone := make(map[string]bool)
+	archived := make(map[string]bool)
 	for _, departing := range departure.Runs {
 		if run := c.run(departing.GetRunId()); run != nil && run.ChangedIndex == departing.ChangedIndex && c.canArchive(run) {
-			gone[run.Id] = true
+			archived[run.Id] = true
 		}
 	}
-	c.dropRuns(gone)
+	c.dropRuns(archived)
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (c change) unarchive(returning *weirv1.ReturningRun) error {
 	if _, found := c.runIndex(run.Number); found || run.Id == "" || !workflow.RunEnded(run.State) {
 		return fmt.Errorf("%w: run %q cannot be restored from the archive", ErrInvalid, run.Id)
 	}
-	if c.addRun(run); c.expired(run) {
+	if c.addRun(run); c.isExpired(run) {
 		c.dropCheckpointsOf(run)
 	} else {
 		c.state.Checkpoints = append(c.state.Checkpoints, returning.Record.Checkpoints...)

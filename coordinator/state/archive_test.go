@@ -15,12 +15,12 @@ import (
 func (l *log) submitAndCancel(t testing.TB, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		l.must(t, submit(id, commandStep("first")))
-		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: id}})
+		l.mustApply(t, submit(id, commandStep("first")))
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: id}})
 	}
 }
 
-func numbered(from, to int) (ids []string) {
+func numberedIDs(from, to int) (ids []string) {
 	for i := from; i <= to; i++ {
 		ids = append(ids, fmt.Sprintf("R%04d", i))
 	}
@@ -41,8 +41,8 @@ func labels(id string, tags map[string]string) *weirv1.Entry {
 
 func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 	l := newLog()
-	l.must(t, submit("R0000", commandStep("first"))) // stays active
-	l.submitAndCancel(t, numbered(1, 199)...)
+	l.mustApply(t, submit("R0000", commandStep("first"))) // stays active
+	l.submitAndCancel(t, numberedIDs(1, 199)...)
 	if records := l.ArchivableRuns(l.now.Add(time.Minute)); records != nil {
 		t.Fatalf("%d runs are archivable, want none below the batch size", len(records))
 	}
@@ -54,8 +54,8 @@ func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 	if len(records) != 100 || records[0].Run.Id != "R0001" || records[99].Run.Id != "R0100" {
 		t.Fatalf("%d runs are archivable, want the 100 oldest finished ones", len(records))
 	}
-	l.must(t, labels("R0050", map[string]string{"team": "ads"})) // changed after its record was written
-	l.must(t, archiveBatch(1, records))
+	l.mustApply(t, labels("R0050", map[string]string{"team": "ads"})) // changed after its record was written
+	l.mustApply(t, archiveBatch(1, records))
 	if ids := l.RunIDs(); len(ids) != 102 || ids[0] != "R0000" || ids[1] != "R0050" || ids[2] != "R0101" {
 		t.Errorf("%d runs remain, starting with %v; want the active one, the changed one and the newest 100", len(ids), ids[:3])
 	}
@@ -67,11 +67,11 @@ func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 // An entry that modifies an archived run restores it, unless a newer record may have been archived since the lookup.
 func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 	l := newLog()
-	l.submitAndCancel(t, numbered(1, 200)...)
+	l.submitAndCancel(t, numberedIDs(1, 200)...)
 	records := l.ArchivableRuns(l.now.Add(time.Minute))
 	records[2].Checkpoints = []*weirv1.Checkpoint{{Training: "R0003/train", Version: 7}}
-	l.must(t, archiveBatch(1, records))
-	back := func(batch uint64, team string) *weirv1.Entry {
+	l.mustApply(t, archiveBatch(1, records))
+	unarchiveEntry := func(batch uint64, team string) *weirv1.Entry {
 		entry := labels("R0003", map[string]string{"team": team})
 		entry.Returning = []*weirv1.ReturningRun{{Record: proto.CloneOf(records[2]), Batch: batch}}
 		return entry
@@ -79,12 +79,12 @@ func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 	if result := l.apply(labels("R0003", nil)); !errors.Is(result.Err, state.ErrNotFound) {
 		t.Errorf("modifying an archived run without its record: got %v, want ErrNotFound", result.Err)
 	}
-	l.must(t, archiveBatch(2, nil))
-	if result := l.apply(back(1, "ads")); !errors.Is(result.Err, state.ErrStale) {
+	l.mustApply(t, archiveBatch(2, nil))
+	if result := l.apply(unarchiveEntry(1, "ads")); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("restoring an outdated record: got %v, want ErrStale", result.Err)
 	}
-	l.must(t, back(2, "ads"))
-	l.must(t, back(2, "search")) // a concurrent request with the same record
+	l.mustApply(t, unarchiveEntry(2, "ads"))
+	l.mustApply(t, unarchiveEntry(2, "search")) // a concurrent request with the same record
 	run := l.run(t, "3")
 	if run.Id != "R0003" || run.Tags["team"] != "search" || run.Number != 3 || len(l.Checkpoints("R0003")) != 1 {
 		t.Errorf("restored run: %v", run)
@@ -92,7 +92,7 @@ func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 	if l.RunIDs()[0] != "R0003" {
 		t.Error("runs are not sorted by number")
 	}
-	l.must(t, retry("R0003", "", []*weirv1.Run{run}))
+	l.mustApply(t, retry("R0003", "", []*weirv1.Run{run}))
 	if run := l.run(t, "R0003"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
 		t.Errorf("the retried run is not running: %v", run)
 	}
@@ -101,8 +101,8 @@ func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 func TestLabelsAreBounded(t *testing.T) {
 	l := newLog()
 	l.submitAndCancel(t, "R1")
-	l.must(t, labels("R1", map[string]string{"a": "1", "b": "2"}))
-	l.must(t, labels("R1", map[string]string{"a": "", "c": "3"}))
+	l.mustApply(t, labels("R1", map[string]string{"a": "1", "b": "2"}))
+	l.mustApply(t, labels("R1", map[string]string{"a": "", "c": "3"}))
 	if tags := l.run(t, "R1").Tags; len(tags) != 2 || tags["b"] != "2" || tags["c"] != "3" {
 		t.Errorf("tags are %v", tags)
 	}

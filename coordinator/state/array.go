@@ -48,30 +48,30 @@ func isFolded(run *weirv1.Run) bool {
 // reportToArray updates the bitmaps of the array that run is a task of.
 func (c change) reportToArray(run *weirv1.Run) error {
 	task := run.Job.Task
-	if task == nil || c.peek(task.Job).GetJob().GetArray() == nil {
+	if task == nil || c.peekRun(task.Job).GetJob().GetArray() == nil {
 		return nil
 	}
 	done := IsDone(run)
 	queued := !workflow.RunEnded(run.State) && !hasStartedStep(run)
 	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
 	dropped, succeeded := done && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
-	parent := c.run(c.peek(task.Job).Id)
+	parent := c.run(c.peekRun(task.Job).Id)
 	array, changed := parent.Job.Array, false
-	mark := func(set *[]byte, is bool) {
+	setMember := func(set *[]byte, member bool) {
 		switch indices := batch.Indices(*set); {
-		case indices.Has(task.Index) == is:
-		case is:
+		case indices.Has(task.Index) == member:
+		case member:
 			*set, changed = indices.With(task.Index), true
 		default:
 			*set, changed = indices.Without(task.Index), true
 		}
 	}
-	mark(&array.Going, !done)
-	mark(&array.Queued, queued)
-	mark(&array.Parked, parked)
-	mark(&array.Dropped, dropped)
-	mark(&array.Succeeded, done && succeeded)
-	mark(&array.Failed, done && !succeeded && !dropped)
+	setMember(&array.Going, !done)
+	setMember(&array.Queued, queued)
+	setMember(&array.Parked, parked)
+	setMember(&array.Dropped, dropped)
+	setMember(&array.Succeeded, done && succeeded)
+	setMember(&array.Failed, done && !succeeded && !dropped)
 	if task.Parked = parked; done {
 		array.ExitCode = max(array.ExitCode, batch.ExitCode(jobOf(run, c.now, false)))
 	}
@@ -107,7 +107,7 @@ func (c change) fillArray(run *weirv1.Run) error {
 	if len(array.Waiting)+len(array.Going) == 0 {
 		return c.update(run, func() error { return c.endArray(run) })
 	}
-	capacity := c.throttle(run) // Individually released tasks may run while the array is held.
+	capacity := c.throttleArray(run) // Individually released tasks may run while the array is held.
 	if workflow.Withheld(run) {
 		return nil
 	}
@@ -124,14 +124,14 @@ func (c change) fillArray(run *weirv1.Run) error {
 	}
 	var err error
 	for _, index := range next {
-		err = errors.Join(err, c.spawn(run, index))
+		err = errors.Join(err, c.spawnArrayTask(run, index))
 	}
 	return err
 }
 
-// throttle parks queued tasks above an array's concurrency limit and unparks tasks below it. It returns how many more
-// tasks may be queued.
-func (c change) throttle(run *weirv1.Run) (capacity int) {
+// throttleArray parks queued tasks above an array's concurrency limit and unparks tasks below it. It returns how many
+// more tasks may be queued.
+func (c change) throttleArray(run *weirv1.Run) (capacity int) {
 	array := run.Job.Array
 	if capacity = batch.MaxIndex; array.Throttle > 0 {
 		capacity = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
@@ -161,8 +161,8 @@ func (c change) throttle(run *weirv1.Run) (capacity int) {
 	return capacity
 }
 
-// spawn creates the run of a waiting array task.
-func (c change) spawn(parent *weirv1.Run, index uint32) error {
+// spawnArrayTask creates the run of a waiting array task.
+func (c change) spawnArrayTask(parent *weirv1.Run, index uint32) error {
 	if err := c.checkRunNumber(); err != nil { // The task keeps waiting.
 		return err
 	}
@@ -226,7 +226,7 @@ func (c change) endArray(run *weirv1.Run) error {
 	array, step := run.Job.Array, run.Steps[0]
 	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()
 	switch {
-	case !active(step) || failed == 0 && dropped > 0:
+	case !isActive(step) || failed == 0 && dropped > 0:
 		return workflow.Cancel(run, c.now)
 	case failed == 0:
 		return workflow.SucceedStep(run, step.Name, nil, c.now)

@@ -14,9 +14,9 @@ func TestBestCheckpointIsRetained(t *testing.T) {
 		l.format = format
 		training := trainStep(1)
 		training.Config = `{"checkpoint_keep": 2}`
-		l.must(t, submit("A", training))
+		l.mustApply(t, submit("A", training))
 		for version := range uint64(8) {
-			l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
+			l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 				Training: "A/train", Version: version + 1, Base: version, Best: version+1 == 2 || version+1 == 5,
 			}}})
 		}

@@ -16,7 +16,7 @@ type Census struct {
 // Census returns the counts for the current state.
 func (m *Machine) Census() Census {
 	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int)}
-	for _, o := range m.fresh().unfinished {
+	for _, o := range m.currentIndex().unfinished {
 		if !o.visibleTo(m) {
 			continue
 		}
@@ -25,7 +25,7 @@ func (m *Machine) Census() Census {
 			census.Steps[step.State]++
 		}
 	}
-	isQuarantined := m.quarantine()
+	isQuarantined := m.quarantineChecker()
 	for _, node := range m.state.Nodes {
 		if node.Connected && node.Fault != nil { // Faults are immutable, so they can be shared.
 			census.Unhealthy = append(census.Unhealthy, &weirv1.Node{Name: node.Name, Fault: node.Fault, Quarantined: isQuarantined(node)})

@@ -10,12 +10,12 @@ import (
 
 func TestCensusCountsRunsStepsAndNodes(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, nodeJoined("n2"))
-	l.must(t, nodeLost("n2"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, nodeLost("n2"))
 	l.export(t, "A")
-	l.must(t, serving("deployment/d/1/serve/0/1", 1, ""))
-	l.must(t, submit("B", commandStep("first"), commandStep("second", "first")))
+	l.mustApply(t, servingEntry("deployment/d/1/serve/0/1", 1, ""))
+	l.mustApply(t, submit("B", commandStep("first"), commandStep("second", "first")))
 	want := state.Census{
 		Runs:      map[weirv1.RunState]int{weirv1.RunState_RUN_STATE_RUNNING: 1},
 		Steps:     map[weirv1.StepState]int{weirv1.StepState_STEP_STATE_QUEUED: 1, weirv1.StepState_STEP_STATE_WAITING: 1},
@@ -29,10 +29,10 @@ func TestCensusCountsRunsStepsAndNodes(t *testing.T) {
 // Metrics count events, so each must be emitted exactly once, including the loss of a replica that no run waits for.
 func TestEventsAreEmittedOnce(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
 	const replica = "deployment/d/1/serve/0/1"
-	end := l.apply(serving(replica, 1, "")).Events
+	end := l.apply(servingEntry(replica, 1, "")).Events
 	if last := end[len(end)-1]; last.Run != 1 || last.Ended != weirv1.RunState_RUN_STATE_SUCCEEDED || last.Event.Message != "run succeeded" {
 		t.Errorf("events for the end of the run: %v", end)
 	}
@@ -41,7 +41,7 @@ func TestEventsAreEmittedOnce(t *testing.T) {
 	if len(events) != 1 || events[0].Run != 0 || events[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
 		t.Errorf("events for the loss of a replica: %v", events)
 	}
-	if again := l.apply(lost).Events; len(again) != 0 {
-		t.Errorf("a repeated status emitted %v", again)
+	if repeated := l.apply(lost).Events; len(repeated) != 0 {
+		t.Errorf("a repeated status emitted %v", repeated)
 	}
 }

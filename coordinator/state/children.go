@@ -42,10 +42,10 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 				continue
 			}
 			limit -= len(slots)
-			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.origin(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
+			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.rootRun(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
 			for _, i := range slots {
-				if earlier := m.run(step.Children.List[i].RunId); earlier != nil {
-					o.Previous[i] = withoutEvents(earlier)
+				if previous := m.run(step.Children.List[i].RunId); previous != nil {
+					o.Previous[i] = withoutEvents(previous)
 				}
 			}
 			open = append(open, o)
@@ -71,7 +71,7 @@ func withoutEvents(run *weirv1.Run) *weirv1.Run {
 
 // openSlots returns the slots of a step whose child runs may start now, within its concurrency limit.
 func openSlots(step *weirv1.Step) []int {
-	if step.Children == nil || !active(step) {
+	if step.Children == nil || !isActive(step) {
 		return nil
 	}
 	var open []int
@@ -84,14 +84,14 @@ func openSlots(step *weirv1.Step) []int {
 			running++
 		}
 	}
-	if most := int(step.Children.AtMost); most > 0 {
-		open = open[:min(len(open), max(most-running, 0))]
+	if limit := int(step.Children.AtMost); limit > 0 {
+		open = open[:min(len(open), max(limit-running, 0))]
 	}
 	return open
 }
 
-// origin returns the top-level ancestor of a run, or nil if that is not in the state.
-func (m *Machine) origin(run *weirv1.Run) *weirv1.Run {
+// rootRun returns the top-level ancestor of a run, or nil if that is not in the state.
+func (m *Machine) rootRun(run *weirv1.Run) *weirv1.Run {
 	for run != nil && run.Parent != "" {
 		parent, _, _ := strings.Cut(run.Parent, "/")
 		run = m.run(parent)
@@ -144,17 +144,17 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 		if begin.Run.Fraction != workflow.Fraction(step.Children, slot) {
 			return fmt.Errorf("%w: run %s belongs to a different round of %s", ErrStale, begin.Run.Id, child.Parent)
 		}
-		before := slot.RunId
+		previousID := slot.RunId
 		slot.RunId, slot.Number = begin.Run.Id, c.state.LastRunNumber+1
 		if err := c.submit(begin.Run); err != nil {
-			slot.RunId, slot.Number = before, 0
+			slot.RunId, slot.Number = previousID, 0
 			return err
 		}
 	case *weirv1.ChildRun_Retry:
 		if begin.Retry.GetRunId() != slot.RunId {
 			return fmt.Errorf("%w: the child run of %s is not %s", ErrStale, child.Parent, begin.Retry.GetRunId())
 		}
-		if err := c.resume(begin.Retry, workflow.Fraction(step.Children, slot)); err != nil {
+		if err := c.resumeChild(begin.Retry, workflow.Fraction(step.Children, slot)); err != nil {
 			return err
 		}
 	case *weirv1.ChildRun_Problem:
@@ -166,17 +166,17 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 	return nil
 }
 
-// resume restarts an existing child run with the fraction of training that its round calls for.
-func (c change) resume(retry *weirv1.RunRetry, fraction uint32) error {
+// resumeChild restarts an existing child run with the fraction of training that its round calls for.
+func (c change) resumeChild(retry *weirv1.RunRetry, fraction uint32) error {
 	run := c.run(retry.RunId)
 	if run == nil {
 		return fmt.Errorf("%w: run %s", ErrNotFound, retry.RunId)
 	}
-	before := run.Fraction
+	oldFraction := run.Fraction
 	run.Fraction = fraction
 	err := c.retry(retry)
 	if err != nil {
-		run.Fraction = before
+		run.Fraction = oldFraction
 	}
 	return err
 }
@@ -194,7 +194,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil // A user retried an earlier round, and the slot is waiting for a later one.
 	}
 	workflow.Report(step, slot, run)
-	if !active(step) {
+	if !isActive(step) {
 		c.touch(parent)
 		return nil
 	}
@@ -213,7 +213,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 
 // describeChild formats the result of a child run as one line.
 func describeChild(step *weirv1.Step, child *weirv1.Child) string {
-	text := fmt.Sprintf("run %d %s", child.Number, verbs[strings.TrimPrefix(child.State.String(), "RUN_STATE_")])
+	text := fmt.Sprintf("run %d %s", child.Number, statePhrases[strings.TrimPrefix(child.State.String(), "RUN_STATE_")])
 	if score := child.Outputs[step.Children.Score]; score != "" {
 		text += fmt.Sprintf(" with %s %s", step.Children.Score, score)
 	}
@@ -226,7 +226,7 @@ func describeChild(step *weirv1.Step, child *weirv1.Child) string {
 // endChildren cancels the child runs of a step that has finished or is about to be retried.
 func (c change) endChildren(step *weirv1.Step) error {
 	var problems error
-	if step.Children == nil || active(step) {
+	if step.Children == nil || isActive(step) {
 		return nil
 	}
 	for _, child := range step.Children.List {
@@ -257,8 +257,8 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 	if slices.ContainsFunc(run.Steps, isQueuedDeploy) || slices.ContainsFunc(run.Steps, isSwitching) {
 		m.awaitingLeader[run.Id] = true
 	}
-	if at := deadlineOf(run); !at.IsZero() {
-		m.deadlines[run.Id] = at
+	if deadline := deadlineOf(run); !deadline.IsZero() {
+		m.deadlines[run.Id] = deadline
 	}
 }
 

@@ -12,15 +12,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// sweepStep returns a step that starts count child runs, with at most most of them running concurrently.
-func sweepStep(count, most int) *weirv1.Step {
+// sweepStep returns a step that starts count child runs, with at most limit of them running concurrently.
+func sweepStep(count, limit int) *weirv1.Step {
 	values := make([]string, count)
 	for i := range values {
 		values[i] = fmt.Sprint(i + 1)
 	}
 	return &weirv1.Step{
 		Name: "sweep", Operator: "workflow", Config: fmt.Sprintf(`{"each": [%s]}`, strings.Join(values, ",")),
-		Children: &weirv1.Children{Loop: true, AtMost: uint32(most), Body: "#sweep", Wanted: []string{"x"}},
+		Children: &weirv1.Children{Loop: true, AtMost: uint32(limit), Body: "#sweep", Wanted: []string{"x"}},
 	}
 }
 
@@ -28,27 +28,27 @@ func sweepStep(count, most int) *weirv1.Step {
 func (l *log) startChildren(t testing.TB) (ids []string) {
 	t.Helper()
 	for _, open := range l.OpenSteps(100) {
-		begin := new(weirv1.ChildRuns)
+		childRuns := new(weirv1.ChildRuns)
 		for _, index := range open.Slots {
 			parent := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
-			if earlier := open.Previous[index]; earlier != nil {
+			if previous := open.Previous[index]; previous != nil {
 				steps := []*weirv1.Step{commandStep("x")}
 				steps[0].State, steps[0].MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
-				retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: steps}
-				if earlier.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+				retry := &weirv1.RunRetry{RunId: previous.Id, Steps: steps}
+				if previous.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 					retry.Step = "x"
 				}
-				begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
-				ids = append(ids, earlier.Id)
+				childRuns.Runs = append(childRuns.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Retry{Retry: retry}})
+				ids = append(ids, previous.Id)
 				continue
 			}
 			child := submit(fmt.Sprintf("%s-%d", open.Parent.Id, index), commandStep("x")).GetSubmit()
 			child.Parent, child.Results = parent, map[string]string{"x": "${steps.x.x}"}
 			child.Fraction = workflow.Fraction(open.Parent.Steps[0].Children, open.Parent.Steps[0].Children.List[index])
-			begin.Runs = append(begin.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Run{Run: child}})
+			childRuns.Runs = append(childRuns.Runs, &weirv1.ChildRun{Parent: parent, Begin: &weirv1.ChildRun_Run{Run: child}})
 			ids = append(ids, child.Id)
 		}
-		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}})
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: childRuns}})
 	}
 	return ids
 }
@@ -61,9 +61,9 @@ func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 			continue
 		}
 		if succeeded {
-			l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
+			l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
 		} else {
-			l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
+			l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 		}
 		return
 	}
@@ -72,8 +72,8 @@ func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 
 func TestChildRunsRespectConcurrencyLimit(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", sweepStep(3, 2)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", sweepStep(3, 2)))
 	wantIDs(t, l.startChildren(t), "A-0", "A-1")
 	wantIDs(t, l.startChildren(t))
 	l.start(t)
@@ -93,12 +93,12 @@ func TestChildRunsRespectConcurrencyLimit(t *testing.T) {
 
 func TestCancelPropagatesToChildRuns(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", sweepStep(3, 2)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", sweepStep(3, 2)))
 	l.startChildren(t)
 	late := submit("late", commandStep("x")).GetSubmit()
 	late.Parent = "A/sweep/2"
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
 	for _, id := range []string{"A", "A-0", "A-1"} {
 		if run := l.run(t, id); run.State != weirv1.RunState_RUN_STATE_CANCELLED {
 			t.Errorf("run %s is %v", id, run.State)
@@ -113,9 +113,9 @@ func TestCancelPropagatesToChildRuns(t *testing.T) {
 
 func TestRetryRestartsOnlyFailedChildRuns(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	sweep := sweepStep(3, 0)
-	l.must(t, submit("A", proto.CloneOf(sweep)))
+	l.mustApply(t, submit("A", proto.CloneOf(sweep)))
 	l.startChildren(t)
 	l.start(t)
 	l.endCommand(t, "A-0", true)
@@ -128,7 +128,7 @@ func TestRetryRestartsOnlyFailedChildRuns(t *testing.T) {
 		t.Fatalf("after one child failed: %v", run)
 	}
 	sweep.State, sweep.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{sweep}}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{sweep}}}})
 	wantIDs(t, l.startChildren(t), "A-1")
 	l.start(t)
 	l.endCommand(t, "A-1", true)
@@ -140,10 +140,10 @@ func TestRetryRestartsOnlyFailedChildRuns(t *testing.T) {
 // A failed child can be retried, but that must not change the results from which the parent step has already chosen.
 func TestChildRetryDoesNotChangeSucceededStep(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	sweep := sweepStep(2, 0)
 	sweep.Children.Best, sweep.Children.Score = "highest", "x"
-	l.must(t, submit("A", sweep))
+	l.mustApply(t, submit("A", sweep))
 	l.startChildren(t)
 	l.start(t)
 	l.endCommand(t, "A-0", false)
@@ -152,9 +152,9 @@ func TestChildRetryDoesNotChangeSucceededStep(t *testing.T) {
 	if before.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Fatalf("with one of two children succeeded: %v", before)
 	}
-	again := commandStep("x")
-	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A-0", Steps: []*weirv1.Step{again}}}})
+	retried := commandStep("x")
+	retried.State, retried.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A-0", Steps: []*weirv1.Step{retried}}}})
 	l.start(t)
 	l.endCommand(t, "A-0", true)
 	if run := l.run(t, "A-0"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -167,20 +167,20 @@ func TestChildRetryDoesNotChangeSucceededStep(t *testing.T) {
 
 func TestTimeoutFailsAttempt(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	slow := commandStep("slow")
 	slow.TimeoutMs = 5000
-	l.must(t, submit("A", slow))
+	l.mustApply(t, submit("A", slow))
 	if id, _ := l.NextDeadline(); id != "" {
 		t.Errorf("a queued step already has a deadline")
 	}
 	l.start(t)
 	id, at := l.NextDeadline()
-	if began := l.run(t, "A").Steps[0].StartedAt.AsTime(); id != "A" || at.Sub(began).Seconds() != 5 {
-		t.Fatalf("run %q has a deadline after %v, want A after 5s", id, at.Sub(began))
+	if startedAt := l.run(t, "A").Steps[0].StartedAt.AsTime(); id != "A" || at.Sub(startedAt).Seconds() != 5 {
+		t.Fatalf("run %q has a deadline after %v, want A after 5s", id, at.Sub(startedAt))
 	}
 	l.now = at
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "5s") || len(l.Desired()) != 0 {
 		t.Errorf("after the timeout: %v", run)
 	}
@@ -191,7 +191,7 @@ func TestTimeoutFailsAttempt(t *testing.T) {
 
 func TestParentShowsWaitReasonOfChildRuns(t *testing.T) {
 	l := newLog()
-	l.must(t, submit("A", sweepStep(2, 0)))
+	l.mustApply(t, submit("A", sweepStep(2, 0)))
 	l.startChildren(t)
 	run := l.run(t, "A")
 	l.Explain(run, state.WaitReasons{Capacity: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
@@ -202,10 +202,10 @@ func TestParentShowsWaitReasonOfChildRuns(t *testing.T) {
 
 func TestHalvingResumesBestRunsInRounds(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	sweep := sweepStep(6, 1)
 	sweep.Children.Halving, sweep.Children.Best, sweep.Children.Score = true, "highest", "x"
-	l.must(t, submit("A", sweep))
+	l.mustApply(t, submit("A", sweep))
 	for i := range 6 {
 		wantIDs(t, l.startChildren(t), fmt.Sprint("A-", i))
 		l.start(t)
@@ -219,7 +219,7 @@ func TestHalvingResumesBestRunsInRounds(t *testing.T) {
 	// Meanwhile a user retries the other one. That repeats the first round, and does not count for the second.
 	again := commandStep("x")
 	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A-1", Step: "x", Steps: []*weirv1.Step{again}}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A-1", Step: "x", Steps: []*weirv1.Step{again}}}})
 	l.start(t)
 	l.endCommand(t, "A-1", true)
 	l.endCommand(t, "A-0", true)
@@ -249,19 +249,19 @@ func TestHalvingResumesBestRunsInRounds(t *testing.T) {
 
 func TestRetryResetsRunTimeout(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	entry := submit("A", commandStep("slow"))
 	entry.GetSubmit().TimeoutMs = 5000
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	l.start(t)
 	_, l.now = l.NextDeadline()
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED {
 		t.Fatalf("after the timeout: %v", run)
 	}
 	again := commandStep("slow")
 	again.State, again.MaxAttempts = weirv1.StepState_STEP_STATE_WAITING, 1
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{again}}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Steps: []*weirv1.Step{again}}}})
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
 		t.Errorf("after the retry: %v", run)
 	}

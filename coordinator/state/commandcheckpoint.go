@@ -26,7 +26,7 @@ func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
 			return other.Training == saved.Training && other.Version < oldest
 		})
 	}
-	c.state.Checkpoints = bounded(c.state.Checkpoints, maxCheckpoints)
+	c.state.Checkpoints = keepLast(c.state.Checkpoints, maxCheckpoints)
 	o.step.Checkpoint = proto.CloneOf(saved)
 	c.touch(o.run)
 	c.emit(o.run, &weirv1.Event{
@@ -38,13 +38,13 @@ func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
 // isNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
 // shutdown counts even if the step has already ended, because the next process starts only after this one has exited.
 func isNewCheckpoint(o taskRef, saved *weirv1.Checkpoint) bool {
-	return saved.GetFile() != "" && o.id.Role == weirv1.Role_ROLE_COMMAND && live(o.task) && saved.Version > o.step.Checkpoint.GetVersion()
+	return saved.GetFile() != "" && o.id.Role == weirv1.Role_ROLE_COMMAND && isLive(o.task) && saved.Version > o.step.Checkpoint.GetVersion()
 }
 
 // checkpointsFor returns the checkpoints of a step, oldest first. They are shared with the state.
-func (m *Machine) checkpointsFor(training string) (found []*weirv1.Checkpoint) {
+func (m *Machine) checkpointsFor(trainingID string) (found []*weirv1.Checkpoint) {
 	for _, checkpoint := range m.state.Checkpoints {
-		if checkpoint.Training == training {
+		if checkpoint.Training == trainingID {
 			found = append(found, checkpoint)
 		}
 	}
@@ -54,7 +54,7 @@ func (m *Machine) checkpointsFor(training string) (found []*weirv1.Checkpoint) {
 // resetRestarts resets the restart count of a command that has saved a newer checkpoint than ever before. Otherwise a
 // command that runs for weeks would fail from occasional losses.
 func (c change) resetRestarts(step *weirv1.Step) {
-	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !trains(step) && version > step.Furthest {
+	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !isTraining(step) && version > step.Furthest {
 		step.Furthest, step.Restarts = version, 0
 	}
 }

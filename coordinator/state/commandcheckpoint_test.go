@@ -24,15 +24,15 @@ func savedVersions(checkpoints []*weirv1.Checkpoint) (versions []uint64) {
 func TestCommandResumesFromCheckpoint(t *testing.T) {
 	const running, lost = weirv1.TaskState_TASK_STATE_RUNNING, weirv1.TaskState_TASK_STATE_LOST
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	step := commandStep("count")
 	step.MaxRestarts = 1
-	l.must(t, submit("A", step))
+	l.mustApply(t, submit("A", step))
 	l.place(t)
 	for version := range uint64(4) {
 		id := fmt.Sprintf("A/count/1/command/0/%d", version+1)
-		l.must(t, savedStatus(id, running, nil, version*10+1))
-		l.must(t, savedStatus(id, lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, version*10+2)) // more kills than restarts
+		l.mustApply(t, savedStatus(id, running, nil, version*10+1))
+		l.mustApply(t, savedStatus(id, lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, version*10+2)) // more kills than restarts
 		l.now = l.run(t, "A").Steps[0].GetNotBefore().AsTime()
 		l.place(t)
 	}
@@ -50,7 +50,7 @@ func TestCommandResumesFromCheckpoint(t *testing.T) {
 	if l.apply(savedStatus("A/count/1/command/0/4", running, nil, 99)); l.run(t, "A").Steps[0].Checkpoint.Version != 32 {
 		t.Error("a replaced process recorded a checkpoint")
 	}
-	l.must(t, savedStatus("A/count/1/command/0/5", lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, 32))
+	l.mustApply(t, savedStatus("A/count/1/command/0/5", lost, &weirv1.Exit{Signal: "SIGKILL", Code: 137}, 32))
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED {
 		t.Errorf("a command without a new checkpoint restarts forever: %v", run.State)
 	}
@@ -58,18 +58,18 @@ func TestCommandResumesFromCheckpoint(t *testing.T) {
 
 func TestCanceledCommandResumesFromFinalCheckpoint(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", commandStep("count")))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", commandStep("count")))
 	l.place(t)
 	const first = "A/count/1/command/0/1"
-	l.must(t, savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
-	l.must(t, cancel("A"))
-	l.must(t, retry("A", "count", l.Runs(1))) // immediately, while the process is still saving
+	l.mustApply(t, savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
+	l.mustApply(t, cancel("A"))
+	l.mustApply(t, retry("A", "count", l.Runs(1))) // immediately, while the process is still saving
 	l.place(t)
 	if l.Observed(savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 2).GetTaskStatus()) {
 		t.Error("a status with a new checkpoint counts as already observed")
 	}
-	l.must(t, savedStatus(first, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{}, 2))
+	l.mustApply(t, savedStatus(first, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{}, 2))
 	l.place(t)
 	task, err := l.Task("A/count/2/command/0/1")
 	if err != nil {
@@ -82,13 +82,13 @@ func TestCanceledCommandResumesFromFinalCheckpoint(t *testing.T) {
 
 func TestCommandWithCheckpointSurvivesNodeLoss(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", commandStep("count")))
-	l.must(t, submit("B", commandStep("pay")))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", commandStep("count")))
+	l.mustApply(t, submit("B", commandStep("pay")))
 	l.place(t)
-	l.must(t, savedStatus("A/count/1/command/0/1", weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
+	l.mustApply(t, savedStatus("A/count/1/command/0/1", weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
 	for _, id := range []string{"A/count/1/command/0/1", "B/pay/1/command/0/1"} {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGTERM", WithNode: true}, nil))
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGTERM", WithNode: true}, nil))
 	}
 	if a, b := l.run(t, "A"), l.run(t, "B"); a.State != weirv1.RunState_RUN_STATE_RUNNING || b.State != weirv1.RunState_RUN_STATE_FAILED {
 		t.Errorf("after the loss of their node: %v with a checkpoint, %v without", a.State, b.State)
@@ -98,10 +98,10 @@ func TestCommandWithCheckpointSurvivesNodeLoss(t *testing.T) {
 func TestCheckpointsOfCommandsNeedTheirFormat(t *testing.T) {
 	l := newLog()
 	l.format = 2
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", commandStep("count")))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", commandStep("count")))
 	l.place(t)
-	l.must(t, savedStatus("A/count/1/command/0/1", weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
+	l.mustApply(t, savedStatus("A/count/1/command/0/1", weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
 	if found := l.Checkpoints("A"); len(found) != 0 {
 		t.Errorf("format 2 has %v", found)
 	}

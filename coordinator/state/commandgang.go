@@ -28,7 +28,7 @@ func roundOf(step *weirv1.Step) uint32 {
 // earlier round or attempt is alive.
 func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Task) {
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err == nil && (live(task) || isCurrentSlot(step, id)) {
+		if id, err := ParseTaskID(task.Id); err == nil && (isLive(task) || isCurrentSlot(step, id)) {
 			return nil
 		}
 	}
@@ -51,7 +51,7 @@ func startRound(step *weirv1.Step, id TaskID) {
 
 // abortRound stops the remaining processes of a command gang that has lost one, so that all restart together.
 func (c change) abortRound(step *weirv1.Step, lost TaskID) {
-	if step.Gang == nil || !active(step) || lost.Attempt != step.Attempt {
+	if step.Gang == nil || !isActive(step) || lost.Attempt != step.Attempt {
 		return
 	}
 	step.Gang = &weirv1.CommandGang{Attempt: lost.Attempt, Round: lost.Incarnation + 1}
@@ -67,7 +67,7 @@ func (c change) finishCommand(o taskRef, outputs map[string]string) error {
 		o.task.Outputs = outputs
 	}
 	for _, task := range o.step.Tasks {
-		if live(task) {
+		if isLive(task) {
 			return nil
 		}
 		if task.Index == 0 {
@@ -86,8 +86,8 @@ func (m *Machine) gangPosition(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 		return nil
 	}
 	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
-	own := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
-	if m.node(own).GetEngine() != "" { // The engine decides later which processes share a machine.
+	self := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
+	if m.node(self).GetEngine() != "" { // The engine decides later which processes share a machine.
 		position.LocalSize, position.NodeRank, position.Nodes = 1, position.Rank, position.Size
 		return position
 	}
@@ -96,22 +96,22 @@ func (m *Machine) gangPosition(step *weirv1.Step, id TaskID) *weirv1.GangPlace {
 		if !slices.Contains(nodes, task.Node) {
 			nodes = append(nodes, task.Node)
 		}
-		if task.Node == own {
+		if task.Node == self {
 			if position.LocalSize++; task.Index < id.Index {
 				position.LocalRank++
 			}
 		}
 	}
-	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, own)), uint32(len(nodes))
+	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, self)), uint32(len(nodes))
 	return position
 }
 
 // Stranded returns the loss reports to propose for processes on disconnected or drained nodes that get no individual
-// replacement: members of command gangs, and workers on drained nodes whose training job has enough others. later is
-// when to call again, or zero if time alone changes nothing.
-func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, later time.Time) {
-	inBackoff := backoffChecker(now, &later)
-	for _, o := range m.evacuating() {
+// replacement: members of command gangs, and workers on drained nodes whose training job has enough others. recheckAt
+// is when to call again, or zero if time alone changes nothing.
+func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, recheckAt time.Time) {
+	inBackoff := backoffChecker(now, &recheckAt)
+	for _, o := range m.evacuatingOwners() {
 		if o.run == nil || workflow.RunEnded(o.run.State) {
 			continue
 		}
@@ -121,14 +121,14 @@ func (m *Machine) Stranded(now time.Time) (lost []*weirv1.TaskStatus, later time
 			if t.step.Gang == nil || !isEvacuating(node) {
 				continue
 			}
-			until, forever := drainDeadline(node, t.task)
+			deadline, unbounded := drainDeadline(node, t.task)
 			if !node.Connected && t.task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				until, forever = disconnectedAt(node).Add(commandGracePeriod), false
+				deadline, unbounded = disconnectedAt(node).Add(commandGracePeriod), false
 			}
-			if !forever && !inBackoff(until) {
+			if !unbounded && !inBackoff(deadline) {
 				lost = append(lost, &weirv1.TaskStatus{TaskId: t.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: evictionExit(node)})
 			}
 		}
 	}
-	return lost, later
+	return lost, recheckAt
 }

@@ -45,11 +45,11 @@ func desiredIDs(l *log) (ids []string) {
 
 func TestCommandGangIsPlacedTogether(t *testing.T) {
 	l := newLog()
-	l.must(t, gpuNode("n1", 2))
-	l.must(t, submit("A", gangStep(3, 1)))
+	l.mustApply(t, gpuNode("n1", 2))
+	l.mustApply(t, submit("A", gangStep(3, 1)))
 	l.place(t)
 	wantIDs(t, desiredIDs(l))
-	l.must(t, gpuNode("n2", 1))
+	l.mustApply(t, gpuNode("n2", 1))
 	one := &weirv1.Placement{TaskId: "A/gang/1/command/0/1", Node: "n1"}
 	if err := l.apply(placements(one)).Err; err == nil {
 		t.Error("a partial gang was placed")
@@ -71,20 +71,20 @@ func TestCommandGangIsPlacedTogether(t *testing.T) {
 func TestCommandGangRestartsTogether(t *testing.T) {
 	const first, second = "A/gang/1/command/0/", "A/gang/1/command/1/"
 	l := newLog()
-	l.must(t, gpuNode("n1", 2))
-	l.must(t, submit("A", gangStep(2, 1)))
+	l.mustApply(t, gpuNode("n1", 2))
+	l.mustApply(t, submit("A", gangStep(2, 1)))
 	l.place(t)
-	l.must(t, savedStatus(first+"1", running, nil, 1))
-	l.must(t, taskStatus(second+"1", running, nil, nil))
-	l.must(t, taskStatus(second+"1", lost, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+	l.mustApply(t, savedStatus(first+"1", running, nil, 1))
+	l.mustApply(t, taskStatus(second+"1", running, nil, nil))
+	l.mustApply(t, taskStatus(second+"1", lost, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 	wantIDs(t, desiredIDs(l))
 	l.now = l.now.Add(time.Hour)
 	l.place(t)
 	wantIDs(t, desiredIDs(l)) // The first process is still saving its work.
-	l.must(t, savedStatus(first+"1", ended, nil, 2))
+	l.mustApply(t, savedStatus(first+"1", ended, nil, 2))
 	l.place(t)
 	wantIDs(t, desiredIDs(l), first+"2", second+"2")
-	l.must(t, savedStatus(first+"2", running, nil, 3))
+	l.mustApply(t, savedStatus(first+"2", running, nil, 3))
 	for _, id := range []string{first + "2", second + "2"} {
 		task, err := l.Task(id)
 		if err != nil {
@@ -94,11 +94,11 @@ func TestCommandGangRestartsTogether(t *testing.T) {
 			t.Errorf("%s resumes from %v, want [2]", id, got)
 		}
 	}
-	l.must(t, taskStatus(first+"2", ended, nil, map[string]string{"loss": "0.5"}))
+	l.mustApply(t, taskStatus(first+"2", ended, nil, map[string]string{"loss": "0.5"}))
 	if step := l.run(t, "A").Steps[0]; step.State != weirv1.StepState_STEP_STATE_RUNNING {
 		t.Fatalf("the step is %v while a process runs", step.State)
 	}
-	l.must(t, taskStatus(second+"2", ended, nil, map[string]string{"loss": "7"}))
+	l.mustApply(t, taskStatus(second+"2", ended, nil, map[string]string{"loss": "7"}))
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].Outputs["loss"] != "0.5" {
 		t.Errorf("the run is %v with %v", run.State, run.Steps[0].Outputs)
 	}
@@ -106,27 +106,27 @@ func TestCommandGangRestartsTogether(t *testing.T) {
 
 func TestCommandGangLeavesDisconnectedNode(t *testing.T) {
 	l := newLog()
-	l.must(t, gpuNode("n1", 1))
-	l.must(t, gpuNode("n2", 1))
-	l.must(t, submit("A", gangStep(2, 1)))
+	l.mustApply(t, gpuNode("n1", 1))
+	l.mustApply(t, gpuNode("n2", 1))
+	l.mustApply(t, submit("A", gangStep(2, 1)))
 	l.place(t)
 	for _, id := range desiredIDs(l) {
-		l.must(t, taskStatus(id, running, nil, nil))
+		l.mustApply(t, taskStatus(id, running, nil, nil))
 	}
-	l.must(t, nodeLost("n2"))
-	gone, later := l.Stranded(l.now)
-	if len(gone) != 0 || later.IsZero() {
-		t.Fatalf("right after the disconnect, %v are stranded and the recheck is at %v", gone, later)
+	l.mustApply(t, nodeLost("n2"))
+	lost, nextCheck := l.Stranded(l.now)
+	if len(lost) != 0 || nextCheck.IsZero() {
+		t.Fatalf("right after the disconnect, %v are stranded and the recheck is at %v", lost, nextCheck)
 	}
-	l.now = later
-	gone, _ = l.Stranded(l.now)
-	if len(gone) != 1 {
-		t.Fatalf("%d processes are stranded, want 1", len(gone))
+	l.now = nextCheck
+	lost, _ = l.Stranded(l.now)
+	if len(lost) != 1 {
+		t.Fatalf("%d processes are stranded, want 1", len(lost))
 	}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: gone[0]}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: lost[0]}})
 	wantIDs(t, desiredIDs(l))
-	l.must(t, taskStatus("A/gang/1/command/0/1", ended, nil, nil))
-	l.must(t, gpuNode("n3", 1))
+	l.mustApply(t, taskStatus("A/gang/1/command/0/1", ended, nil, nil))
+	l.mustApply(t, gpuNode("n3", 1))
 	l.place(t)
 	if now := desiredIDs(l); len(now) != 2 || !strings.HasSuffix(now[0], "/2") {
 		t.Errorf("after another node joined, the desired tasks are %v", now)
@@ -135,23 +135,23 @@ func TestCommandGangLeavesDisconnectedNode(t *testing.T) {
 
 func TestStepsRespectNodeSelectors(t *testing.T) {
 	l := newLog()
-	labelled := nodeJoined("n1")
-	labelled.GetNodeJoined().Labels = map[string]string{"gpu": "a100", "zone": "a"}
-	l.must(t, labelled)
+	labeled := nodeJoined("n1")
+	labeled.GetNodeJoined().Labels = map[string]string{"gpu": "a100", "zone": "a"}
+	l.mustApply(t, labeled)
 	step := commandStep("x")
 	step.Where = []*weirv1.Where{{Label: "gpu", Values: []string{"h100", "h200"}}, {Label: "zone", Values: []string{"b"}, Not: true}}
-	l.must(t, submit("A", step))
+	l.mustApply(t, submit("A", step))
 	l.place(t)
 	wantIDs(t, desiredIDs(l))
-	here := placements(&weirv1.Placement{TaskId: "A/x/1/command/0/1", Node: "n1"})
-	if err := l.apply(here).Err; err == nil {
+	placement := placements(&weirv1.Placement{TaskId: "A/x/1/command/0/1", Node: "n1"})
+	if err := l.apply(placement).Err; err == nil {
 		t.Error("a placement on a node without the required labels was accepted")
 	}
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "h100"}}))
-	l.must(t, labelled) // The agent reconnects with its original labels.
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "h100"}}))
+	l.mustApply(t, labeled) // The agent reconnects with its original labels.
 	l.place(t)
 	wantIDs(t, desiredIDs(l), "A/x/1/command/0/1")
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "", "rack": "7"}}))
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Labels: map[string]string{"gpu": "", "rack": "7"}}))
 	if labels := schedule.Labels(l.Nodes()[0]); !maps.Equal(labels, map[string]string{"name": "n1", "zone": "a", "rack": "7"}) {
 		t.Errorf("node labels: %v", labels)
 	}
@@ -179,11 +179,11 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 			apply(gpuNode(fmt.Sprint("n", i), gpus))
 		}
 		runs := 0
-		step := func(calm bool) {
+		step := func(faultFree bool) {
 			l.now = l.now.Add(time.Duration(random.IntN(60)) * time.Second)
 			for _, run := range l.Runs(100) { // Agents stop undesired tasks, some with a delay.
 				for _, task := range run.Steps[0].Tasks {
-					if _, err := l.Task(task.Id); err != nil && task.State == running && (calm || random.IntN(3) == 0) {
+					if _, err := l.Task(task.Id); err != nil && task.State == running && (faultFree || random.IntN(3) == 0) {
 						apply(taskStatus(task.Id, ended, nil, nil))
 					}
 				}
@@ -198,20 +198,20 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 				apply(placements(plan.Placements...))
 			}
 			for _, id := range desiredIDs(l) {
-				switch chance := random.IntN(20); {
-				case chance < 1 && !calm:
+				switch roll := random.IntN(20); {
+				case roll < 1 && !faultFree:
 					apply(taskStatus(id, lost, &weirv1.Exit{Signal: "SIGKILL"}, nil))
-				case chance < 10:
+				case roll < 10:
 					apply(taskStatus(id, running, nil, nil))
-				case chance < 14 || calm:
+				case roll < 14 || faultFree:
 					apply(taskStatus(id, ended, nil, nil))
 				}
 			}
 		}
 		for range 150 {
 			name := fmt.Sprint("n", random.IntN(nodes))
-			switch chance := random.IntN(20); {
-			case chance < 4 && runs < 12:
+			switch roll := random.IntN(20); {
+			case roll < 4 && runs < 12:
 				runs++
 				work := gangStep(1+random.Uint32N(5), 1+random.Uint32N(2))
 				if random.IntN(2) == 0 { // a single process
@@ -219,13 +219,13 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 				}
 				work.MaxRestarts = 1000
 				apply(submit(fmt.Sprint("R", runs), work))
-			case chance < 6:
+			case roll < 6:
 				apply(nodeLost(name))
-			case chance < 8:
+			case roll < 8:
 				apply(gpuNode(name, gpus))
-			case chance < 9:
+			case roll < 9:
 				apply(nodeChanged(&weirv1.NodeChange{Node: name, Drained: true, Until: timestamppb.New(l.now)}))
-			case chance < 10:
+			case roll < 10:
 				apply(nodeChanged(&weirv1.NodeChange{Node: name}))
 			}
 			step(false)

@@ -60,15 +60,15 @@ func TestCoordinatorMembership(t *testing.T) {
 
 func TestRetriedTrainingResumesFromCheckpoint(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	l.start(t)
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
-	l.must(t, retry("A", "", l.Runs(1)))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
+	l.mustApply(t, retry("A", "", l.Runs(1)))
 	wantIDs(t, l.start(t)) // The processes of the first attempt are still alive.
 	for _, id := range []string{"A/train/1/worker/0/1", "A/train/1/worker/1/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 	wantIDs(t, l.start(t), "A/train/2/ps/0/1", "A/train/2/ps/1/1", "A/train/2/worker/0/1", "A/train/2/worker/1/1")
 	if got := l.run(t, "A").Steps[0].Assignment; got.Lineage != 3 || got.Restore.GetVersion() != 50 {

@@ -24,12 +24,12 @@ const simultaneousWindow = time.Second
 // partition's current fence: the primary's promise to publish nothing that the new copy lacks holds only for that set
 // of copies. A primary reports itself as lost if it was promoted without a state from which it may continue.
 func (c change) applyCopyReport(report *weirv1.CopyReport) error {
-	run, step, err := c.training(report.GetTraining())
+	run, step, err := c.findTraining(report.GetTraining())
 	if err != nil {
 		return err
 	}
 	a := step.Assignment
-	if !active(step) || !isAssigned(step) || a.Lineage != report.Lineage || int(report.Partition) >= len(a.Copies) {
+	if !isActive(step) || !isAssigned(step) || a.Lineage != report.Lineage || int(report.Partition) >= len(a.Copies) {
 		return fmt.Errorf("%w: partition %d of %s has no copies in lineage %d", ErrStale, report.Partition, report.Training, report.Lineage)
 	}
 	current := training.GangOf(a).Partitions
@@ -51,22 +51,22 @@ func (c change) applyCopyReport(report *weirv1.CopyReport) error {
 		return c.update(run, func() error { return c.rollBack(run, step) })
 	}
 	return c.update(run, func() error {
-		if err := c.arrange(run, step, current); err != nil || step.Assignment != a {
+		if err := c.planAssignment(run, step, current); err != nil || step.Assignment != a {
 			return err
 		}
 		copies.Fence = wire.Fence{Incarnation: c.state.Incarnation, Index: c.index}
 		if copies.Primary() != inChain {
 			copies.Promoted = copies.Fence
 		}
-		step.Assignment = amend(a, current, copies.Fence)
+		step.Assignment = amendAssignment(a, current, copies.Fence)
 		return nil
 	})
 }
 
-// amend returns a copy of an assignment with different copies and a new fence. It records a report when arrange cannot,
-// because the job is waiting for replacements. A primary sends each report only once and blocks until it is applied, so
-// no report may be dropped.
-func amend(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *weirv1.Assignment {
+// amendAssignment returns a copy of an assignment with different copies and a new fence. It records a report when
+// arrange cannot, because the job is waiting for replacements. A primary sends each report only once and blocks until
+// it is applied, so no report may be dropped.
+func amendAssignment(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *weirv1.Assignment {
 	next := proto.CloneOf(a)
 	next.Fence = fenceOf(fence)
 	writeCopies(next, copies)
@@ -112,45 +112,46 @@ func isHarmless(o taskRef) bool {
 	if !isMember(a, o.task.Id) { // It had not joined yet, or was late.
 		return allMembersLive(o.step)
 	}
-	works := func(taskID string) bool {
-		return taskID != o.task.Id && slices.ContainsFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t.Id == taskID && live(t) && !isLate(t) })
+	isWorking := func(taskID string) bool {
+		return taskID != o.task.Id && slices.ContainsFunc(o.step.Tasks, func(t *weirv1.Task) bool { return t.Id == taskID && isLive(t) && !isLate(t) })
 	}
 	if o.id.Role != weirv1.Role_ROLE_PS {
-		return slices.ContainsFunc(a.Workers, func(m *weirv1.Member) bool { return works(m.TaskId) })
+		return slices.ContainsFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) })
 	}
-	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, works) })
+	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, isWorking) })
 }
 
 // allMembersLive reports whether every process of the current assignment is alive, so the job needs no replacement to
 // progress.
 func allMembersLive(step *weirv1.Step) bool {
-	lost := func(member *weirv1.Member) bool {
-		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && live(t) })
+	isLost := func(member *weirv1.Member) bool {
+		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && isLive(t) })
 	}
-	return isAssigned(step) && !slices.ContainsFunc(step.Assignment.Workers, lost) && !slices.ContainsFunc(step.Assignment.Servers, lost)
+	return isAssigned(step) && !slices.ContainsFunc(step.Assignment.Workers, isLost) && !slices.ContainsFunc(step.Assignment.Servers, isLost)
 }
 
 // A job keeps progressing without a process that is in a crash loop, so its restart limit never ends the loop.
-// Replacements therefore back off after more than maxShortLives processes in a slot lived less than shortLife (RS3).
+// Replacements therefore back off after more than maxQuickCrashes processes in a slot lived less than crashLoopLifetime
+// (RS3).
 const (
-	shortLife     = 5 * time.Second
-	maxShortLives = 2
+	crashLoopLifetime = 5 * time.Second
+	maxQuickCrashes   = 2
 )
 
 // backOffCrashLoop delays the replacements of a step if a slot is in a crash loop. Each loss recomputes the delay, so
 // no replacement inherits the backoff of another slot. A stalled job gets no backoff, because its restart limit already
 // ends the loop.
 func (c change) backOffCrashLoop(o taskRef) {
-	if !active(o.step) || o.id.Attempt != o.step.Attempt {
+	if !isActive(o.step) || o.id.Attempt != o.step.Attempt {
 		return // The attempt has failed, and the next one has its own backoff.
 	}
 	o.step.NotBefore = nil
-	if began := cmp.Or(o.task.StartedAt, o.task.PlacedAt); o.task.Exit.GetWithNode() || c.now.Sub(began.AsTime()) >= shortLife {
+	if startedAt := cmp.Or(o.task.StartedAt, o.task.PlacedAt); o.task.Exit.GetWithNode() || c.now.Sub(startedAt.AsTime()) >= crashLoopLifetime {
 		o.task.FailedStarts = 0
 		return
 	}
-	if o.task.FailedStarts++; o.task.FailedStarts > maxShortLives && allMembersLive(o.step) {
-		o.step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.task.FailedStarts - maxShortLives)))
+	if o.task.FailedStarts++; o.task.FailedStarts > maxQuickCrashes && allMembersLive(o.step) {
+		o.step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(o.task.FailedStarts - maxQuickCrashes)))
 	}
 }
 

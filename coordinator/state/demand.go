@@ -24,7 +24,7 @@ func demandsOf(step *weirv1.Step, slots []schedule.Task) []demand {
 	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
-	if !trains(step) {
+	if !isTraining(step) {
 		return []demand{{schedule.Start, slots}}
 	}
 	kind := schedule.Start
@@ -32,21 +32,21 @@ func demandsOf(step *weirv1.Step, slots []schedule.Task) []demand {
 		kind = schedule.Stalled
 	}
 	if !toleratesEmptySlots(step) {
-		if needed, _ := splitSlots(slots, shortfall(step, live)); len(needed) > 0 {
+		if needed, _ := splitSlots(slots, shortfall(step, isLive)); len(needed) > 0 {
 			return []demand{{kind, needed}}
 		}
 		return nil // A job gets no spares before it has started.
 	}
-	if needed, _ := splitSlots(slots, minToProgress(step, live)); len(needed) > 0 {
+	if needed, _ := splitSlots(slots, minToProgress(step, isLive)); len(needed) > 0 {
 		return []demand{{kind, needed}}
 	}
-	return singleDemands(step, slots, live)
+	return singleDemands(step, slots, isLive)
 }
 
-// singleDemands returns one demand per slot for a training job that is progressing. stays reports which processes it
-// can rely on. Spares are requested only once no repair is needed.
-func singleDemands(step *weirv1.Step, slots []schedule.Task, stays func(*weirv1.Task) bool) (demands []demand) {
-	repairs, rest := splitSlots(slots, shortfall(step, stays))
+// singleDemands returns one demand per slot for a training job that is progressing. isStaying reports which processes
+// it can rely on. Spares are requested only once no repair is needed.
+func singleDemands(step *weirv1.Step, slots []schedule.Task, isStaying func(*weirv1.Task) bool) (demands []demand) {
+	repairs, rest := splitSlots(slots, shortfall(step, isStaying))
 	for _, slot := range repairs {
 		demands = append(demands, demand{schedule.Repair, []schedule.Task{slot}})
 	}
@@ -71,21 +71,21 @@ func canStartShort(step *weirv1.Step) bool {
 	if !step.StartsShort {
 		return false
 	}
-	lacking := minToProgress(step, func(task *weirv1.Task) bool { return task.State == weirv1.TaskState_TASK_STATE_RUNNING })
-	return lacking[weirv1.Role_ROLE_WORKER] <= 0 && lacking[weirv1.Role_ROLE_PS] <= 0
+	missing := minToProgress(step, func(task *weirv1.Task) bool { return task.State == weirv1.TaskState_TASK_STATE_RUNNING })
+	return missing[weirv1.Role_ROLE_WORKER] <= 0 && missing[weirv1.Role_ROLE_PS] <= 0
 }
 
-// splitSlots returns the first wanted[role] slots of each role, and the rest.
-func splitSlots(slots []schedule.Task, wanted map[weirv1.Role]int) (taken, rest []schedule.Task) {
+// splitSlots returns the first needed[role] slots of each role, and the rest.
+func splitSlots(slots []schedule.Task, needed map[weirv1.Role]int) (selected, rest []schedule.Task) {
 	counted := make(map[weirv1.Role]int)
 	for _, slot := range slots {
-		if counted[slot.Role]++; counted[slot.Role] <= wanted[slot.Role] {
-			taken = append(taken, slot)
+		if counted[slot.Role]++; counted[slot.Role] <= needed[slot.Role] {
+			selected = append(selected, slot)
 		} else {
 			rest = append(rest, slot)
 		}
 	}
-	return taken, rest
+	return selected, rest
 }
 
 // remainingTasks returns the slot holders of a role for which stays returns true.
@@ -143,8 +143,8 @@ func gangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []demand) 
 	if len(demands) == 0 {
 		return nil
 	}
-	gang := gangOf(run, step, nil)
-	if trains(step) {
+	gang := newGang(run, step, nil)
+	if isTraining(step) {
 		gang.SpreadGroup = run.Id + "/" + step.Name
 	}
 	for i, d := range demands {

@@ -83,33 +83,33 @@ func (x *jobIndex) indexDependencies(run *weirv1.Run) {
 // it returns that job's number, and otherwise 0.
 func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
 	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsDone(run)
-	before, counted := x.names[run.Number]
-	if counted && (!counts || before != name) {
-		at, _ := slices.BinarySearch(x.byName[before], run.Number)
-		others := slices.Delete(x.byName[before], at, at+1)
-		if x.byName[before] = others; len(others) == 0 {
-			delete(x.byName, before)
-		} else if at == 0 {
+	oldName, counted := x.names[run.Number]
+	if counted && (!counts || oldName != name) {
+		i, _ := slices.BinarySearch(x.byName[oldName], run.Number)
+		others := slices.Delete(x.byName[oldName], i, i+1)
+		if x.byName[oldName] = others; len(others) == 0 {
+			delete(x.byName, oldName)
+		} else if i == 0 {
 			first = others[0]
 		}
 		delete(x.names, run.Number)
 	}
-	if counts && (!counted || before != name) {
-		at, _ := slices.BinarySearch(x.byName[name], run.Number)
-		x.byName[name], x.names[run.Number] = slices.Insert(x.byName[name], at, run.Number), name
+	if counts && (!counted || oldName != name) {
+		i, _ := slices.BinarySearch(x.byName[name], run.Number)
+		x.byName[name], x.names[run.Number] = slices.Insert(x.byName[name], i, run.Number), name
 	}
 	return first
 }
 
 // wakeNextSingleton updates the name index, and marks the next job with the same name dirty if it waits for its turn.
 func (c change) wakeNextSingleton(run *weirv1.Run) {
-	if next := c.peek(c.jobs.indexName(run)); hasSingletonDependency(next) {
+	if next := c.peekRun(c.jobs.indexName(run)); hasSingletonDependency(next) {
 		c.markDirty(next)
 	}
 }
 
-// peek returns the run with the given number, read-only, or nil.
-func (m *Machine) peek(number uint64) *weirv1.Run {
+// peekRun returns the run with the given number, read-only, or nil.
+func (m *Machine) peekRun(number uint64) *weirv1.Run {
 	if i, found := m.runIndex(number); found && m.isRunVisible(m.state.Runs[i]) {
 		return m.state.Runs[i]
 	}
@@ -117,19 +117,19 @@ func (m *Machine) peek(number uint64) *weirv1.Run {
 }
 
 // checkDependencies rejects dependencies on jobs that are missing from the state or belong to another team, unless the
-// leader has already evaluated them. If own is not 0, it also rejects a cycle through that job.
-func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, own uint64) error {
+// leader has already evaluated them. If self is not 0, it also rejects a cycle through that job.
+func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, self uint64) error {
 	for _, d := range list {
 		if d == nil {
 			return fmt.Errorf("%w: empty dependency", ErrInvalid)
 		}
-		target := m.peek(d.Job)
+		target := m.peekRun(d.Job)
 		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || team != "" && teamName(target.Team) != team) {
 			return fmt.Errorf("%w: job %d", ErrNotFound, d.Job)
 		}
 	}
-	if own != 0 && m.WaitsFor(list, own) {
-		return fmt.Errorf("%w: job %d would depend on itself", ErrInvalid, own)
+	if self != 0 && m.WaitsFor(list, self) {
+		return fmt.Errorf("%w: job %d would depend on itself", ErrInvalid, self)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
 			return true
 		} else if !seen[number] {
 			seen[number] = true
-			open = append(open, dependenciesOf(m.peek(number))...)
+			open = append(open, dependenciesOf(m.peekRun(number))...)
 		}
 	}
 	return false
@@ -162,19 +162,19 @@ func (c change) setDependencies(run *weirv1.Run, list []*weirv1.JobDependency, a
 		case !corresponds || job.Task == nil:
 			job.Dependencies = append(job.Dependencies, proto.CloneOf(d))
 		case !batch.Indices(d.Succeeded).Has(job.Task.Index):
-			job.Dependencies = append(job.Dependencies, c.counterpart(d, job.Task.Index))
+			job.Dependencies = append(job.Dependencies, c.correspondingDependency(d, job.Task.Index))
 		}
 	}
 }
 
-// counterpart translates an aftercorr dependency for the array task with the given index. If the target has no such
-// task, the whole target must succeed.
-func (m *Machine) counterpart(d *weirv1.JobDependency, index uint32) *weirv1.JobDependency {
-	own := &weirv1.JobDependency{Kind: batch.AfterOK, Job: d.Job, Met: d.Met, Failed: d.Failed}
-	if batch.HasTask(m.peek(d.Job).GetJob().GetArray(), index) {
-		own.Index = proto.Uint32(index)
+// correspondingDependency translates an aftercorr dependency for the array task with the given index. If the target has
+// no such task, the whole target must succeed.
+func (m *Machine) correspondingDependency(d *weirv1.JobDependency, index uint32) *weirv1.JobDependency {
+	translated := &weirv1.JobDependency{Kind: batch.AfterOK, Job: d.Job, Met: d.Met, Failed: d.Failed}
+	if batch.HasTask(m.peekRun(d.Job).GetJob().GetArray(), index) {
+		translated.Index = proto.Uint32(index)
 	}
-	return own
+	return translated
 }
 
 // EvaluateDependency marks d as met or failed if the state of target decides it.
@@ -193,8 +193,8 @@ func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed 
 	done, succeeded := IsDone(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	started := hasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
-		has := func(set batch.Indices) bool { return set.Has(*d.Index) }
-		done, succeeded, started = !has(array.Waiting) && !has(array.Going), has(array.Succeeded), !has(array.Waiting) && !has(array.Queued)
+		contains := func(set batch.Indices) bool { return set.Has(*d.Index) }
+		done, succeeded, started = !contains(array.Waiting) && !contains(array.Going), contains(array.Succeeded), !contains(array.Waiting) && !contains(array.Queued)
 	} else if array != nil {
 		started = len(array.Waiting)+len(array.Queued) == 0
 	}
@@ -213,7 +213,7 @@ func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed 
 func (c change) wakeDependents(run *weirv1.Run) {
 	waiting := c.jobs.dependents[run.Number]
 	for _, number := range slices.Sorted(maps.Keys(waiting)) {
-		dependent := c.peek(number)
+		dependent := c.peekRun(number)
 		if slices.ContainsFunc(dependenciesOf(dependent), func(d *weirv1.JobDependency) bool {
 			if d.Job != run.Number || d.Failed {
 				return false
@@ -242,7 +242,7 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 		if d.Kind == batch.Singleton {
 			d.Met = c.isSingletonMet(run)
 		} else {
-			EvaluateDependency(d, c.peek(d.Job))
+			EvaluateDependency(d, c.peekRun(d.Job))
 		}
 		if d.Met && d.Minutes > 0 {
 			job.Begin = laterOf(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))
@@ -274,16 +274,16 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 // isSingletonMet reports whether a job is the oldest unfinished one with its name. An array task follows its array.
 func (m *Machine) isSingletonMet(run *weirv1.Run) bool {
 	if task := run.Job.Task; task != nil {
-		return !hasSingletonDependency(m.peek(task.Job))
+		return !hasSingletonDependency(m.peekRun(task.Job))
 	}
 	return m.jobs.byName[m.jobs.names[run.Number]][0] == run.Number
 }
 
 // startOf returns the start time of the job that d refers to, or the entry's time if that is unknown.
 func (c change) startOf(d *weirv1.JobDependency) time.Time {
-	if target := c.peek(d.Job); target != nil && target.Job.GetArray() == nil {
-		if at := cmp.Or(startedAt(target), target.EndedAt); at != nil {
-			return at.AsTime()
+	if target := c.peekRun(d.Job); target != nil && target.Job.GetArray() == nil {
+		if startTime := cmp.Or(startedAt(target), target.EndedAt); startTime != nil {
+			return startTime.AsTime()
 		}
 	}
 	return c.now

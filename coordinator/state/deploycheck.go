@@ -32,7 +32,7 @@ type DeployCheck struct {
 }
 
 func isQueuedDeploy(step *weirv1.Step) bool {
-	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
+	return isDeploy(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
 }
 
 // needsCheck reports whether a queued deploy step must wait for the leader to compare versions, validate the columns of
@@ -50,11 +50,11 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 	if o == nil {
 		return nil
 	}
-	before := CurrentVersion(o.deployment)
-	if before.GetDigest() == config.Model.Digest && before.GetModel() == config.Model.Name && config.Test == nil {
+	current := CurrentVersion(o.deployment)
+	if current.GetDigest() == config.Model.Digest && current.GetModel() == config.Model.Name && config.Test == nil {
 		return nil
 	}
-	return before
+	return current
 }
 
 // DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
@@ -73,36 +73,36 @@ func (m *Machine) DeployChecks() (checks []DeployCheck) {
 }
 
 // FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
-// has a new checkpoint. Deployments in an A/B test are skipped until it ends; later reports whether any were.
-func (m *Machine) FollowerUpdates() (checks []DeployCheck, later bool) {
+// has a new checkpoint. Deployments in an A/B test are skipped until it ends; hasMore reports whether any were.
+func (m *Machine) FollowerUpdates() (checks []DeployCheck, hasMore bool) {
 	for _, d := range m.visibleDeployments() {
 		if d.Settings.GetTraining() != "" {
-			if q := m.checkpointUpdate(d); q != nil {
-				m.followerSettings(&q.Config)
-				checks = append(checks, *q)
+			if check := m.checkpointUpdate(d); check != nil {
+				m.followerSettings(&check.Config)
+				checks = append(checks, *check)
 			}
 			continue
 		}
 		if d.Settings.GetFollow() == "" {
 			continue
 		}
-		q := DeployCheck{Alias: d.Settings.Follow}
-		if json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
+		check := DeployCheck{Alias: d.Settings.Follow}
+		if json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
 			continue
 		}
-		use, err := m.Find(KindModel, workflow.Name{Base: q.Config.Model.Name, Version: q.Alias})
-		if err != nil || use.Version == d.Settings.Followed || json.Unmarshal([]byte(use.Value), &q.Config.Model) != nil {
+		use, err := m.Find(KindModel, workflow.Name{Base: check.Config.Model.Name, Version: check.Alias})
+		if err != nil || use.Version == d.Settings.Followed || json.Unmarshal([]byte(use.Value), &check.Config.Model) != nil {
 			continue
 		}
 		if d.Trial.GetReady() && planOf(d.Trial).Test != nil {
-			later = true
+			hasMore = true
 			continue
 		}
-		m.followerSettings(&q.Config)
-		q.Current = m.ReplacedVersion(&q.Config)
-		checks = append(checks, q)
+		m.followerSettings(&check.Config)
+		check.Current = m.ReplacedVersion(&check.Config)
+		checks = append(checks, check)
 	}
-	return checks, later
+	return checks, hasMore
 }
 
 // deployAll applies the deploys that the leader has checked.
@@ -215,13 +215,13 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 			c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: describeStep(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
 			return
 		}
-		c.conclude(d, trial.Version, noteFailed, describeStep(step))
+		c.concludeDeploy(d, trial.Version, noteFailed, describeStep(step))
 	}
 }
 
 // stepRequest returns the request of a deploy step, whose settings must be valid.
 func stepRequest(run *weirv1.Run, step *weirv1.Step) deployRequest {
-	req := deployRequest{run: run, step: step, user: run.User, where: step.Where}
+	req := deployRequest{run: run, step: step, user: run.User, selector: step.Where}
 	req.config, _ = deployConfig(step) // The caller has parsed the settings.
 	if len(step.Groups) > 0 && !proto.Equal(step.Groups[0].Resources, unstatedResources) {
 		req.resources = step.Groups[0].Resources
@@ -298,12 +298,12 @@ func reasonSuffix(reason string) string {
 
 // switchVersion makes a deployment serve another version with its existing replicas. If the current version was
 // deployed through an alias, the alias moves too.
-func (c change) switchVersion(d *weirv1.Deployment, version *weirv1.ServedVersion, back bool) error {
+func (c change) switchVersion(d *weirv1.Deployment, version *weirv1.ServedVersion, isRollback bool) error {
 	if alias := d.Settings.GetAlias(); alias != "" && d.Model == version.Model && c.hasVersion(KindModel, version.Model, version.Version) &&
-		c.base(KindModel, d.Model).GetAliases()[alias] == d.Version {
+		c.nameRecord(KindModel, d.Model).GetAliases()[alias] == d.Version {
 		c.moveAlias(KindModel, d.Model, alias, version.Version, nil)
 	}
-	return c.exchange(d, &weirv1.Exchange{
-		Version: version, Replicas: d.Replicas, LeastReplicas: d.LeastReplicas, MostReplicas: d.MostReplicas, Back: back,
+	return c.startExchange(d, &weirv1.Exchange{
+		Version: version, Replicas: d.Replicas, LeastReplicas: d.LeastReplicas, MostReplicas: d.MostReplicas, Back: isRollback,
 	})
 }

@@ -17,8 +17,8 @@ import (
 // defaultReplicaResources is reserved for a serving replica whose step specifies no resources.
 var defaultReplicaResources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 256 << 20}
 
-// register adds an exported model to the registry, and writes its version number into the step's outputs.
-func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
+// registerModel adds an exported model to the registry, and writes its version number into the step's outputs.
+func (c change) registerModel(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	var exported model.Exported
 	if err := json.Unmarshal([]byte(outputs["model"]), &exported); err != nil || exported.Name == "" {
 		return fmt.Errorf("%w: output model of step %s is no exported model: %w", ErrInvalid, step.Name, err)
@@ -27,11 +27,11 @@ func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]
 	if versions := c.lookup.models[exported.Name]; len(versions) > 0 {
 		exported.Version = versions[len(versions)-1].Version + 1
 	}
-	team, err := c.claim(KindModel, exported.Name, run)
+	team, err := c.teamForNewObject(KindModel, exported.Name, run)
 	if err != nil {
 		return err
 	}
-	if version := c.reexported(step, exported); version != nil {
+	if version := c.reexportedVersion(step, exported); version != nil {
 		return c.aliasVersion(run, step, version, outputs)
 	}
 	if c.Has(RuleNames) {
@@ -55,13 +55,14 @@ func (c change) register(run *weirv1.Run, step *weirv1.Step, outputs map[string]
 	return nil
 }
 
-// reexported returns the registered version to which an export step only adds an alias, or nil. See RuleAliasExport.
-func (c change) reexported(step *weirv1.Step, exported model.Exported) *weirv1.ModelVersion {
-	given, ok := workflow.AliasedVersion(step.Config)
-	if !ok || !c.Has(RuleAliasExport) || given.Name != exported.Name || given.Digest != exported.Digest {
+// reexportedVersion returns the registered version to which an export step only adds an alias, or nil. See
+// RuleAliasExport.
+func (c change) reexportedVersion(step *weirv1.Step, exported model.Exported) *weirv1.ModelVersion {
+	aliased, ok := workflow.AliasedVersion(step.Config)
+	if !ok || !c.Has(RuleAliasExport) || aliased.Name != exported.Name || aliased.Digest != exported.Digest {
 		return nil
 	}
-	if version := c.modelVersion(given.Name, given.Version); version.GetPrefix() == given.Prefix {
+	if version := c.modelVersion(aliased.Name, aliased.Version); version.GetPrefix() == aliased.Prefix {
 		return version
 	}
 	return nil // The version was removed in the meantime.
@@ -242,7 +243,7 @@ func (m *Machine) previous(name string) *weirv1.Deployment {
 // deployingStep returns the deploy step that last modified a deployment, or nil if it is no longer running.
 func (m *Machine) deployingStep(deployment *weirv1.Deployment) *weirv1.Step {
 	for _, step := range m.run(deployment.RunId).GetSteps() {
-		if !deploys(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if !isDeploy(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			continue
 		}
 		if config, err := deployConfig(step); err == nil && config.Name == deployment.Name {

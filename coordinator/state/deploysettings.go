@@ -88,8 +88,8 @@ func (c change) keepSettings(d *weirv1.Deployment, req *deployRequest) {
 // configure applies the settings that take effect before the new version is loaded. If the version does not replace the
 // current one now, as in a rollout, that includes the replicas.
 func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces bool) error {
-	before := settingsOf(d)
-	if err := c.follow(d, req); err != nil {
+	oldSettings := settingsOf(d)
+	if err := c.recordFollowed(d, req); err != nil {
 		return err
 	}
 	d.Settings.Log, d.Settings.Measures = req.config.Log, req.config.Measures()
@@ -97,13 +97,13 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 		return nil
 	}
 	if r := req.config.Replicas; !replaces && !slices.Contains(req.config.Keep, "replicas") {
-		limits := &weirv1.ReplicaRange{Least: uint32(r.Least), Most: uint32(r.Most)}
-		scale := &weirv1.DeploymentScale{Deployment: d.Name, Replicas: min(d.Replicas, limits.Most), Range: limits}
+		replicaRange := &weirv1.ReplicaRange{Least: uint32(r.Least), Most: uint32(r.Most)}
+		scale := &weirv1.DeploymentScale{Deployment: d.Name, Replicas: min(d.Replicas, replicaRange.Most), Range: replicaRange}
 		if err := c.scaleDeployments([]*weirv1.DeploymentScale{scale}); err != nil {
 			return err
 		}
 	}
-	changes := changedSettings(before, settingsOf(d))
+	changes := changedSettings(oldSettings, settingsOf(d))
 	if !replaces && req.config.Tried() && req.changesProcesses(d) {
 		changes = append(changes, "isolated, memory, resources and where are not applied, because a rollout uses the current processes")
 	}
@@ -115,9 +115,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 func (req *deployRequest) changesProcesses(d *weirv1.Deployment) bool {
 	resources := req.processes()
 	if d.Pool != "" {
-		return req.config.Isolated || resources != nil || len(req.where) > 0
+		return req.config.Isolated || resources != nil || len(req.selector) > 0
 	}
-	return resources != nil && !proto.Equal(resources, d.Resources) || len(req.where) > 0 && schedule.DescribeWhere(req.where) != schedule.DescribeWhere(d.Where)
+	return resources != nil && !proto.Equal(resources, d.Resources) || len(req.selector) > 0 && schedule.DescribeWhere(req.selector) != schedule.DescribeWhere(d.Where)
 }
 
 // recordSwap records the settings that changed when the current version started serving.
@@ -167,8 +167,8 @@ func settingsOf(d *weirv1.Deployment) []setting {
 	follow := "false"
 	if alias := d.Settings.GetFollow(); alias != "" {
 		follow = "@" + alias
-	} else if training := d.Settings.GetTraining(); training != "" {
-		follow = "training " + training
+	} else if trainingID := d.Settings.GetTraining(); trainingID != "" {
+		follow = "training " + trainingID
 	}
 	resources := "shared"
 	if d.Pool == "" {
@@ -195,11 +195,11 @@ func changedSettings(before, after []setting) (changes []string) {
 }
 
 // replicaSetting returns the autoscaling range, or the fixed number if there is no range.
-func replicaSetting(now, least, most uint32) workflow.Replicas {
-	if most <= least {
-		least, most = now, now
+func replicaSetting(current, minReplicas, maxReplicas uint32) workflow.Replicas {
+	if maxReplicas <= minReplicas {
+		minReplicas, maxReplicas = current, current
 	}
-	return workflow.Replicas{Least: int(least), Most: int(most)}
+	return workflow.Replicas{Least: int(minReplicas), Most: int(maxReplicas)}
 }
 
 func resourceSetting(r *weirv1.Resources) string {

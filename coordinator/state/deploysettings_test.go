@@ -10,10 +10,10 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// stepDeploying returns a deploy step for a version of the model price. more holds further JSON settings, each preceded
-// by a comma.
-func stepDeploying(version int, more string) *weirv1.Step {
-	config := strings.Replace(deployVersion(version, more).Config, `,"replicas":1`, "", 1)
+// stepDeploying returns a deploy step for a version of the model price. extra holds further JSON settings, each
+// preceded by a comma.
+func stepDeploying(version int, extra string) *weirv1.Step {
+	config := strings.Replace(deployVersion(version, extra).Config, `,"replicas":1`, "", 1)
 	return &weirv1.Step{Name: "deploy", Operator: "deploy", Config: config}
 }
 
@@ -21,7 +21,7 @@ func stepDeploying(version int, more string) *weirv1.Step {
 func requestDeploying(d *weirv1.Deployment, version int, more string) *weirv1.Entry {
 	config := stepDeploying(version, more).Config
 	keep := `"` + strings.Join(workflow.UnnamedSettings(config), `","`) + `"`
-	return deploys(d.Digest, &weirv1.Deploying{Config: strings.TrimSuffix(config, "}") + `,"keep":[` + keep + "]}", Secret: []byte("s")})
+	return isDeploy(d.Digest, &weirv1.Deploying{Config: strings.TrimSuffix(config, "}") + `,"keep":[` + keep + "]}", Secret: []byte("s")})
 }
 
 func shownSettings(d *weirv1.Deployment) map[string]string {
@@ -48,30 +48,30 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 		d := l.want(t, "1")
 		want := shownSettings(d)
 		for i := range 15 {
-			version, more, change := 1+(int(d.Version)+r.IntN(2))%3, "", ""
+			version, extra, change := 1+(int(d.Version)+r.IntN(2))%3, "", ""
 			if r.IntN(2) == 0 {
 				o := options[r.IntN(len(options))]
-				if more = fmt.Sprintf(",%q:%s", o.name, o.json); want[o.name] != o.shown {
+				if extra = fmt.Sprintf(",%q:%s", o.name, o.json); want[o.name] != o.shown {
 					change = fmt.Sprintf("%s %s -> %s", o.name, want[o.name], o.shown)
 				}
 				want[o.name] = o.shown
 			}
 			rollout, byStep, id, first := r.IntN(2) == 0, r.IntN(2) == 0, fmt.Sprint("D", i), l.index+1
 			if rollout {
-				more += `,"traffic":0.1`
+				extra += `,"traffic":0.1`
 			}
 			if byStep {
-				l.must(t, submit(id, stepDeploying(version, more)))
+				l.mustApply(t, submit(id, stepDeploying(version, extra)))
 			} else {
-				l.must(t, requestDeploying(d, version, more))
+				l.mustApply(t, requestDeploying(d, version, extra))
 			}
 			l.serve(t, uint64(version))
-			if back := r.IntN(3) == 0; back {
-				l.must(t, deploymentAction(rollback, nil))
+			if rollBack := r.IntN(3) == 0; rollBack {
+				l.mustApply(t, deploymentAction(rollback, nil))
 				l.serve(t, d.Version)
 				version = int(d.Version)
 			} else if rollout {
-				l.must(t, deploymentAction(promote, nil))
+				l.mustApply(t, deploymentAction(promote, nil))
 				l.serve(t, uint64(version))
 			}
 			d = l.want(t, fmt.Sprint(version))
@@ -82,7 +82,7 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 				}
 			}
 			if got := shownSettings(d); fmt.Sprint(got) != fmt.Sprint(want) || recorded != change {
-				t.Fatalf("seed %d, deploy %d with %q: settings %v, recorded %q; want %v, %q", seed, i, more, got, recorded, want, change)
+				t.Fatalf("seed %d, deploy %d with %q: settings %v, recorded %q; want %v, %q", seed, i, extra, got, recorded, want, change)
 			}
 			if byStep && change != "" && !strings.Contains(l.run(t, id).Steps[0].Outputs["notes"], strings.Fields(change)[0]) {
 				t.Fatalf("seed %d, deploy %d: the step does not report %q", seed, i, change)
@@ -94,9 +94,9 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 func TestFormat5ResetsUnnamedSettings(t *testing.T) {
 	l := newLog()
 	l.format = 5
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	for i, more := range []string{`,"replicas":2,"log":1`, ""} {
-		l.must(t, submit(fmt.Sprint("D", i), stepDeploying(i+1, more)))
+		l.mustApply(t, submit(fmt.Sprint("D", i), stepDeploying(i+1, more)))
 		l.serve(t, uint64(i+1))
 	}
 	if d := l.want(t, "2"); d.Replicas != 1 || d.Settings.Log != 0 || len(d.Notes) != 2 {
@@ -113,14 +113,14 @@ func TestExportUnderItsOwnNameOnlyMovesTheAlias(t *testing.T) {
 	}{{6, "champion", 1}, {6, "", 2}, {5, "champion", 2}} {
 		l := newLog()
 		l.format = c.format
-		l.must(t, nodeJoined("n1"))
-		again := exportStep()
-		again.Config = fmt.Sprintf(`{"model":%s,"name":"price","alias":%q}`, exported, c.alias)
-		again.Config = strings.Replace(again.Config, `,"alias":""`, "", 1)
-		for i, step := range []*weirv1.Step{exportStep(), again} {
-			l.must(t, submit(fmt.Sprint("R", i), step))
+		l.mustApply(t, nodeJoined("n1"))
+		reexport := exportStep()
+		reexport.Config = fmt.Sprintf(`{"model":%s,"name":"price","alias":%q}`, exported, c.alias)
+		reexport.Config = strings.Replace(reexport.Config, `,"alias":""`, "", 1)
+		for i, step := range []*weirv1.Step{exportStep(), reexport} {
+			l.mustApply(t, submit(fmt.Sprint("R", i), step))
 			ids := l.start(t)
-			l.must(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
+			l.mustApply(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
 		}
 		m := l.ServedModel("price")
 		output := l.run(t, "R1").Steps[0].Outputs["model"]

@@ -26,7 +26,7 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 		c.setFault(node, request.Health.Fault, node.Fault)
 	case len(request.Labels) > 0 && c.Has(RulePlacing):
 		c.labelNode(node, request.Labels)
-	case request.Removed && (node.Connected || c.fresh().nodes[node.Name] != nil):
+	case request.Removed && (node.Connected || c.currentIndex().nodes[node.Name] != nil):
 		return fmt.Errorf("%w: node %s is connected or has tasks; drain it and stop its agent first", ErrInvalid, node.Name)
 	case request.Expelled:
 		return fmt.Errorf("%w: node %s joined with the cluster secret, so it would rejoin; stop its agent first", ErrInvalid, node.Name)
@@ -50,24 +50,24 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 // labelNode updates the labels that users have set on a node. It replaces the map, because readers may hold the old
 // one.
 func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
-	given := maps.Clone(node.GivenLabels)
-	if given == nil {
-		given = make(map[string]string)
+	newLabels := maps.Clone(node.GivenLabels)
+	if newLabels == nil {
+		newLabels = make(map[string]string)
 	}
 	for name, value := range labels {
-		if given[name] = value; value == "" && node.Labels[name] == "" {
-			delete(given, name)
+		if newLabels[name] = value; value == "" && node.Labels[name] == "" {
+			delete(newLabels, name)
 		}
 	}
-	node.GivenLabels = given
+	node.GivenLabels = newLabels
 }
 
 // isEvacuating reports whether a node is disconnected or drained, so its tasks should move.
 func isEvacuating(node *weirv1.Node) bool { return !node.GetConnected() || node.DrainedAt != nil }
 
-// drainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. forever is
-// set for a running command if the drain has no deadline.
-func drainDeadline(node *weirv1.Node, task *weirv1.Task) (until time.Time, forever bool) {
+// drainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. unbounded
+// is set for a running command if the drain has no deadline.
+func drainDeadline(node *weirv1.Node, task *weirv1.Task) (deadline time.Time, unbounded bool) {
 	if task.Role != weirv1.Role_ROLE_COMMAND || task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 		return time.Time{}, false
 	}

@@ -16,7 +16,7 @@ func nodeChanged(change *weirv1.NodeChange) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}
 }
 
-func drained(name string, until time.Time) *weirv1.Entry {
+func drainEntry(name string, until time.Time) *weirv1.Entry {
 	change := &weirv1.NodeChange{Node: name, Drained: true}
 	if !until.IsZero() {
 		change.Until = timestamppb.New(until)
@@ -26,15 +26,15 @@ func drained(name string, until time.Time) *weirv1.Entry {
 
 func TestTrainingLeavesADrainedNode(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	all := l.start(t)
-	l.must(t, drained("n1", time.Time{}))
+	l.mustApply(t, drainEntry("n1", time.Time{}))
 	if moved := l.replace(t, "/"); len(moved) != 0 || len(l.Desired()) != len(all) {
 		t.Fatalf("without another node, %v moved and %d of %d are desired", moved, len(l.Desired()), len(all))
 	}
-	l.must(t, nodeJoined("n1")) // Its agent restarts.
-	l.must(t, nodeJoined("n2"))
+	l.mustApply(t, nodeJoined("n1")) // Its agent restarts.
+	l.mustApply(t, nodeJoined("n2"))
 	if moved := l.replace(t, "/"); len(moved) != len(all) {
 		t.Errorf("%d of %d processes moved, want all", len(moved), len(all))
 	}
@@ -46,7 +46,7 @@ func TestTrainingLeavesADrainedNode(t *testing.T) {
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 		t.Errorf("the move counted against the job: %v", step)
 	}
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
 	if nodes := l.SchedulableNodes(); len(nodes) != 2 {
 		t.Errorf("%d nodes are schedulable after the undrain, want 2", len(nodes))
 	}
@@ -54,23 +54,23 @@ func TestTrainingLeavesADrainedNode(t *testing.T) {
 
 func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	repeatable := commandStep("x")
 	repeatable.MaxRestarts = 1
-	l.must(t, submit("A", repeatable))
+	l.mustApply(t, submit("A", repeatable))
 	l.place(t)
 	id := l.Desired()[0].TaskId
-	l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
-	l.must(t, nodeJoined("n2"))
-	l.must(t, drained("n1", time.Time{}))
-	if _, later := l.Evacuations(l.now, func(string) bool { return true }); !later.IsZero() {
-		t.Errorf("got a recheck at %v for a drain without a deadline", later)
+	l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, drainEntry("n1", time.Time{}))
+	if _, nextCheck := l.Evacuations(l.now, func(string) bool { return true }); !nextCheck.IsZero() {
+		t.Errorf("got a recheck at %v for a drain without a deadline", nextCheck)
 	}
 	wantIDs(t, l.replace(t))
 	until := l.now.Add(time.Hour)
-	l.must(t, drained("n1", until))
-	if _, later := l.Evacuations(l.now, func(string) bool { return true }); !later.Equal(until) {
-		t.Errorf("the recheck is at %v, want the deadline %v", later, until)
+	l.mustApply(t, drainEntry("n1", until))
+	if _, nextCheck := l.Evacuations(l.now, func(string) bool { return true }); !nextCheck.Equal(until) {
+		t.Errorf("the recheck is at %v, want the deadline %v", nextCheck, until)
 	}
 	l.now = until
 	wantIDs(t, l.replace(t), strings.TrimSuffix(id, "1")+"2")
@@ -81,13 +81,13 @@ func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 
 func TestOnlyDisconnectedNodesCanBeRemoved(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	removal := &weirv1.NodeChange{Node: "n1", Removed: true}
 	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrInvalid) {
 		t.Errorf("removing a connected node: got %v, want ErrInvalid", err)
 	}
-	l.must(t, nodeStopped("n1"))
-	l.must(t, nodeChanged(removal))
+	l.mustApply(t, nodeStopped("n1"))
+	l.mustApply(t, nodeChanged(removal))
 	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrNotFound) || len(l.Nodes()) != 0 {
 		t.Errorf("removing a removed node: %v, %d nodes", err, len(l.Nodes()))
 	}
@@ -95,14 +95,14 @@ func TestOnlyDisconnectedNodesCanBeRemoved(t *testing.T) {
 
 func TestDrainReasonIsKeptUntilUndrain(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Drained: true, Reason: "bad disk", User: "ann"}))
-	l.must(t, drained("n1", l.now)) // a deadline, without a new reason
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Drained: true, Reason: "bad disk", User: "ann"}))
+	l.mustApply(t, drainEntry("n1", l.now)) // a deadline, without a new reason
+	l.mustApply(t, nodeJoined("n1"))
 	if node := l.Nodes()[0]; node.GetDrainReason() != "bad disk" || node.GetDrainedBy() != "ann" {
 		t.Errorf("the drained node is %v", node)
 	}
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1"}))
 	if node := l.Nodes()[0]; node.GetDrainReason()+node.GetDrainedBy() != "" {
 		t.Errorf("the node in service is %v", node)
 	}

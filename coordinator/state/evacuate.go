@@ -40,7 +40,7 @@ func (c change) disconnectNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 		node.AwaySince = c.timestamp()
 	}
 	node.Connected, node.Stopped = false, node.Stopped || lost.Stopped
-	for _, o := range c.evacuating() {
+	for _, o := range c.evacuatingOwners() {
 		if o.run != nil {
 			for _, step := range c.run(o.run.Id).Steps {
 				c.releaseDisconnected(step)
@@ -66,7 +66,7 @@ func disconnectedAt(node *weirv1.Node) time.Time {
 func (c change) releaseDisconnected(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err == nil && live(task) && !(taskRef{id: id, task: task, step: step}).current() && !c.node(task.Node).GetConnected() {
+		if err == nil && isLive(task) && !(taskRef{id: id, task: task, step: step}).isCurrent() && !c.node(task.Node).GetConnected() {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
 		}
@@ -82,7 +82,7 @@ func (c change) expireNodes() {
 // ExpiredNodes returns the nodes that the next NodeLost entry will remove: those without tasks that have been
 // disconnected for nodeExpiry.
 func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
-	x := m.fresh()
+	x := m.currentIndex()
 	for _, node := range m.state.Nodes {
 		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(disconnectedAt(node)) >= nodeExpiry {
 			names = append(names, node.Name)
@@ -96,27 +96,27 @@ func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
 // replica is a gang of its own.
 //
 // hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
-// agent was stopped. later is when to call again, or zero if time alone changes nothing.
-func (m *Machine) Evacuations(now time.Time, hasSession func(taskID string) bool) (gangs []schedule.Gang, later time.Time) {
+// agent was stopped. nextCheck is when to call again, or zero if time alone changes nothing.
+func (m *Machine) Evacuations(now time.Time, hasSession func(taskID string) bool) (gangs []schedule.Gang, nextCheck time.Time) {
 	recheckAt := func(at time.Time) {
-		if later.IsZero() || at.Before(later) {
-			later = at
+		if nextCheck.IsZero() || at.Before(nextCheck) {
+			nextCheck = at
 		}
 	}
-	for _, o := range m.evacuating() {
+	for _, o := range m.evacuatingOwners() {
 		gangs = append(gangs, m.evacuationsOf(o, now, hasSession, recheckAt)...)
 	}
-	for _, o := range m.crowded() {
+	for _, o := range m.crowdedRuns() {
 		gangs = append(gangs, m.spreadGangs(o, now, recheckAt)...)
 	}
-	return gangs, later
+	return gangs, nextCheck
 }
 
-// evacuating returns the owners of live tasks on disconnected or drained nodes: deployments by name, then runs by
+// evacuatingOwners returns the owners of live tasks on disconnected or drained nodes: deployments by name, then runs by
 // number.
-func (m *Machine) evacuating() []*owner {
+func (m *Machine) evacuatingOwners() []*owner {
 	owners := make(map[*owner]bool)
-	x := m.fresh()
+	x := m.currentIndex()
 	for _, node := range m.state.Nodes { // A node stays listed while it has tasks.
 		if isEvacuating(node) && x.nodes[node.Name] != nil {
 			maps.Copy(owners, x.nodes[node.Name].owners)
@@ -132,24 +132,24 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 	replacement := func(task *weirv1.Task) []schedule.Task {
 		node := m.node(task.Node)
 		id, err := ParseTaskID(task.Id)
-		if node == nil || !isEvacuating(node) || !live(task) || err != nil {
+		if node == nil || !isEvacuating(node) || !isLive(task) || err != nil {
 			return nil
 		}
 		if node.Connected {
-			until, forever := drainDeadline(node, task)
-			if forever {
+			deadline, unbounded := drainDeadline(node, task)
+			if unbounded {
 				return nil
 			}
-			if until.After(now) {
-				recheckAt(until)
+			if deadline.After(now) {
+				recheckAt(deadline)
 				return nil
 			}
-		} else if until := disconnectedAt(node).Add(engineGracePeriod); m.Has(RuleEngines) && node.Engine != "" && until.After(now) {
-			recheckAt(until)
+		} else if deadline := disconnectedAt(node).Add(engineGracePeriod); m.Has(RuleEngines) && node.Engine != "" && deadline.After(now) {
+			recheckAt(deadline)
 			return nil
 		} else if started := !node.Stopped || task.State == weirv1.TaskState_TASK_STATE_RUNNING; started && task.Role == weirv1.Role_ROLE_COMMAND {
-			if until := disconnectedAt(node).Add(commandGracePeriod); until.After(now) {
-				recheckAt(until)
+			if deadline := disconnectedAt(node).Add(commandGracePeriod); deadline.After(now) {
+				recheckAt(deadline)
 				return nil
 			}
 		} else if hasSession(task.Id) {
@@ -163,13 +163,13 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		return []schedule.Task{{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)}}
 	}
 	if o.deployment != nil {
-		taken := seats(o.deployment.Tasks)
+		locations := liveLocations(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
 			if slots := replacement(task); len(slots) > 0 {
 				if m.Has(RulePools) { // The replacement may have a different size.
 					slots[0].Resources = schedule.FromProto(processResources(o.deployment))
 				}
-				gangs = append(gangs, m.replicaGang(o.deployment, taken, slots[0], task.Index))
+				gangs = append(gangs, m.replicaGang(o.deployment, locations, slots[0], task.Index))
 			}
 		}
 		return gangs
@@ -182,35 +182,35 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 			continue // A command gang restarts as a whole; see Stranded.
 		}
 		var slots []schedule.Task
-		gone := make(map[*weirv1.Task]bool)
+		departing := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
-			if id, err := ParseTaskID(task.Id); err == nil && active(step) && holdsSlot(step, task, id) {
+			if id, err := ParseTaskID(task.Id); err == nil && isActive(step) && holdsSlot(step, task, id) {
 				successor := replacement(task)
-				slots, gone[task] = append(slots, successor...), len(successor) > 0
+				slots, departing[task] = append(slots, successor...), len(successor) > 0
 			}
 		}
-		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, gone))...)
+		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, departing))...)
 	}
 	return gangs
 }
 
 // moveDemands classifies the replacements for a step's evacuated processes by urgency. Processes on a drained node keep
 // working until they are replaced.
-func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, gone map[*weirv1.Task]bool) []demand {
+func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, departing map[*weirv1.Task]bool) []demand {
 	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
-	works := func(task *weirv1.Task) bool { return !gone[task] || m.isReachable(task) }
-	if !trains(step) || !toleratesEmptySlots(step) {
-		if trains(step) && !hasMinSize(step, works) {
+	isWorking := func(task *weirv1.Task) bool { return !departing[task] || m.isReachable(task) }
+	if !isTraining(step) || !toleratesEmptySlots(step) {
+		if isTraining(step) && !hasMinSize(step, isWorking) {
 			return []demand{{schedule.Stalled, slots}}
 		}
 		return []demand{{schedule.Repair, slots}}
 	}
-	if needed, _ := splitSlots(slots, minToProgress(step, works)); len(needed) > 0 {
+	if needed, _ := splitSlots(slots, minToProgress(step, isWorking)); len(needed) > 0 {
 		return []demand{{schedule.Stalled, needed}}
 	}
-	return singleDemands(step, slots, func(task *weirv1.Task) bool { return !gone[task] })
+	return singleDemands(step, slots, func(task *weirv1.Task) bool { return !departing[task] })
 }
 
 // evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained or crowded. The
@@ -225,7 +225,7 @@ func (c change) evictPredecessor(successor string) error {
 	if err != nil {
 		return err
 	}
-	if c.handsOver(o) {
+	if c.isHandingOver(o) {
 		o.task.Leaving = true
 		return nil
 	}

@@ -28,7 +28,7 @@ func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 	})
 	plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs)
 	if len(plan.Placements) > 0 {
-		l.must(t, placements(plan.Placements...))
+		l.mustApply(t, placements(plan.Placements...))
 	}
 	for _, p := range plan.Placements {
 		ids = append(ids, p.TaskId)
@@ -38,24 +38,24 @@ func (l *log) replace(t testing.TB, hasSession ...string) (ids []string) {
 
 func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	all := l.start(t)
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // there is no other node
-	if wanted := l.Desired(); len(wanted) != len(all) || len(l.SchedulableNodes()) != 0 {
-		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(wanted), len(all), len(l.SchedulableNodes()))
+	if desired := l.Desired(); len(desired) != len(all) || len(l.SchedulableNodes()) != 0 {
+		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(desired), len(all), len(l.SchedulableNodes()))
 	}
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	if step := l.run(t, "A").Steps[0]; step.Restarts != 0 || step.Assignment.Lineage != 1 {
 		t.Errorf("after the node reconnected: %v", step)
 	}
 
-	l.must(t, nodeLost("n1"))
-	l.must(t, nodeJoined("n2"))
+	l.mustApply(t, nodeLost("n1"))
+	l.mustApply(t, nodeJoined("n2"))
 	wantIDs(t, l.replace(t, "/")) // all tasks have sessions
 	wantIDs(t, l.replace(t, "/ps/0/", "/worker/"), "A/train/1/ps/1/2")
-	l.must(t, taskJoined("A/train/1/ps/1/2", "host:new"))
+	l.mustApply(t, taskJoined("A/train/1/ps/1/2", "host:new"))
 	step := l.run(t, "A").Steps[0]
 	if step.Restarts != 0 || step.Assignment.Lineage != 2 || step.Assignment.Servers[1].Address != "host:new" {
 		t.Errorf("after the loss of a server with its node: %v", step)
@@ -63,12 +63,12 @@ func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	// The step needs all of its processes, so they move together.
 	small := nodeJoined("n2")
 	small.GetNodeJoined().Capacity.CpuMillis = 1500
-	l.must(t, small)
+	l.mustApply(t, small)
 	wantIDs(t, l.replace(t))
-	l.must(t, nodeJoined("n2"))
+	l.mustApply(t, nodeJoined("n2"))
 	wantIDs(t, l.replace(t), "A/train/1/ps/0/2", "A/train/1/worker/0/2", "A/train/1/worker/1/2")
 	// The replaced processes are not desired when their node reconnects.
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	for _, spec := range l.Desired() {
 		if spec.Node != "n2" {
 			t.Errorf("%s is desired on %s", spec.TaskId, spec.Node)
@@ -78,24 +78,24 @@ func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 
 func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	repeatable := commandStep("x")
 	repeatable.MaxRestarts = 1
-	l.must(t, submit("A", repeatable))
-	l.must(t, submit("B", commandStep("pay")))
+	l.mustApply(t, submit("A", repeatable))
+	l.mustApply(t, submit("B", commandStep("pay")))
 	l.place(t)
 	id := l.Desired()[0].TaskId
 	for _, spec := range l.Desired() {
-		l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
+		l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	}
-	l.must(t, nodeJoined("n2"))
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t))
-	_, later := l.Evacuations(l.now, func(string) bool { return false })
-	if wait := later.Sub(l.now); wait != 2*time.Minute {
+	_, nextCheck := l.Evacuations(l.now, func(string) bool { return false })
+	if wait := nextCheck.Sub(l.now); wait != 2*time.Minute {
 		t.Errorf("the grace period is %v, want 2m", wait)
 	}
-	l.now = later
+	l.now = nextCheck
 	l.replace(t)
 	if specs := l.Desired(); len(specs) != 1 || specs[0].TaskId != strings.TrimSuffix(id, "1")+"2" {
 		t.Errorf("after the grace period: %v", specs)
@@ -110,11 +110,11 @@ func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 
 func TestTasksOfStoppedNodeAreReplaced(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	all := l.start(t)
-	l.must(t, nodeJoined("n2"))
-	l.must(t, nodeStopped("n1"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, nodeStopped("n1"))
 	if moved := l.replace(t, "/"); len(moved) != len(all) {
 		t.Errorf("%d of %d processes moved: %v", len(moved), len(all), moved)
 	}
@@ -127,14 +127,14 @@ func TestTasksOfStoppedNodeAreReplaced(t *testing.T) {
 // A new attempt waits for the processes of the previous one to exit, except those on disconnected nodes.
 func TestNextAttemptDoesNotWaitForDisconnectedNode(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	step := trainStep(0)
 	step.MaxAttempts = 2
-	l.must(t, submit("A", step))
+	l.mustApply(t, submit("A", step))
 	all := l.start(t)
-	l.must(t, nodeJoined("n2"))
-	l.must(t, taskStatus(all[0], weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, taskStatus(all[0], weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
+	l.mustApply(t, nodeLost("n1"))
 	l.now = l.now.Add(time.Minute)
 	if next := l.start(t); len(next) != len(all) || !strings.HasPrefix(next[0], "A/train/2/") {
 		t.Errorf("the second attempt has tasks %v", next)
@@ -145,20 +145,20 @@ func TestReplacementsRequireNodeWithTheirEdition(t *testing.T) {
 	l := newLog()
 	newer, older := nodeJoined("n1"), nodeJoined("n2")
 	newer.GetNodeJoined().Edition, older.GetNodeJoined().Edition = 2, 1
-	l.must(t, newer)
+	l.mustApply(t, newer)
 	run := submit("A", exportStep(), deployStep(), trainStep(0))
 	run.GetSubmit().Edition = 2
-	l.must(t, run)
+	l.mustApply(t, run)
 	l.start(t)
-	l.must(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
-	l.must(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
+	l.mustApply(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
 	all := l.Desired() // a training job and a replica
-	l.must(t, older)
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, older)
+	l.mustApply(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // An agent of an older edition would train differently.
 	older.GetNodeJoined().Edition = 2
-	l.must(t, older)
+	l.mustApply(t, older)
 	if moved := l.replace(t); len(moved) != len(all) {
 		t.Errorf("%d of %d processes moved to a node that supports edition 2", len(moved), len(all))
 	}
@@ -167,23 +167,23 @@ func TestReplacementsRequireNodeWithTheirEdition(t *testing.T) {
 // A plan applies cleanly even if its first eviction removes the deployment that its other placements belong to.
 func TestDeployFailsAfterRepeatedNodeLosses(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n0"))
+	l.mustApply(t, nodeJoined("n0"))
 	deploy := deployStep()
 	deploy.Config = strings.Replace(deploy.Config, "{", `{"replicas": 3, `, 1)
-	l.must(t, submit("A", exportStep(), deploy))
+	l.mustApply(t, submit("A", exportStep(), deploy))
 	l.start(t)
-	l.must(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
-	l.must(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
+	l.mustApply(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
 	for i := 1; len(l.Deployments("d")) > 0; i++ {
 		if i > 100 {
 			t.Fatal("the deployment survives unlimited node losses")
 		}
-		l.must(t, nodeJoined(fmt.Sprint("n", i)))
-		l.must(t, nodeLost(fmt.Sprint("n", i-1)))
+		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
+		l.mustApply(t, nodeLost(fmt.Sprint("n", i-1)))
 		for _, id := range l.replace(t) {
 			if len(l.Deployments("d")) > 0 {
-				l.must(t, taskJoined(id, "host:"+id))
+				l.mustApply(t, taskJoined(id, "host:"+id))
 			}
 		}
 	}
@@ -194,14 +194,14 @@ func TestDeployFailsAfterRepeatedNodeLosses(t *testing.T) {
 
 func TestDisconnectedNodesExpire(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	l.start(t)
-	l.must(t, nodeJoined("n2"))
-	l.must(t, nodeLost("n1"))
-	l.must(t, nodeLost("n2"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, nodeLost("n1"))
+	l.mustApply(t, nodeLost("n2"))
 	l.now = l.now.Add(25 * time.Hour)
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, nodeLost("n1"))
 	if nodes := l.Nodes(); len(nodes) != 1 || nodes[0].Name != "n1" { // it has tasks
 		t.Errorf("after a day: %v", nodes)
 	}
@@ -211,17 +211,17 @@ func TestEngineTasksHaveGracePeriod(t *testing.T) {
 	l := newLog()
 	engine := nodeJoined("slurm")
 	engine.GetNodeJoined().Engine = "slurm"
-	l.must(t, engine)
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, engine)
+	l.mustApply(t, submit("A", trainStep(0)))
 	l.place(t) // Its processes wait in the engine's queue.
-	l.must(t, nodeJoined("n2"))
-	l.must(t, nodeLost("slurm"))
+	l.mustApply(t, nodeJoined("n2"))
+	l.mustApply(t, nodeLost("slurm"))
 	wantIDs(t, l.replace(t))
-	_, later := l.Evacuations(l.now, func(string) bool { return false })
-	if wait := later.Sub(l.now); wait != 10*time.Minute {
+	_, nextCheck := l.Evacuations(l.now, func(string) bool { return false })
+	if wait := nextCheck.Sub(l.now); wait != 10*time.Minute {
 		t.Errorf("the grace period is %v, want 10m", wait)
 	}
-	l.now = later
+	l.now = nextCheck
 	if replaced := l.replace(t); len(replaced) != 4 {
 		t.Errorf("after the grace period, replaced %v, want 4 tasks", replaced)
 	}

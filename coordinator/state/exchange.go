@@ -29,10 +29,10 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 	return deployment
 }
 
-// exchange starts to replace the version and settings of a deployment, and supersedes any pending exchange. It
+// startExchange starts to replace the version and settings of a deployment, and supersedes any pending exchange. It
 // completes when enough processes have loaded the version. If next names a step, that step must be running, and the
 // caller must be inside update for its run.
-func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
+func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > maxReplicas || next.LeastReplicas > next.MostReplicas {
 		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", ErrInvalid, d.Name)
 	}
@@ -48,7 +48,7 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 	}
 	superseded := d.Next
 	if superseded != nil && !sameVersion(superseded.Version, next.Version) {
-		c.conclude(d, superseded.Version, noteFailed, fmt.Sprintf("version %d was deployed meanwhile", next.Version.Version))
+		c.concludeDeploy(d, superseded.Version, noteFailed, fmt.Sprintf("version %d was deployed meanwhile", next.Version.Version))
 	}
 	d.Next, d.Problem, d.UpdatedAt = next, "", c.timestamp()
 	setReplicas(d, d.Tasks)
@@ -59,11 +59,11 @@ func (c change) exchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
 		return nil
 	}
 	run, step := c.waitingStep(next)
-	decided := c.swap(d)
+	concluded := c.swapVersion(d)
 	if step != nil {
 		c.succeedDeploy(run, step, d, next.Version)
 	}
-	return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", run)
+	return c.finishWaitingStep(d, concluded, concluded.GetWaiting(), "", run)
 }
 
 // failSuperseded fails the step that waits for a superseded exchange.
@@ -73,8 +73,8 @@ func (c change) failSuperseded(d *weirv1.Deployment, superseded *weirv1.Exchange
 		return nil
 	}
 	message := fmt.Sprintf("another version is deployed to %s meanwhile", d.Name)
-	if by, next := c.waitingStep(d.Next); next != nil {
-		message = fmt.Sprintf("step %s of run %d deploys to %s too", next.Name, by.Number, d.Name)
+	if run, next := c.waitingStep(d.Next); next != nil {
+		message = fmt.Sprintf("step %s of run %d deploys to %s too", next.Name, run.Number, d.Name)
 	}
 	if run.Id == d.Next.RunId { // The caller is already inside update for this run.
 		c.failDeploy(run, step, message)
@@ -108,21 +108,21 @@ func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step)
 	return nil, nil
 }
 
-// swap makes the pending version current. It returns the rollout that this concludes, or nil.
-func (c change) swap(d *weirv1.Deployment) *weirv1.Trial {
-	next, before, settings := d.Next, servingVersion(d), settingsOf(d)
+// swapVersion makes the pending version current. It returns the rollout that this concludes, or nil.
+func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
+	next, previous, settings := d.Next, servingVersion(d), settingsOf(d)
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
 	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
 	if next.Isolated {
-		d.Pool, d.Resources, d.Where = "", ownResources(d, next), ownWhere(d, next)
+		d.Pool, d.Resources, d.Where = "", ownResources(d, next), ownSelector(d, next)
 	}
 	setReplicas(d, d.Tasks)
-	if before != nil && c.Has(RuleKeptSettings) {
+	if previous != nil && c.Has(RuleKeptSettings) {
 		c.recordSwap(d, settings)
 	}
-	return c.afterSwap(d, before, next.Back)
+	return c.afterSwap(d, previous, next.Back)
 }
 
 // applyLoadResults applies the leader's reports on versions that processes were loading. It ignores versions that are
@@ -157,7 +157,7 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 			c.abortExchange(d, problem)
 			return nil
 		}
-		decided := c.swap(d)
+		decided := c.swapVersion(d)
 		return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", nil)
 	}
 	return c.update(run, func() error {
@@ -166,7 +166,7 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 			return nil
 		}
 		version := d.Next.Version
-		decided := c.swap(d)
+		decided := c.swapVersion(d)
 		c.succeedDeploy(run, step, d, version)
 		return c.finishWaitingStep(d, decided, decided.GetWaiting(), "", run)
 	})
@@ -176,7 +176,7 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 // served is removed.
 func (c change) abortExchange(d *weirv1.Deployment, problem string) {
 	byStep := d.Next.GetStep() != ""
-	c.conclude(d, d.Next.GetVersion(), noteFailed, problem)
+	c.concludeDeploy(d, d.Next.GetVersion(), noteFailed, problem)
 	d.Next, d.Problem, d.UpdatedAt = nil, problem, c.timestamp()
 	setReplicas(d, d.Tasks)
 	if byStep && d.Version == 0 {
@@ -221,7 +221,7 @@ func (m *Machine) endpoint(d *weirv1.Deployment) string {
 		tasks = m.pool(d.Pool).GetTasks()
 	}
 	for _, task := range tasks {
-		if gateway := m.node(task.Node).GetGateway(); gateway != "" && live(task) {
+		if gateway := m.node(task.Node).GetGateway(); gateway != "" && isLive(task) {
 			return gateway
 		}
 	}
@@ -238,8 +238,8 @@ func (m *Machine) endpoint(d *weirv1.Deployment) string {
 
 // schemeOf returns the URL scheme for an address: HTTPS in a TLS-only cluster, except on loopback.
 func (m *Machine) schemeOf(address string) string {
-	at, err := netip.ParseAddrPort(address)
-	if m.state.Access.GetTlsOnly() && (err != nil || !at.Addr().IsLoopback()) {
+	addrPort, err := netip.ParseAddrPort(address)
+	if m.state.Access.GetTlsOnly() && (err != nil || !addrPort.Addr().IsLoopback()) {
 		return "https://"
 	}
 	return "http://"
@@ -266,12 +266,12 @@ func (c change) adoptExchanges() {
 			Version: servingVersion(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
 		}
 		tasks, ready := d.Tasks, d.ReadyVersions
-		before := c.previous(d.Name)
-		if before == nil {
-			before = &weirv1.Deployment{Name: d.Name, CreatedAt: d.CreatedAt, UpdatedAt: d.UpdatedAt}
+		previous := c.previous(d.Name)
+		if previous == nil {
+			previous = &weirv1.Deployment{Name: d.Name, CreatedAt: d.CreatedAt, UpdatedAt: d.UpdatedAt}
 		}
 		proto.Reset(d)
-		proto.Merge(d, before)
+		proto.Merge(d, previous)
 		d.Tasks, d.ReadyVersions, d.Next = tasks, ready, next
 	}
 	c.state.PreviousDeployments = nil

@@ -16,14 +16,14 @@ import (
 
 // Expiry returns the time before which the files of finished runs have been deleted, and the ids of the exempt runs.
 func (m *Machine) Expiry() (until time.Time, spared []string) {
-	if at := m.state.Archive.GetSweptUntil(); at != nil {
-		until = at.AsTime()
+	if sweptUntil := m.state.Archive.GetSweptUntil(); sweptUntil != nil {
+		until = sweptUntil.AsTime()
 	}
 	return until, slices.Clone(m.state.Archive.GetSpared())
 }
 
-// expired reports whether the files of a run have been deleted.
-func (m *Machine) expired(run *weirv1.Run) bool {
+// isExpired reports whether the files of a run have been deleted.
+func (m *Machine) isExpired(run *weirv1.Run) bool {
 	until, spared := m.Expiry()
 	return run.EndedAt != nil && run.EndedAt.AsTime().Before(until) && !slices.Contains(spared, run.Id)
 }
@@ -55,7 +55,7 @@ func (m *Machine) NeedsFiles(id string) bool {
 			return true
 		}
 	}
-	for o := range m.fresh().followers {
+	for o := range m.currentIndex().followers {
 		if strings.HasPrefix(o.deployment.Settings.GetTraining(), id+"/") {
 			return true
 		}
@@ -84,15 +84,15 @@ func (c change) expire(expiry *weirv1.Expiry) error {
 		archive.SweptUntil = timestamppb.New(until.AsTime())
 	}
 	archive.Spared = expiry.Spared
-	gone := make(map[string]bool)
+	deleted := make(map[string]bool)
 	for _, run := range c.state.Runs {
-		if workflow.RunEnded(run.State) && c.expired(run) {
-			gone[run.Id] = c.dropCheckpointsOf(run)
+		if workflow.RunEnded(run.State) && c.isExpired(run) {
+			deleted[run.Id] = c.dropCheckpointsOf(run)
 		}
 	}
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(checkpoint *weirv1.Checkpoint) bool {
 		id, _, _ := strings.Cut(checkpoint.Training, "/")
-		return gone[id]
+		return deleted[id]
 	})
 	return nil
 }

@@ -28,8 +28,8 @@ func (m *Machine) CheckIndex() error {
 			return fmt.Errorf("%d unfinished runs, want %d, sorted by number", len(x.unfinished), len(want.unfinished))
 		}
 	}
-	if !reflect.DeepEqual(x.needs, want.needs) || !reflect.DeepEqual(x.uses, want.uses) || len(x.loading) != len(want.loading) || len(x.added) > 0 {
-		return fmt.Errorf("needs %v, uses %v, %d loading; want %v, %v, %d", x.needs, x.uses, len(x.loading), want.needs, want.uses, len(want.loading))
+	if !reflect.DeepEqual(x.sharedPoolDemand, want.sharedPoolDemand) || !reflect.DeepEqual(x.versionRefs, want.versionRefs) || len(x.loading) != len(want.loading) || len(x.added) > 0 {
+		return fmt.Errorf("needs %v, uses %v, %d loading; want %v, %v, %d", x.sharedPoolDemand, x.versionRefs, len(x.loading), want.sharedPoolDemand, want.versionRefs, len(want.loading))
 	}
 	if !reflect.DeepEqual(x.models, want.models) {
 		return fmt.Errorf("models %v, want %v", x.models, want.models)
@@ -59,7 +59,7 @@ func (m *Machine) checkNodes() error {
 	want := make(map[string]load)
 	count := func(tasks []*weirv1.Task) {
 		for _, task := range tasks {
-			if live(task) {
+			if isLive(task) {
 				l := want[task.Node]
 				want[task.Node] = load{l.tasks + 1, l.cpu + uint64(task.Resources.GetCpuMillis()), l.memory + task.Resources.GetMemoryBytes()}
 			}

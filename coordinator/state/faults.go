@@ -21,8 +21,8 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	if planned.Point == "" {
 		planned.Point = fault.Published
 	}
-	const longest = time.Hour
-	if f.GetForMs() > uint64(longest/time.Millisecond) {
+	const maxDuration = time.Hour
+	if f.GetForMs() > uint64(maxDuration/time.Millisecond) {
 		return planned, fmt.Errorf("%w: the fault duration is too long: got %d ms, the limit is one hour", ErrInvalid, f.GetForMs())
 	}
 	role := fault.Role(RoleName(f.GetRole()))

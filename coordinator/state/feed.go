@@ -79,16 +79,16 @@ func (d *QueueUpdate) Apply(q *schedule.Queue) {
 }
 
 // Read returns the changes since the last call. hasSession is as for Evacuations.
-func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (d QueueUpdate) {
-	x := m.fresh()
+func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (update QueueUpdate) {
+	x := m.currentIndex()
 	if !f.initialized {
 		*f = Feed{initialized: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
 		f.rejected = make(map[string]bool)
-		d.usage, d.heads = m.state.Usage, m.state.Heads
+		update.usage, update.heads = m.state.Usage, m.state.Heads
 	}
 	if f.all {
 		for _, run := range m.state.Runs {
-			if o := x.runs[run.Id]; o.unfinished || len(o.held) > 0 {
+			if o := x.runs[run.Id]; o.unfinished || len(o.usageByNode) > 0 {
 				f.runs[run.Id] = true
 			}
 		}
@@ -101,17 +101,17 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		}
 	}
 	schedulable := sync.OnceValue(m.SchedulableNodes)
-	if d.NewNodes = f.nodes; f.nodes {
-		d.Nodes, d.quarantined = schedulable(), m.quarantined()
+	if update.NewNodes = f.nodes; f.nodes {
+		update.Nodes, update.quarantined = schedulable(), m.quarantinedNodes()
 		maps.Copy(f.runs, f.rejected)
 	}
-	d.settings, d.newSettings = m.state.QueueSettings, f.settings
+	update.settings, update.newSettings = m.state.QueueSettings, f.settings
 	withheld := make(map[string]bool)
 	for _, id := range slices.Sorted(maps.Keys(f.runs)) { // Ids sort by creation time, as do the lines of the queue.
 		s := Source{Name: id}
 		delete(f.rejected, id)
 		if o := x.runs[id]; o != nil {
-			s.Holders = m.holdersOfRun(o)
+			s.Holders = m.allocationsOfRun(o)
 			for _, g := range o.gangs {
 				switch {
 				case len(g.gang.Tasks) == 0:
@@ -127,22 +127,22 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 				}
 			}
 		}
-		d.Sources = append(d.Sources, s)
+		update.Sources = append(update.Sources, s)
 	}
 	for name := range f.deployments {
-		d.Sources = append(d.Sources, Source{Name: deploymentOwner + "/" + name, Holders: holdersOfServer(x.deployments[name])})
+		update.Sources = append(update.Sources, Source{Name: deploymentOwner + "/" + name, Holders: allocationsOfServer(x.deployments[name])})
 	}
 	for name := range f.pools {
-		d.Sources = append(d.Sources, Source{Name: poolOwner + "/" + name, Holders: holdersOfServer(x.pools[name])})
+		update.Sources = append(update.Sources, Source{Name: poolOwner + "/" + name, Holders: allocationsOfServer(x.pools[name])})
 	}
 	*f = Feed{initialized: true, runs: withheld, rejected: f.rejected, deployments: make(map[string]bool), pools: make(map[string]bool)}
 
 	// Replicas and replacements are few and depend on the time, so they are recomputed on every call.
-	urgent, later := m.Evacuations(now, hasSession)
+	urgent, nextCheck := m.Evacuations(now, hasSession)
 	for i := range urgent {
 		urgent[i].Moves = true
 	}
-	inBackoff := backoffChecker(now, &later)
+	inBackoff := backoffChecker(now, &nextCheck)
 	for _, o := range x.servers {
 		urgent = append(urgent, m.waitingReplicas(o.deployment, inBackoff)...)
 	}
@@ -154,8 +154,8 @@ func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bo
 		}
 		m.avoidRejections(&urgent[i], schedulable)
 	}
-	d.Sources, d.Later = append(d.Sources, Source{Name: "urgent/", Gangs: urgent}), later
-	return d
+	update.Sources, update.Later = append(update.Sources, Source{Name: "urgent/", Gangs: urgent}), nextCheck
+	return update
 }
 
 // withQueueInfo returns the gang of a step with the attributes that determine its position in the queue.
@@ -169,7 +169,7 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	if workflow.LimitsDisk(step) {
 		gang.Where = append(slices.Clip(gang.Where), schedule.EnforcesDiskLimits)
 	}
-	gang.Preemptible = gang.Kind == schedule.Spare || m.preemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
+	gang.Preemptible = gang.Kind == schedule.Spare || m.isPreemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
 	if gang.Kind == schedule.Start {
 		gang.TimeLimit, gang.Grace = maxRuntime(run, step), milliseconds(step.GraceMs)
 	}
@@ -187,8 +187,8 @@ const siblingGap = time.Hour
 // owner's other runs.
 func arrivalOf(run *weirv1.Run, index int) schedule.Arrival {
 	siblings, _ := strconv.Atoi(run.Parent[strings.LastIndex(run.Parent, "/")+1:]) // 0 without a parent
-	for _, earlier := range run.Steps[:index] {
-		if slices.Equal(earlier.Needs, run.Steps[index].Needs) {
+	for _, previous := range run.Steps[:index] {
+		if slices.Equal(previous.Needs, run.Steps[index].Needs) {
 			siblings++
 		}
 	}
@@ -201,8 +201,8 @@ func maxRuntime(run *weirv1.Run, step *weirv1.Step) time.Duration {
 	if step.TimeoutMs > 0 {
 		limit = max(milliseconds(step.TimeoutMs)-milliseconds(step.WorkedMs), time.Millisecond)
 	}
-	if whole := milliseconds(run.TimeoutMs); whole > 0 && !step.OutlivesFailure && (limit == 0 || whole < limit) {
-		limit = whole
+	if runTimeout := milliseconds(run.TimeoutMs); runTimeout > 0 && !step.OutlivesFailure && (limit == 0 || runTimeout < limit) {
+		limit = runTimeout
 	}
 	if limit == 0 {
 		return 0
@@ -228,20 +228,20 @@ func nearData(run *weirv1.Run, step *weirv1.Step) (nodes []string) {
 	return nodes
 }
 
-// holdersOfRun returns the allocations of a run. Each step has one for its regular processes, one for those that are
-// exiting, and one per spare worker.
-func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Allocation) {
-	if len(o.held) == 0 {
+// allocationsOfRun returns the allocations of a run. Each step has one for its regular processes, one for those that
+// are exiting, and one per spare worker.
+func (m *Machine) allocationsOfRun(o *owner) (allocations []schedule.Allocation) {
+	if len(o.usageByNode) == 0 {
 		return nil
 	}
 	run := o.run
 	for _, step := range run.Steps {
 		var staying, leaving []*weirv1.Task
-		add := func(key string, tenure schedule.Preemptibility, tasks ...*weirv1.Task) {
+		add := func(key string, preemptibility schedule.Preemptibility, tasks ...*weirv1.Task) {
 			if len(tasks) == 0 {
 				return
 			}
-			h := holderOf(key, tenure, tasks)
+			h := newAllocation(key, preemptibility, tasks)
 			h.Name, h.Team, h.User, h.Priority = WorkName(run, step.Name), teamName(run.Team), run.User, run.Priority
 			if limit := maxRuntime(run, step); limit > 0 {
 				if h.Ends = h.Started.Add(limit); step.StartedAt != nil {
@@ -249,12 +249,12 @@ func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Allocation) {
 				}
 			}
 			h.Saved, h.Worked = savedAt(step), milliseconds(step.WorkedMs)
-			holders = append(holders, h)
+			allocations = append(allocations, h)
 		}
 		spare := spares(step)
 		for _, task := range step.Tasks {
 			switch {
-			case !live(task):
+			case !isLive(task):
 			case isYielding(step, task):
 				leaving = append(leaving, task)
 			case slices.Contains(spare, task):
@@ -263,38 +263,38 @@ func (m *Machine) holdersOfRun(o *owner) (holders []schedule.Allocation) {
 				staying = append(staying, task)
 			}
 		}
-		key, tenure := run.Id+"/"+step.Name, schedule.UntilEnd
-		if m.preemptible(step) {
-			tenure = schedule.UntilPreempted
+		key, preemptibility := run.Id+"/"+step.Name, schedule.UntilEnd
+		if m.isPreemptible(step) {
+			preemptibility = schedule.UntilPreempted
 		}
-		add(key, tenure, staying...)
+		add(key, preemptibility, staying...)
 		add(key+"/leaving", schedule.Leaving, leaving...)
 	}
-	return holders
+	return allocations
 }
 
-func holdersOfServer(o *owner) []schedule.Allocation {
-	if o == nil || len(o.held) == 0 {
+func allocationsOfServer(o *owner) []schedule.Allocation {
+	if o == nil || len(o.usageByNode) == 0 {
 		return nil
 	}
-	tasks := slices.DeleteFunc(slices.Clone(o.deployment.Tasks), func(task *weirv1.Task) bool { return !live(task) })
-	h, share := holderOf(tasks[0].Id, schedule.Permanent, tasks), o.share(nil)
+	tasks := slices.DeleteFunc(slices.Clone(o.deployment.Tasks), func(task *weirv1.Task) bool { return !isLive(task) })
+	h, share := newAllocation(tasks[0].Id, schedule.Permanent, tasks), o.share(nil)
 	h.Name, h.Team = share.Name, share.Team
 	return []schedule.Allocation{h}
 }
 
-func holderOf(key string, tenure schedule.Preemptibility, tasks []*weirv1.Task) schedule.Allocation {
-	h := schedule.Allocation{Key: key, TaskID: tasks[0].Id, Preemptibility: tenure, Started: tasks[0].PlacedAt.AsTime()}
-	at := make(map[string]int) // index in h.Held, by node
+func newAllocation(key string, preemptibility schedule.Preemptibility, tasks []*weirv1.Task) schedule.Allocation {
+	h := schedule.Allocation{Key: key, TaskID: tasks[0].Id, Preemptibility: preemptibility, Started: tasks[0].PlacedAt.AsTime()}
+	nodeIndex := make(map[string]int) // index in h.Held, by node
 	for _, task := range tasks {
-		i, known := at[task.Node]
+		i, known := nodeIndex[task.Node]
 		if !known {
-			i, at[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.NodeUsage{Node: task.Node})
+			i, nodeIndex[task.Node], h.Held = len(h.Held), len(h.Held), append(h.Held, schedule.NodeUsage{Node: task.Node})
 		}
 		h.Held[i].Resources = h.Held[i].Resources.Plus(schedule.FromProto(task.Resources))
 		h.AddMarks(task.BackfilledFor, task.Overdue, task.Guaranteed)
-		if placed := task.PlacedAt.AsTime(); placed.Before(h.Started) {
-			h.Started = placed
+		if placedAt := task.PlacedAt.AsTime(); placedAt.Before(h.Started) {
+			h.Started = placedAt
 		}
 	}
 	return h
@@ -305,12 +305,12 @@ func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 	all := new(weirv1.Preemptions)
 	for _, p := range plan.Preemptions {
 		id, _ := ParseTaskID(p.Victim.TaskID) // The id comes from the state, so it is valid.
-		one := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
-		one.Stalled = p.Why == schedule.WhyStalled
+		preemption := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt, Reason: id.Step + " is preempted " + p.Reason()}
+		preemption.Stalled = p.Why == schedule.WhyStalled
 		if p.Victim.Preemptibility == schedule.UntilNeeded {
-			one.TaskId, one.Reason = p.Victim.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
+			preemption.TaskId, preemption.Reason = p.Victim.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
 		}
-		all.Preemptions = append(all.Preemptions, one)
+		all.Preemptions = append(all.Preemptions, preemption)
 	}
 	return &weirv1.Entry{Command: &weirv1.Entry_Preempt{Preempt: all}}
 }

@@ -15,9 +15,9 @@ import (
 // deployment.
 func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 	q := schedule.New()
-	demand := new(state.Feed).Read(l.Machine, now, func(string) bool { return false })
-	q.SetNodes(demand.Nodes)
-	demand.Apply(q)
+	update := new(state.Feed).Read(l.Machine, now, func(string) bool { return false })
+	q.SetNodes(update.Nodes)
+	update.Apply(q)
 	plan := q.Pass(now, schedule.Full)
 	return plan, func(work string) string {
 		for i, w := range plan.Waiting {
@@ -48,22 +48,22 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 		return slices.Sorted(slices.Values(lines))
 	}
 	for seed := range uint64(8) {
-		l, following, known := newWorkload(seed), new(state.Feed), make(map[string]state.Source)
+		l, incremental, known := newWorkload(seed), new(state.Feed), make(map[string]state.Source)
 		var nodes []schedule.Node
 		for i := range 400 {
 			l.apply(l.next())
-			if following.Note(l.Changes()); i%3 != 0 {
+			if incremental.Note(l.Changes()); i%3 != 0 {
 				continue
 			}
-			demand := following.Read(l.Machine, l.now, hasSession)
+			demand := incremental.Read(l.Machine, l.now, hasSession)
 			for _, s := range demand.Sources {
 				known[s.Name] = s
 			}
 			if demand.NewNodes {
 				nodes = demand.Nodes
 			}
-			whole, all, free := new(state.Feed).Read(l.Machine, l.now, hasSession), make(map[string]state.Source), make(map[string]schedule.Resources)
-			for _, s := range whole.Sources {
+			full, all, free := new(state.Feed).Read(l.Machine, l.now, hasSession), make(map[string]state.Source), make(map[string]schedule.Resources)
+			for _, s := range full.Sources {
 				all[s.Name] = s
 				for _, h := range s.Holders {
 					for _, held := range h.Held {
@@ -71,12 +71,12 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 					}
 				}
 			}
-			if got, want := describe(nodes, known), describe(whole.Nodes, all); !slices.Equal(got, want) {
+			if got, want := describe(nodes, known), describe(full.Nodes, all); !slices.Equal(got, want) {
 				t.Fatalf("seed %d, entry %d: the feed has\n%q\nand the state has\n%q", seed, i, got, want)
 			}
-			for _, node := range whole.Nodes {
-				if left := node.Capacity.Plus(free[node.Name]); left != node.Free {
-					t.Fatalf("seed %d, entry %d: the holders leave %v free on %s, the state has %v", seed, i, left, node.Name, node.Free)
+			for _, node := range full.Nodes {
+				if remaining := node.Capacity.Plus(free[node.Name]); remaining != node.Free {
+					t.Fatalf("seed %d, entry %d: the holders leave %v free on %s, the state has %v", seed, i, remaining, node.Name, node.Free)
 				}
 			}
 		}
@@ -85,13 +85,13 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 
 func TestWholeNodeStepReservesEntireNode(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	step := commandStep("x")
 	step.WholeNodes = true
-	l.must(t, submit("A", step))
-	l.must(t, submit("B", commandStep("x")))
+	l.mustApply(t, submit("A", step))
+	l.mustApply(t, submit("B", commandStep("x")))
 	plan, _ := l.plan(l.now)
-	l.must(t, placements(plan.Placements...))
+	l.mustApply(t, placements(plan.Placements...))
 	if _, reason := l.plan(l.now); len(plan.Placements) != 1 || l.SchedulableNodes()[0].Free != (schedule.Resources{}) || reason("B/x") == "" {
 		t.Errorf("after %v the node has %v free", plan.Placements, l.SchedulableNodes()[0].Free)
 	}
@@ -99,9 +99,9 @@ func TestWholeNodeStepReservesEntireNode(t *testing.T) {
 
 func TestPriorityChangeReordersQueue(t *testing.T) {
 	l := newLog()
-	l.must(t, submit("A", commandStep("x")))
-	l.must(t, submit("B", commandStep("x")))
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_SetPriority{SetPriority: &weirv1.SetPriorityRequest{Run: "B", Priority: weirv1.Priority_PRIORITY_HIGH}}})
+	l.mustApply(t, submit("A", commandStep("x")))
+	l.mustApply(t, submit("B", commandStep("x")))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_SetPriority{SetPriority: &weirv1.SetPriorityRequest{Run: "B", Priority: weirv1.Priority_PRIORITY_HIGH}}})
 	if plan, _ := l.plan(l.now); !l.Changes().Capacity || plan.Waiting[0].Key != "B/x" {
 		t.Errorf("the first in the queue is %s", plan.Waiting[0].Key)
 	}

@@ -15,21 +15,21 @@ import (
 
 // LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
 // should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
-func (m *Machine) LatestCheckpoint(training, name string) (found model.Exported, ok bool) {
+func (m *Machine) LatestCheckpoint(trainingID, name string) (found model.Exported, ok bool) {
 	found.Name = name
-	run, step, err := m.training(training)
+	run, step, err := m.findTraining(trainingID)
 	if err != nil {
 		return found, false
 	}
 	var newest *weirv1.Checkpoint
 	for _, c := range m.state.Checkpoints {
-		if c.Training == training {
+		if c.Training == trainingID {
 			newest = c
 		}
 	}
-	if given := outputManifest(step); given != "" {
+	if manifest := outputManifest(step); manifest != "" {
 		for _, c := range m.state.Checkpoints {
-			if c.Manifest == given {
+			if c.Manifest == manifest {
 				newest = c
 			}
 		}
@@ -60,30 +60,30 @@ func outputManifest(step *weirv1.Step) string {
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
 func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *DeployCheck {
-	var q DeployCheck
-	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &q.Config) != nil {
+	var check DeployCheck
+	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
 		return nil
 	}
-	found, ok := m.LatestCheckpoint(d.Settings.Training, q.Config.Model.Name)
+	found, ok := m.LatestCheckpoint(d.Settings.Training, check.Config.Model.Name)
 	if !ok || found.Version == 0 || found.Point == d.Settings.Point || m.keepsNewer(d, found) {
 		return nil
 	}
-	q.Config.Model = found
-	q.Current = m.ReplacedVersion(&q.Config)
-	return &q
+	check.Config.Model = found
+	check.Current = m.ReplacedVersion(&check.Config)
+	return &check
 }
 
 // keepsNewer reports whether a deployment should keep serving a checkpoint that its job has rolled back from. In sync
 // mode the job recomputes identical parameters, so the checkpoint stays until the job passes it.
 func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
-	_, step, err := m.training(d.Settings.Training)
+	_, step, err := m.findTraining(d.Settings.Training)
 	var config struct{ Mode string }
 	if err != nil || workflow.StepEnded(step.State) || json.Unmarshal([]byte(step.Config), &config) != nil || config.Mode != "" && config.Mode != workflow.ModeSync {
 		return false
 	}
-	before, isPoint := model.ParsePoint(d.Point)
+	current, isPoint := model.ParsePoint(d.Point)
 	now, _ := model.ParsePoint(found.Point)
-	return isPoint && before.Run == now.Run && before.Step == now.Step && found.Version <= before.Version
+	return isPoint && current.Run == now.Run && current.Step == now.Step && found.Version <= current.Version
 }
 
 // checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
@@ -98,12 +98,12 @@ func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
 }
 
 // servedCheckpoints returns the versions of a training job whose checkpoints are needed by deployments.
-func (m *Machine) servedCheckpoints(training string) map[uint64]bool {
+func (m *Machine) servedCheckpoints(trainingID string) map[uint64]bool {
 	found := make(map[uint64]bool)
-	for o := range m.fresh().followers {
+	for o := range m.currentIndex().followers {
 		for _, v := range checkpointsOf(o.deployment) {
 			for _, c := range m.state.Checkpoints {
-				if c.Training == training && c.Version == v.Version && c.ModelDigest == v.Digest {
+				if c.Training == trainingID && c.Version == v.Version && c.ModelDigest == v.Digest {
 					found[c.Version] = true
 				}
 			}

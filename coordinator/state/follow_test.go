@@ -13,34 +13,34 @@ import (
 func (l *log) follow(t *testing.T) (points []string) {
 	t.Helper()
 	checks, _ := l.FollowerUpdates()
-	for _, q := range checks {
-		config, err := json.Marshal(q.Config)
+	for _, check := range checks {
+		config, err := json.Marshal(check.Config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.must(t, deploys("", &weirv1.Deploying{Config: string(config), Compared: q.Current.GetDigest()}))
-		points = append(points, q.Config.Model.Point)
+		l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: string(config), Compared: check.Current.GetDigest()}))
+		points = append(points, check.Config.Model.Point)
 	}
 	return points
 }
 
 func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1"))
+	l.mustApply(t, gatewayJoined("n1"))
 	training := trainStep(1)
 	training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 1}`
-	l.must(t, submit("A", training))
+	l.mustApply(t, submit("A", training))
 	ids := l.start(t)
-	l.must(t, deploys("", &weirv1.Deploying{Config: `{"name": "live", "training": "A/train", "model": {"name": "live"}, "replicas": 1}`}))
+	l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: `{"name": "live", "training": "A/train", "model": {"name": "live"}, "replicas": 1}`}))
 	commit := func(version uint64) {
 		t.Helper()
-		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 			Training: "A/train", Lineage: 1, Version: version, Base: version, Manifest: fmt.Sprintf("m%d", version), ModelDigest: fmt.Sprintf("c%d", version),
 		}}})
 	}
 	load := func(version uint64) {
 		t.Helper()
-		l.must(t, loaded("live", version, fmt.Sprintf("c%d", version), ""))
+		l.mustApply(t, loadedEntry("live", version, fmt.Sprintf("c%d", version), ""))
 	}
 	want := func(served string, next []string, kept ...uint64) {
 		t.Helper()
@@ -76,7 +76,7 @@ func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	load(40)
 
 	// The job rolls back and recomputes the same parameters. The served checkpoint stays until there is a newer one.
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: &weirv1.CheckpointDamage{Training: "A/train", Manifest: "m40"}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: &weirv1.CheckpointDamage{Training: "A/train", Manifest: "m40"}}})
 	commit(35)
 	want("1.1.40", nil, 30, 35)
 	commit(45)
@@ -87,7 +87,7 @@ func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	commit(50)
 	want("1.1.45", []string{"1.1.50"}, 45, 50)
 	load(50)
-	l.must(t, outputs(ids[0], map[string]string{"model": `{"checkpoint": "m45"}`}))
+	l.mustApply(t, outputs(ids[0], map[string]string{"model": `{"checkpoint": "m45"}`}))
 	want("1.1.50", []string{"1.1.45"}, 45, 50)
 	load(45)
 	want("1.1.45", nil, 45, 50)

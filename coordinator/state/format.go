@@ -183,9 +183,9 @@ func (m *Machine) Format() uint32 { return m.state.Format }
 func (m *Machine) Has(rule Rule) bool { return m.state.Format >= uint32(rule) }
 
 // checkFormat returns an error that wraps ErrNewer if this binary does not support format.
-func checkFormat(what string, format uint32) error {
+func checkFormat(subject string, format uint32) error {
 	if format > Format {
-		return fmt.Errorf("%s has format %d, but this release supports formats up to %d: %w", what, format, Format, ErrNewer)
+		return fmt.Errorf("%s has format %d, but this release supports formats up to %d: %w", subject, format, Format, ErrNewer)
 	}
 	return nil
 }

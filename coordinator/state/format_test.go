@@ -17,11 +17,11 @@ func TestEntryRaisesFormat(t *testing.T) {
 	if m.Format() != 1 || m.Has(newest) || !m.Has(1) {
 		t.Fatalf("a new cluster starts with format %d, want 1", m.Format())
 	}
-	nothing := func(format uint32) *weirv1.Entry {
+	emptyEntry := func(format uint32) *weirv1.Entry {
 		return &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{}}}
 	}
 	for i, format := range []uint32{1, state.Format, 1} { // The last entry was proposed before the upgrade.
-		if result := m.Apply(uint64(i+1), nothing(format)); result.Err != nil {
+		if result := m.Apply(uint64(i+1), emptyEntry(format)); result.Err != nil {
 			t.Fatal(result.Err)
 		}
 	}
@@ -33,7 +33,7 @@ func TestEntryRaisesFormat(t *testing.T) {
 // A binary that meets a newer format must neither guess its meaning nor reset its state.
 func TestNewerFormatIsRejected(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	before, err := l.Snapshot()
 	if err != nil {
 		t.Fatal(err)

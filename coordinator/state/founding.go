@@ -17,8 +17,8 @@ func (m *Machine) FoundedWith(rule Rule) bool { return m.state.FoundedFormat >= 
 // An older coordinator that applied that entry has dropped the field, so each entry that raises the format (it lists no
 // coordinators) repeats the leader's value.
 func (c change) recordFounding(entry *weirv1.Coordinators) {
-	raises := len(entry.GetCoordinators()) == 0 && c.Has(formatOfFounding)
-	if entry.GetFoundedFormat() == 0 && !raises {
+	raisesFormat := len(entry.GetCoordinators()) == 0 && c.Has(formatOfFounding)
+	if entry.GetFoundedFormat() == 0 && !raisesFormat {
 		return
 	}
 	c.state.FoundedFormat = entry.GetFoundedFormat()

@@ -32,24 +32,24 @@ func TestOnlyANewClusterStartsWithRestrictedPreemption(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLog()
 			l.format = 1
-			l.must(t, members(c.founding, first))
+			l.mustApply(t, members(c.founding, first))
 			l.format = 5
-			l.must(t, settings(0))
+			l.mustApply(t, settings(0))
 			if got := l.QueueSettings().CrossTeamPreemption; got != 0 {
 				t.Fatalf("in format 5: %v", got)
 			}
 			l.format = 6
-			l.must(t, members(c.raising))
+			l.mustApply(t, members(c.raising))
 			if !l.Changes().QueueSettings {
 				t.Error("the scheduler is not notified")
 			}
-			l.must(t, members(0, first)) // An ordinary change of membership.
+			l.mustApply(t, members(0, first)) // An ordinary change of membership.
 			if got := l.QueueSettings(); got.CrossTeamPreemption != c.want || !got.NoBackfill || l.FoundedWith(state.RuleCrossTeamPreemption) != (c.want != 0) {
 				t.Fatalf("settings %v, founded with format %d", got, l.FoundedFormat())
 			}
 			for _, value := range []weirv1.CrossTeamPreemption{open, restricted} {
-				l.must(t, settings(value))
-				l.must(t, settings(0))
+				l.mustApply(t, settings(value))
+				l.mustApply(t, settings(0))
 				if got := l.QueueSettings().CrossTeamPreemption; got != value {
 					t.Errorf("settings without the field changed %v to %v", value, got)
 				}

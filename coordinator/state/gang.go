@@ -12,24 +12,24 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trains reports whether a step is a training job, with workers and parameter servers.
-func trains(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Trains }
+// isTraining reports whether a step is a training job, with workers and parameter servers.
+func isTraining(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Trains }
 
-// deploys reports whether a step creates or updates a deployment.
-func deploys(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Deploys }
+// isDeploy reports whether a step creates or updates a deployment.
+func isDeploy(step *weirv1.Step) bool { return workflow.TraitsOf(step.Operator).Deploys }
 
 // assign maps replicas to workers and partitions to servers, once all processes of a training job have joined and
 // whenever they change. The fence is the index of the current entry, so it increases with every assignment.
 func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
-	if trains(step) && c.isReplicated(step) {
-		return c.arrange(run, step, nil)
+	if isTraining(step) && c.isReplicated(step) {
+		return c.planAssignment(run, step, nil)
 	}
-	if !trains(step) || !isComplete(step) {
+	if !isTraining(step) || !isComplete(step) {
 		return nil
 	}
 	var workers, servers []*weirv1.Member
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err != nil || !isCurrentSlot(step, id) || task.Preempted || !live(task) {
+		if id, err := ParseTaskID(task.Id); err != nil || !isCurrentSlot(step, id) || task.Preempted || !isLive(task) {
 			continue
 		}
 		if task.CpuClass == "" {
@@ -46,8 +46,8 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 	if err != nil {
 		return err
 	}
-	divide(config.leaves(), workers)
-	divide(config.Partitions, servers)
+	divideRanges(config.numUnits(), workers)
+	divideRanges(config.Partitions, servers)
 
 	old := step.Assignment
 	if sameMembers(old.GetWorkers(), workers) && sameMembers(old.GetServers(), servers) {
@@ -109,10 +109,10 @@ type topology struct {
 	Mode   string
 }
 
-// leaves returns the number of units that are assigned to workers: replicas, or replica shards under model parallelism.
-// Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one shard of the
-// model.
-func (c topology) leaves() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
+// numUnits returns the number of units that are assigned to workers: replicas, or replica shards under model
+// parallelism. Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one
+// shard of the model.
+func (c topology) numUnits() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
 
 // describe formats an assignment for an event message.
 func (c topology) describe(a *weirv1.Assignment) string {
@@ -136,8 +136,8 @@ func topologyOf(step *weirv1.Step) (topology, error) {
 	return c, nil
 }
 
-// divide assigns each member a contiguous range of 0 to n−1. The ranges differ in length by at most one.
-func divide(n uint32, members []*weirv1.Member) {
+// divideRanges assigns each member a contiguous range of 0 to n−1. The ranges differ in length by at most one.
+func divideRanges(n uint32, members []*weirv1.Member) {
 	count := uint64(len(members))
 	for i, member := range members {
 		first, end := uint64(i)*uint64(n)/count, uint64(i+1)*uint64(n)/count

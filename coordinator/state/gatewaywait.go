@@ -13,7 +13,7 @@ import (
 // isSwitching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running
 // and already has its outputs. See RuleGatewayWait.
 func isSwitching(step *weirv1.Step) bool {
-	return deploys(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && len(step.Outputs) > 0
+	return isDeploy(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && len(step.Outputs) > 0
 }
 
 // Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements finishes them; a

@@ -8,27 +8,27 @@ import (
 )
 
 func TestDeployStepWaitsForTheGateways(t *testing.T) {
-	for _, more := range []string{"", `,"traffic":0.1`} {
+	for _, extra := range []string{"", `,"traffic":0.1`} {
 		for _, warning := range []string{"", "n2 lags"} {
 			l := priceCluster(t)
 			l.lagging = true
 			next := commandStep("next")
 			next.Needs = []string{"deploy"}
-			l.must(t, submit("T", stepDeploying(2, more), next))
+			l.mustApply(t, submit("T", stepDeploying(2, extra), next))
 			if steps := l.Switching(); len(steps) > 0 {
 				t.Fatalf("%v wait for the gateways before the version is loaded", steps)
 			}
 			l.serve(t, 2)
 			steps := l.Switching()
 			if run := l.run(t, "T"); len(steps) != 1 || run.Steps[1].State != weirv1.StepState_STEP_STATE_WAITING {
-				t.Fatalf("%q: the next step does not wait for the gateways: %v", more, run.Steps)
+				t.Fatalf("%q: the next step does not wait for the gateways: %v", extra, run.Steps)
 			}
 			steps[0].Problem = warning
-			l.must(t, deploys("", steps...))
+			l.mustApply(t, isDeploy("", steps...))
 			run := l.run(t, "T")
 			if outputs := run.Steps[0].Outputs; run.Steps[1].State != weirv1.StepState_STEP_STATE_QUEUED ||
 				outputs["version"] != "2" || !strings.Contains(outputs["notes"], warning) || len(l.Switching()) > 0 {
-				t.Errorf("%q, %q: after the switch: %v", more, warning, run.Steps)
+				t.Errorf("%q, %q: after the switch: %v", extra, warning, run.Steps)
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func TestDeployStepWaitsForTheGateways(t *testing.T) {
 func TestDeployStepSkipsGatewayWaitUnderFormat5(t *testing.T) {
 	l := newLog()
 	l.format, l.lagging = 5, true
-	l.must(t, submit("T", stepDeploying(1, `,"replicas":0`)))
+	l.mustApply(t, submit("T", stepDeploying(1, `,"replicas":0`)))
 	if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Errorf("run: %v", run)
 	}
@@ -46,11 +46,11 @@ func TestDeployStepSkipsGatewayWaitUnderFormat5(t *testing.T) {
 func TestCancellingTheWaitForGatewaysKeepsTheVersion(t *testing.T) {
 	l := priceCluster(t)
 	l.lagging = true
-	l.must(t, submit("T", stepDeploying(2, "")))
+	l.mustApply(t, submit("T", stepDeploying(2, "")))
 	l.serve(t, 2)
 	late := l.Switching()
-	l.must(t, cancel("T"))
-	l.must(t, deploys("", late...))
+	l.mustApply(t, cancel("T"))
+	l.mustApply(t, isDeploy("", late...))
 	l.want(t, "2")
 	step := l.run(t, "T").Steps[0]
 	if step.State != weirv1.StepState_STEP_STATE_CANCELLED || len(step.Outputs) > 0 || !strings.Contains(step.Reason, "version 2 was already deployed") {

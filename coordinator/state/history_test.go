@@ -21,8 +21,8 @@ import (
 
 var record = flag.Bool("record", false, "record a history with this release")
 
-// recorded is an entry of a history, with the digest of the state that the recording release computed from it.
-type recorded struct {
+// recordedEntry is an entry of a history, with the digest of the state that the recording release computed from it.
+type recordedEntry struct {
 	entry  *weirv1.Entry
 	digest [sha256.Size]byte
 }
@@ -63,7 +63,7 @@ func digestOf(t testing.TB, m *state.Machine) [sha256.Size]byte {
 	return sha256.Sum256(content)
 }
 
-func readHistory(t testing.TB, name string) (history []recorded) {
+func readHistory(t testing.TB, name string) (history []recordedEntry) {
 	t.Helper()
 	file, err := os.Open(name)
 	if err != nil {
@@ -76,7 +76,7 @@ func readHistory(t testing.TB, name string) (history []recorded) {
 	}
 	reader := bufio.NewReader(unzipped)
 	for {
-		r := recorded{entry: new(weirv1.Entry)}
+		r := recordedEntry{entry: new(weirv1.Entry)}
 		if err := protodelim.UnmarshalFrom(reader, r.entry); errors.Is(err, io.EOF) {
 			return history
 		} else if err != nil {
@@ -92,14 +92,14 @@ func readHistory(t testing.TB, name string) (history []recorded) {
 func recordHistory(t *testing.T, name string) {
 	w := newWorkload(1)
 	w.skipChecks = true // The leader's follow-up entries are applied here, so that they are recorded too.
-	var history []recorded
+	var history []recordedEntry
 	for len(history) < 1000 {
 		entry := w.next()
 		if checks := w.DeployChecks(); len(checks) > 0 {
 			entry = approveChecks(checks)
 		}
 		_ = w.apply(entry) // This also sets its time. Rejected entries are part of the history.
-		history = append(history, recorded{proto.CloneOf(entry), digestOf(t, w.Machine)})
+		history = append(history, recordedEntry{proto.CloneOf(entry), digestOf(t, w.Machine)})
 	}
 	var content bytes.Buffer
 	zipped := gzip.NewWriter(&content)
@@ -156,17 +156,17 @@ func TestSnapshotAtAnyIndexGivesSameState(t *testing.T) {
 	for i := range history[100:] {
 		history[100+i].entry.Format = state.Format
 	}
-	whole := state.New()
+	reference := state.New()
 	var snapshots [][]byte
 	for i, r := range history {
-		content, err := whole.Snapshot()
+		content, err := reference.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
 		snapshots = append(snapshots, content)
-		whole.Apply(uint64(i+1), proto.CloneOf(r.entry))
+		reference.Apply(uint64(i+1), proto.CloneOf(r.entry))
 	}
-	want := digestOf(t, whole)
+	want := digestOf(t, reference)
 	for cut, content := range snapshots {
 		m := state.New()
 		if err := m.Restore(bytes.NewReader(content)); err != nil {

@@ -29,26 +29,26 @@ type index struct {
 	followers map[*owner]bool
 	// crowded holds the runs with a training job whose servers should be spread.
 	crowded map[*owner]bool
-	// needs counts the deployments in the shared pool by the number of processes that they need.
-	needs  map[uint32]int
-	models map[string][]*weirv1.ModelVersion // by name, in the order of registration
-	// uses counts, per model version, the deployments in which it is current, pending or the candidate.
-	uses       map[modelNumber]int
-	unfinished []*owner         // unfinished runs, by number
-	nodes      map[string]*load // by name; only nodes with live tasks
-	receipts   map[string]*weirv1.Receipt
+	// sharedPoolDemand counts the deployments in the shared pool by the number of processes that they need.
+	sharedPoolDemand map[uint32]int
+	models           map[string][]*weirv1.ModelVersion // by name, in the order of registration
+	// versionRefs counts, per model version, the deployments in which it is current, pending or the candidate.
+	versionRefs map[modelNumber]int
+	unfinished  []*owner             // unfinished runs, by number
+	nodes       map[string]*nodeLoad // by name; only nodes with live tasks
+	receipts    map[string]*weirv1.Receipt
 
 	// touched maps the owners that the current entry has accessed to their views before the entry. It is nil between
 	// entries.
 	touched map[*owner]view
 	// added holds the new deployments that flushAdded has yet to insert into the state's list.
 	added []*weirv1.Deployment
-	// fired is set if a schedule has fired in the current entry.
-	fired bool
+	// scheduleFired is set if a schedule has fired in the current entry.
+	scheduleFired bool
 	// changedModels lists the models whose versions or aliases the current entry has changed.
 	changedModels []string
-	// access is set if the current entry has changed access control.
-	access bool
+	// accessChanged is set if the current entry has changed access control.
+	accessChanged bool
 	// epoch counts snapshots. An owner with a lower epoch is shared with a snapshot, and is copied before it is
 	// modified (K4).
 	epoch uint64
@@ -67,17 +67,17 @@ type owner struct {
 // view is the data that the index derives from an owner. It is immutable, so an old view can be compared with a new
 // one.
 type view struct {
-	unfinished bool // the owner is an unfinished run
-	held       map[string]share
-	gangs      []waitingGang // runs only
+	unfinished  bool // the owner is an unfinished run
+	usageByNode map[string]nodeUsage
+	gangs       []waitingGang // runs only
 	// crowdings is set only for runs.
 	crowdings []crowding
 
-	serves  bool   // the owner has, or may get, serving processes
-	loading bool   // see index.loading
-	follows bool   // see index.followers
-	needs   uint32 // see index.needs; 0 with dedicated processes
-	uses    []modelNumber
+	isServing        bool   // the owner has, or may get, serving processes
+	loading          bool   // see index.loading
+	isFollower       bool   // see index.followers
+	sharedPoolDemand uint32 // see index.sharedPoolDemand; 0 with dedicated processes
+	versionRefs      []modelNumber
 }
 
 // modelNumber identifies a model version.
@@ -86,14 +86,14 @@ type modelNumber struct {
 	number uint64
 }
 
-// share is an owner's allocation on one node.
-type share struct {
+// nodeUsage is an owner's allocation on one node.
+type nodeUsage struct {
 	tasks []*weirv1.Task // live tasks only
 	used  schedule.Resources
 }
 
-// load is the total allocation on one node.
-type load struct {
+// nodeLoad is the total allocation on one node.
+type nodeLoad struct {
 	tasks  int
 	used   schedule.Resources
 	owners map[*owner]bool
@@ -102,9 +102,9 @@ type load struct {
 func newIndex(state *weirv1.ClusterState) *index {
 	x := &index{
 		runs: make(map[string]*owner, len(state.Runs)), deployments: make(map[string]*owner, len(state.Deployments)),
-		pools: make(map[string]*owner), nodes: make(map[string]*load), receipts: make(map[string]*weirv1.Receipt, len(state.Receipts)),
-		loading: make(map[*owner]bool), followers: make(map[*owner]bool), needs: make(map[uint32]int), models: make(map[string][]*weirv1.ModelVersion),
-		uses: make(map[modelNumber]int), crowded: make(map[*owner]bool),
+		pools: make(map[string]*owner), nodes: make(map[string]*nodeLoad), receipts: make(map[string]*weirv1.Receipt, len(state.Receipts)),
+		loading: make(map[*owner]bool), followers: make(map[*owner]bool), sharedPoolDemand: make(map[uint32]int), models: make(map[string][]*weirv1.ModelVersion),
+		versionRefs: make(map[modelNumber]int), crowded: make(map[*owner]bool),
 	}
 	for _, receipt := range state.Receipts {
 		x.receipts[receipt.RequestId] = receipt
@@ -129,7 +129,7 @@ func newIndex(state *weirv1.ClusterState) *index {
 
 // touch records that the current entry may modify o.
 func (x *index) touch(o *owner) {
-	if _, noted := x.touched[o]; !noted {
+	if _, ok := x.touched[o]; !ok {
 		x.touched[o] = o.view
 	}
 }
@@ -137,7 +137,7 @@ func (x *index) touch(o *owner) {
 // reindex recomputes the view of o and updates the index by the difference.
 func (x *index) reindex(o *owner) {
 	next := viewOf(o)
-	for node, share := range o.held {
+	for node, share := range o.usageByNode {
 		l := x.nodes[node]
 		if l.tasks -= len(share.tasks); l.tasks == 0 {
 			delete(x.nodes, node)
@@ -145,10 +145,10 @@ func (x *index) reindex(o *owner) {
 		l.used = l.used.Minus(share.used)
 		delete(l.owners, o)
 	}
-	for node, share := range next.held {
+	for node, share := range next.usageByNode {
 		l := x.nodes[node]
 		if l == nil {
-			l = &load{owners: make(map[*owner]bool)}
+			l = &nodeLoad{owners: make(map[*owner]bool)}
 			x.nodes[node] = l
 		}
 		l.tasks += len(share.tasks)
@@ -156,15 +156,15 @@ func (x *index) reindex(o *owner) {
 		l.owners[o] = true
 	}
 	x.unfinished = updateSorted(x.unfinished, o, o.unfinished, next.unfinished, byNumber)
-	x.servers = updateSorted(x.servers, o, o.serves, next.serves, bySchedulingOrder)
+	x.servers = updateSorted(x.servers, o, o.isServing, next.isServing, bySchedulingOrder)
 	if next.loading {
 		x.loading[o] = true
 	} else if o.loading {
 		delete(x.loading, o)
 	}
-	if next.follows {
+	if next.isFollower {
 		x.followers[o] = true
-	} else if o.follows {
+	} else if o.isFollower {
 		delete(x.followers, o)
 	}
 	if len(next.crowdings) > 0 {
@@ -172,36 +172,36 @@ func (x *index) reindex(o *owner) {
 	} else if len(o.crowdings) > 0 {
 		delete(x.crowded, o)
 	}
-	if next.needs != o.needs {
-		addCount(x.needs, o.needs, -1)
-		addCount(x.needs, next.needs, 1)
-		delete(x.needs, 0)
+	if next.sharedPoolDemand != o.sharedPoolDemand {
+		addCount(x.sharedPoolDemand, o.sharedPoolDemand, -1)
+		addCount(x.sharedPoolDemand, next.sharedPoolDemand, 1)
+		delete(x.sharedPoolDemand, 0)
 	}
-	if !slices.Equal(next.uses, o.uses) {
-		for _, version := range o.uses {
-			addCount(x.uses, version, -1)
+	if !slices.Equal(next.versionRefs, o.versionRefs) {
+		for _, version := range o.versionRefs {
+			addCount(x.versionRefs, version, -1)
 		}
-		for _, version := range next.uses {
-			addCount(x.uses, version, 1)
+		for _, version := range next.versionRefs {
+			addCount(x.versionRefs, version, 1)
 		}
 	}
 	o.view = next
 }
 
 // addCount adds to a counter, and deletes it when it reaches zero.
-func addCount[K comparable](counts map[K]int, of K, by int) {
-	if counts[of] += by; counts[of] == 0 {
-		delete(counts, of)
+func addCount[K comparable](counts map[K]int, key K, delta int) {
+	if counts[key] += delta; counts[key] == 0 {
+		delete(counts, key)
 	}
 }
 
 // updateSorted inserts o into a sorted list, or removes it, if its membership has changed.
-func updateSorted(list []*owner, o *owner, was, is bool, order func(a, b *owner) int) []*owner {
-	if was == is {
+func updateSorted(list []*owner, o *owner, wasMember, isMember bool, order func(a, b *owner) int) []*owner {
+	if wasMember == isMember {
 		return list
 	}
 	i, _ := slices.BinarySearchFunc(list, o, order)
-	if is {
+	if isMember {
 		return slices.Insert(list, i, o)
 	}
 	return slices.Delete(list, i, i+1)
@@ -219,34 +219,34 @@ func viewOf(o *owner) view {
 	if o.removed {
 		return v
 	}
-	hold := func(tasks []*weirv1.Task) {
+	addTasks := func(tasks []*weirv1.Task) {
 		for _, task := range tasks {
-			if !live(task) {
+			if !isLive(task) {
 				continue
 			}
-			if v.held == nil {
-				v.held = make(map[string]share)
+			if v.usageByNode == nil {
+				v.usageByNode = make(map[string]nodeUsage)
 			}
-			s := v.held[task.Node]
-			v.held[task.Node] = share{tasks: append(s.tasks, task), used: s.used.Plus(schedule.FromProto(task.Resources))}
+			s := v.usageByNode[task.Node]
+			v.usageByNode[task.Node] = nodeUsage{tasks: append(s.tasks, task), used: s.used.Plus(schedule.FromProto(task.Resources))}
 		}
 	}
 	for _, step := range o.run.GetSteps() {
-		hold(step.Tasks)
+		addTasks(step.Tasks)
 	}
 	if o.deployment != nil {
-		hold(o.deployment.Tasks)
-		v.serves, v.loading, v.needs = hasOwnProcesses(o.deployment), isLoading(o.deployment), neededOfPool(o.deployment)
-		v.uses, v.follows = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(checkpointsOf(o.deployment)) > 0
+		addTasks(o.deployment.Tasks)
+		v.isServing, v.loading, v.sharedPoolDemand = hasOwnProcesses(o.deployment), isLoading(o.deployment), neededOfPool(o.deployment)
+		v.versionRefs, v.isFollower = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(checkpointsOf(o.deployment)) > 0
 	}
 	if o.run != nil && !workflow.RunEnded(o.run.State) {
-		v.unfinished, v.gangs, v.crowdings = true, gangsOf(o.run), crowdingsOf(o.run)
+		v.unfinished, v.gangs, v.crowdings = true, waitingGangs(o.run), crowdingsOf(o.run)
 	}
 	return v
 }
 
-// fresh returns the index, after reindexing the owners that the current entry has touched so far.
-func (m *Machine) fresh() *index {
+// currentIndex returns the index, after reindexing the owners that the current entry has touched so far.
+func (m *Machine) currentIndex() *index {
 	for o := range m.lookup.touched {
 		m.lookup.reindex(o)
 	}
@@ -286,9 +286,9 @@ func (c change) addRun(run *weirv1.Run) {
 }
 
 // removeRuns removes the runs with the given ids from the state.
-func (c change) removeRuns(gone map[string]bool) {
-	c.state.Runs = slices.DeleteFunc(c.state.Runs, func(run *weirv1.Run) bool { return gone[run.Id] })
-	for id := range gone {
+func (c change) removeRuns(removed map[string]bool) {
+	c.state.Runs = slices.DeleteFunc(c.state.Runs, func(run *weirv1.Run) bool { return removed[run.Id] })
+	for id := range removed {
 		if o := c.lookup.runs[id]; o != nil {
 			c.lookup.touch(o)
 			o.removed = true
@@ -346,30 +346,30 @@ type Changes struct {
 func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 	c := Changes{Runs: make(map[string]bool), Deployments: make(map[string]bool), Pools: make(map[string]bool), Nodes: make(map[string]bool)}
 	c.Models, x.changedModels = x.changedModels, nil
-	c.Access, x.access = x.access, false
-	for o, before := range x.touched {
+	c.Access, x.accessChanged = x.accessChanged, false
+	for o, oldView := range x.touched {
 		x.reindex(o)
 		if o.run != nil {
 			c.Runs[o.run.Id] = true
-			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.unfinished && (before.unfinished || len(before.held) > len(o.held))
+			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.unfinished && (oldView.unfinished || len(oldView.usageByNode) > len(o.usageByNode))
 		} else {
 			if isPool(o.deployment) {
 				c.Pools[o.deployment.Pool] = true
 			} else {
 				c.Deployments[o.deployment.Name] = true
 			}
-			c.Capacity = c.Capacity || before.serves || o.serves // It may need a process.
+			c.Capacity = c.Capacity || oldView.isServing || o.isServing // It may need a process.
 		}
-		for _, held := range []map[string]share{before.held, o.held} {
+		for _, held := range []map[string]nodeUsage{oldView.usageByNode, o.usageByNode} {
 			for node := range held {
 				c.Nodes[node] = true
 			}
 		}
-		c.Capacity = c.Capacity || len(before.gangs)+len(o.gangs) > 0 || len(before.crowdings) != len(o.crowdings) || before.unfinished && !o.unfinished ||
-			!maps.EqualFunc(before.held, o.held, func(a, b share) bool { return a.used == b.used })
+		c.Capacity = c.Capacity || len(oldView.gangs)+len(o.gangs) > 0 || len(oldView.crowdings) != len(o.crowdings) || oldView.unfinished && !o.unfinished ||
+			!maps.EqualFunc(oldView.usageByNode, o.usageByNode, func(a, b nodeUsage) bool { return a.used == b.used })
 	}
 	x.touched = nil
-	c.Schedules, x.fired = c.Schedules || x.fired, false
+	c.Schedules, x.scheduleFired = c.Schedules || x.scheduleFired, false
 	switch command := entry.GetCommand().(type) {
 	case *weirv1.Entry_NodeJoined:
 		c.Nodes[command.NodeJoined.GetName()], c.Capacity, c.NodeList = true, true, true

@@ -14,7 +14,7 @@ func TestIndexAndSnapshotsStayConsistent(t *testing.T) {
 		w := newWorkload(seed)
 		w.format = uint32(1 + seed%state.Format)
 		var frozen *state.Frozen
-		var then [32]byte
+		var frozenDigest [32]byte
 		for i := range 400 {
 			entry := w.next()
 			_ = w.apply(entry) // Rejected entries are part of the history.
@@ -34,7 +34,7 @@ func TestIndexAndSnapshotsStayConsistent(t *testing.T) {
 				if err := restored.Restore(&content); err != nil {
 					t.Fatal(err)
 				}
-				if digestOf(t, restored) != then {
+				if digestOf(t, restored) != frozenDigest {
 					t.Fatalf("seed %d: the snapshot has changed in the 20 entries before %d", seed, i)
 				}
 			}
@@ -42,7 +42,7 @@ func TestIndexAndSnapshotsStayConsistent(t *testing.T) {
 			if frozen, err = w.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			then = digestOf(t, w.Machine)
+			frozenDigest = digestOf(t, w.Machine)
 		}
 	}
 }

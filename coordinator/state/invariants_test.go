@@ -31,7 +31,7 @@ func TestRandomHistoriesKeepInvariants(t *testing.T) {
 			work.format = state.Format
 		}
 		work.copies = true // Earlier formats ignore this.
-		w.remember(work, nil)
+		w.recordState(work, nil)
 		for i := range 200 {
 			entry := work.next()
 			before := proto.CloneOf(entry)
@@ -52,7 +52,7 @@ func TestRandomHistoriesKeepInvariants(t *testing.T) {
 	}
 }
 
-func (w *invariantChecker) remember(l *workload, runs []*weirv1.Run) {
+func (w *invariantChecker) recordState(l *workload, runs []*weirv1.Run) {
 	w.runs, w.desired = make(map[string]*weirv1.Run), make(map[string]bool)
 	for _, run := range runs {
 		w.runs[run.Id] = run
@@ -63,9 +63,9 @@ func (w *invariantChecker) remember(l *workload, runs []*weirv1.Run) {
 }
 
 // check compares the state with the one before entry.
-func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, refused error) error {
+func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, applyErr error) error {
 	runs := l.Runs(1000)
-	defer w.remember(l, runs)
+	defer w.recordState(l, runs)
 	if err := checkNodes(l, runs); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, refused error
 		if before == nil || entry.GetRetry().GetRunId() == run.Id {
 			continue
 		}
-		if refused != nil && !proto.Equal(before, run) {
+		if applyErr != nil && !proto.Equal(before, run) {
 			return fmt.Errorf("a rejected entry changed run %s", run.Id)
 		}
 		for _, step := range run.Steps {
@@ -93,8 +93,8 @@ func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, refused error
 	return nil
 }
 
-// reachable lists the step states that may follow each state, possibly through several transitions in one entry.
-var reachable = map[weirv1.StepState]string{
+// stepTransitions lists the step states that may follow each state, possibly through several transitions in one entry.
+var stepTransitions = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_WAITING:   "WQRSKFC",
 	weirv1.StepState_STEP_STATE_QUEUED:    "QRSFC",
 	weirv1.StepState_STEP_STATE_RUNNING:   "QRSFC",
@@ -102,14 +102,14 @@ var reachable = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_FAILED: "F", weirv1.StepState_STEP_STATE_CANCELLED: "C",
 }
 
-var letters = map[weirv1.StepState]string{
+var stateLetters = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_WAITING: "W", weirv1.StepState_STEP_STATE_QUEUED: "Q", weirv1.StepState_STEP_STATE_RUNNING: "R",
 	weirv1.StepState_STEP_STATE_SUCCEEDED: "S", weirv1.StepState_STEP_STATE_SKIPPED: "K", weirv1.StepState_STEP_STATE_FAILED: "F",
 	weirv1.StepState_STEP_STATE_CANCELLED: "C",
 }
 
 func (w *invariantChecker) checkStep(entry *weirv1.Entry, before, after *weirv1.Step) error {
-	if letter := letters[after.State]; letter == "" || !slices.Contains([]byte(reachable[before.State]), letter[0]) {
+	if letter := stateLetters[after.State]; letter == "" || !slices.Contains([]byte(stepTransitions[before.State]), letter[0]) {
 		return fmt.Errorf("%v became %v", before.State, after.State)
 	}
 	succeeded := weirv1.StepState_STEP_STATE_SUCCEEDED
@@ -264,25 +264,25 @@ func checkCopies(entry *weirv1.Entry, before, after *weirv1.Assignment) error {
 			}
 			continue
 		}
-		was := &old.Partitions[p]
-		changed := !was.Same(copies) || entry.GetCopy() != nil && int(entry.GetCopy().Partition) == p
-		want := was.Fence
+		oldCopies := &old.Partitions[p]
+		changed := !oldCopies.Same(copies) || entry.GetCopy() != nil && int(entry.GetCopy().Partition) == p
+		want := oldCopies.Fence
 		if changed {
 			want = wire.Fence{Incarnation: after.Fence.Incarnation, Index: after.Fence.Index}
 		}
 		if copies.Fence != want {
-			return fmt.Errorf("partition %d has fence %v and copies %v, after %v with %v", p, copies.Fence, copies, was.Fence, was)
+			return fmt.Errorf("partition %d has fence %v and copies %v, after %v with %v", p, copies.Fence, copies, oldCopies.Fence, oldCopies)
 		}
 		for _, task := range copies.Listed {
-			if !was.Has(task) {
-				return fmt.Errorf("partition %d lists %s, which had no copy: %v after %v", p, task, copies, was)
+			if !oldCopies.Has(task) {
+				return fmt.Errorf("partition %d lists %s, which had no copy: %v after %v", p, task, copies, oldCopies)
 			}
 		}
-		inherited := copies.Primary() == was.Joining && copies.Inherited == was.Fence // rule B9
+		inherited := copies.Primary() == oldCopies.Joining && copies.Inherited == oldCopies.Fence // rule B9
 		if !inherited && !slices.ContainsFunc(copies.Listed, func(task string) bool {
-			return slices.Contains(was.Listed, task) || task == was.Joining && task == entry.GetCopy().GetTaskId() // This completes the move of a single copy.
+			return slices.Contains(oldCopies.Listed, task) || task == oldCopies.Joining && task == entry.GetCopy().GetTaskId() // This completes the move of a single copy.
 		}) {
-			return fmt.Errorf("partition %d keeps none of its copies: %v after %v", p, copies, was)
+			return fmt.Errorf("partition %d keeps none of its copies: %v after %v", p, copies, oldCopies)
 		}
 	}
 	return nil

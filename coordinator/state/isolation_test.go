@@ -11,12 +11,12 @@ import (
 
 func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, teamChanged(rbac.DefaultTeam, "lea", rbac.Admin))
-	l.must(t, tokenFor(&weirv1.PersonToken{Id: "ci", Hash: []byte("ci"), Person: "lea", Team: "vision"}))
+	l.mustApply(t, teamChanged(rbac.DefaultTeam, "lea", rbac.Admin))
+	l.mustApply(t, tokenFor(&weirv1.PersonToken{Id: "ci", Hash: []byte("ci"), Person: "lea", Team: "vision"}))
 	if caller, ok := l.authenticate("ci"); !ok || caller.RoleIn("vision") != rbac.Operator || caller.CanView(rbac.DefaultTeam) {
 		t.Errorf("the token acts as %+v, %v", caller, ok)
 	}
-	l.must(t, memberRemoved("vision", ""))
+	l.mustApply(t, memberRemoved("vision", ""))
 	if _, ok := l.authenticate("ci"); ok {
 		t.Error("the token outlives its team, and would be valid in a new team of that name")
 	}
@@ -27,7 +27,7 @@ func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 
 func TestSameSubjectOfAnotherIssuerIsAnotherUser(t *testing.T) {
 	l := newLog()
-	l.must(t, oidcSignIn("first", "https://idp.example.com"))
+	l.mustApply(t, oidcSignIn("first", "https://idp.example.com"))
 	wantRejected(t, l, oidcSignIn("second", "https://other.example.com"), state.ErrInvalid, "lea")
 }
 
@@ -37,16 +37,16 @@ func priorityChange(run string, priority weirv1.Priority) *weirv1.Entry {
 
 func TestOnlyItsTeamChangesThePriorityOfARun(t *testing.T) {
 	l := newLog()
-	l.must(t, forTeam("vision", submit("A", commandStep("x"))))
+	l.mustApply(t, forTeam("vision", submit("A", commandStep("x"))))
 	wantRejected(t, l, forTeam("speech", priorityChange("A", weirv1.Priority_PRIORITY_LOW)), state.ErrNotFound, "run")
-	l.must(t, forTeam("vision", priorityChange("A", weirv1.Priority_PRIORITY_LOW)))
+	l.mustApply(t, forTeam("vision", priorityChange("A", weirv1.Priority_PRIORITY_LOW)))
 }
 
 func TestChildRunsFollowTheTeamAndPriorityOfTheirParent(t *testing.T) {
 	l := newLog()
-	l.must(t, forTeam("vision", submit("A", sweepStep(2, 2))))
+	l.mustApply(t, forTeam("vision", submit("A", sweepStep(2, 2))))
 	children := l.startChildren(t)
-	l.must(t, priorityChange("A", weirv1.Priority_PRIORITY_LOW))
+	l.mustApply(t, priorityChange("A", weirv1.Priority_PRIORITY_LOW))
 	if len(children) != 2 {
 		t.Fatalf("children %v", children)
 	}
@@ -59,11 +59,11 @@ func TestChildRunsFollowTheTeamAndPriorityOfTheirParent(t *testing.T) {
 
 func TestEndingAShareHidesTheName(t *testing.T) {
 	l := newLog()
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	for _, ended := range []bool{false, true} {
 		entry := forTeam("vision", shareName("data", "clicks", "speech"))
 		entry.GetShareName().Ended = ended
-		l.must(t, entry)
+		l.mustApply(t, entry)
 		if visible := l.For(rbac.Teams{"speech"}).IsVisible("data", "clicks"); visible == ended {
 			t.Errorf("share ended: %v, visible: %v", ended, visible)
 		}
@@ -72,13 +72,13 @@ func TestEndingAShareHidesTheName(t *testing.T) {
 
 func TestRunTriggersOnlySchedulesOfItsTeam(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	for _, team := range []string{"speech", "vision"} {
-		l.must(t, forTeam(team, putSchedule(team, "queue", &weirv1.Start{Run: "train"})))
+		l.mustApply(t, forTeam(team, putSchedule(team, "queue", &weirv1.Start{Run: "train"})))
 	}
 	entry := forTeam("vision", submit("A", commandStep("x")))
 	entry.GetSubmit().Workflow = "train"
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	l.finish(t, "A")
 	wantCauses(t, l.submitDue(t), "vision run 1 of train")
 }
@@ -86,10 +86,10 @@ func TestRunTriggersOnlySchedulesOfItsTeam(t *testing.T) {
 func TestModelFromBeforeTeamsBelongsToTheDefaultTeam(t *testing.T) {
 	l := newLog()
 	l.format = 1
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
 	l.format = state.Format
-	l.must(t, teamChanged("vision", "", 0))
+	l.mustApply(t, teamChanged("vision", "", 0))
 	for team, want := range map[string]int{rbac.DefaultTeam: 1, "vision": 0} {
 		if got := l.For(rbac.Teams{team}).Models("m"); len(got) != want {
 			t.Errorf("team %s sees %v", team, got)
@@ -100,7 +100,7 @@ func TestModelFromBeforeTeamsBelongsToTheDefaultTeam(t *testing.T) {
 func TestStepCacheIsPerTeam(t *testing.T) {
 	l := newLog()
 	for id, team := range map[string]string{"old": "", "default": rbac.DefaultTeam, "vision": "vision", "vision-2": "vision", "speech": "speech"} {
-		l.must(t, forTeam(team, reusable(id)))
+		l.mustApply(t, forTeam(team, reusable(id)))
 	}
 	keys, distinct := make(map[string]string), make(map[string]bool)
 	_, results := l.cacheCandidates(nil)
@@ -114,11 +114,11 @@ func TestStepCacheIsPerTeam(t *testing.T) {
 
 func TestLateCacheHitDoesNotEndAStartedStep(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, reusable("A"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, reusable("A"))
 	l.start(t)
 	hit := &weirv1.Reuse{RunId: "A", Step: "check", Attempt: 1, From: "7/check"}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: []*weirv1.Reuse{hit}}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: []*weirv1.Reuse{hit}}}})
 	if step := l.run(t, "A").Steps[0]; step.ReusedFrom != "" || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 		t.Errorf("step is %v, reused from %q", step.State, step.ReusedFrom)
 	}
@@ -126,7 +126,7 @@ func TestLateCacheHitDoesNotEndAStartedStep(t *testing.T) {
 
 func TestVersionCannotBePromotedBeforeItIsLoaded(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
 	if err := l.apply(deploymentAction(promote, nil)).Err; !errors.Is(err, state.ErrInvalid) {
 		t.Errorf("promotion while loading: %v", err)
 	}

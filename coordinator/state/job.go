@@ -49,8 +49,8 @@ func (c change) admitJob(run *weirv1.Run) error {
 	if job == nil {
 		return nil
 	}
-	whole := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
-	if !c.Has(RuleJobs) || workflow.IsJob(run) && !whole || !workflow.IsJob(run) && (job.Array != nil || job.Task != nil) {
+	isJob := len(run.Steps) == 1 && run.Steps[0].Job != nil && len(run.Steps[0].Groups) == 1
+	if !c.Has(RuleJobs) || workflow.IsJob(run) && !isJob || !workflow.IsJob(run) && (job.Array != nil || job.Task != nil) {
 		return fmt.Errorf("%w: run %s is not a batch job", ErrInvalid, run.Id)
 	}
 	if err := c.checkDependencies(job.Dependencies, c.team, 0); err != nil {
@@ -131,7 +131,7 @@ func mayRequeue(run *weirv1.Run) bool {
 func (c change) loseJobNode(o taskRef, event *weirv1.Event) error {
 	c.emit(o.run, event)
 	if mayRequeue(o.run) && c.isBlameless(o) {
-		return c.vacate(o.run, o.step, "it has lost node "+o.task.Node)
+		return c.vacateStep(o.run, o.step, "it has lost node "+o.task.Node)
 	}
 	return workflow.FailStep(o.run, o.step.Name, &weirv1.Failure{
 		Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
@@ -148,7 +148,7 @@ func reportOf(run *weirv1.Run) *weirv1.JobReport {
 
 // isNewReport reports whether a task's job report is newer than the one in the state.
 func isNewReport(o taskRef, report *weirv1.JobReport) bool {
-	return report != nil && workflow.IsJob(o.run) && live(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
+	return report != nil && workflow.IsJob(o.run) && isLive(o.task) && report.Restarts == o.step.Preemptions && report.Number > reportOf(o.run).GetNumber()
 }
 
 // applyJobReport stores a report from the first node of a job, and merges its job steps with the known ones.
@@ -165,7 +165,7 @@ func (c change) applyJobReport(o taskRef, report *weirv1.JobReport) {
 			steps = slices.Insert(steps, at, step)
 		}
 	}
-	o.run.Job.Report, report.Steps = report, bounded(steps, maxJobSteps)
+	o.run.Job.Report, report.Steps = report, keepLast(steps, maxJobSteps)
 	c.touch(o.run)
 }
 
@@ -218,18 +218,18 @@ type JobOrder struct {
 
 // JobOrders returns the nonempty orders for the job processes on a node. They are read-only.
 func (m *Machine) JobOrders(node string) (orders []JobOrder) {
-	runs, _ := m.fresh().ownersOn(node)
+	runs, _ := m.currentIndex().ownersOn(node)
 	for _, owner := range runs {
 		if !slices.ContainsFunc(owner.run.Steps, func(s *weirv1.Step) bool { return s.Job != nil }) {
 			continue
 		}
-		for _, task := range owner.held[node].tasks {
+		for _, task := range owner.usageByNode[node].tasks {
 			o, err := m.findTask(task.Id)
 			if err != nil || o.step.Job == nil {
 				continue
 			}
 			order := JobOrder{Order: &weirv1.JobOrder{TaskId: task.Id, Suspended: o.run.Job.GetSuspendedAt() != nil, Signals: slices.Clone(o.run.Job.GetSignals())}}
-			if !o.current() {
+			if !o.isCurrent() {
 				order.Order.Ending = stopReason(o)
 				order.Order.Preempted = o.task.Preempted && o.step.Reason == reasonPreempted
 			} else if o.step.Job.Warning != nil && o.step.TimeoutMs > 0 && o.step.StartedAt != nil {
@@ -260,7 +260,7 @@ func stopReason(o taskRef) weirv1.JobState {
 // in the job's team.
 func (m *Machine) JobCaller(taskID string) (caller rbac.Caller, vouched, ok bool) {
 	o, err := m.findTask(taskID)
-	if err != nil || o.step.GetJob() == nil || !live(o.task) {
+	if err != nil || o.step.GetJob() == nil || !isLive(o.task) {
 		return caller, false, false
 	}
 	team := teamName(o.run.Team)

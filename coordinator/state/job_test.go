@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// failer is what testing.T and rapid.T have in common.
-type failer interface {
+// testingT is what testing.T and rapid.T have in common.
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
@@ -28,10 +28,10 @@ type failer interface {
 // slurmCluster is a cluster of two nodes with four CPUs each, driven by Slurm commands.
 type slurmCluster struct {
 	*log
-	t failer
+	t testingT
 }
 
-func newSlurmCluster(t failer) slurmCluster {
+func newSlurmCluster(t testingT) slurmCluster {
 	c := slurmCluster{newLog(), t}
 	c.join("n1")
 	c.join("n2")
@@ -42,10 +42,10 @@ func newSlurmCluster(t failer) slurmCluster {
 func (c slurmCluster) join(name string) {
 	entry := nodeJoined(name)
 	entry.GetNodeJoined().Labels = map[string]string{slurm.JobsLabel: "yes"}
-	c.do(entry)
+	c.commit(entry)
 }
 
-func (c slurmCluster) do(entry *weirv1.Entry) {
+func (c slurmCluster) commit(entry *weirv1.Entry) {
 	c.t.Helper()
 	if err := c.apply(entry).Err; err != nil {
 		c.t.Fatalf("%v: %v", entry, err)
@@ -81,8 +81,8 @@ func (c slurmCluster) job(options string) *weirv1.Entry {
 
 func (c slurmCluster) sbatch(options ...string) {
 	c.t.Helper()
-	for _, one := range options {
-		c.do(c.job(one))
+	for _, option := range options {
+		c.commit(c.job(option))
 	}
 	c.start()
 }
@@ -96,9 +96,9 @@ func (c slurmCluster) start() {
 		if len(plan) == 0 {
 			return
 		}
-		c.do(placements(plan...))
+		c.commit(placements(plan...))
 		for _, p := range plan {
-			c.do(taskStatus(p.TaskId, running, nil, nil))
+			c.commit(taskStatus(p.TaskId, running, nil, nil))
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (c slurmCluster) lookup(name string) *weirv1.Run {
 func (c slurmCluster) exit(name string, code int32) {
 	c.t.Helper()
 	for _, task := range proto.CloneOf(c.lookup(name)).Steps[0].Tasks {
-		c.do(taskStatus(task.Id, map[bool]weirv1.TaskState{true: ended, false: lost}[code == 0], &weirv1.Exit{Code: code}, nil))
+		c.commit(taskStatus(task.Id, map[bool]weirv1.TaskState{true: ended, false: lost}[code == 0], &weirv1.Exit{Code: code}, nil))
 	}
 	c.start()
 }
@@ -131,7 +131,7 @@ func (c slurmCluster) jobChange(name string, change *weirv1.JobChange) *weirv1.E
 
 func (c slurmCluster) scontrol(verb weirv1.JobChange_Verb, name string) {
 	c.t.Helper()
-	c.do(c.jobChange(name, &weirv1.JobChange{Verb: verb}))
+	c.commit(c.jobChange(name, &weirv1.JobChange{Verb: verb}))
 	c.start()
 }
 
@@ -161,7 +161,7 @@ func (c slurmCluster) advanceToDeadline() {
 	c.t.Helper()
 	id, at := c.NextDeadline()
 	c.now = at
-	c.do(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}})
+	c.commit(&weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}})
 }
 
 func TestJobDependencies(t *testing.T) {
@@ -172,7 +172,7 @@ func TestJobDependencies(t *testing.T) {
 	c.exit("1", 3)
 	c.want("1 FAILED, 2 RUNNING, 3 DependencyNeverSatisfied, 4 RUNNING, 5 Dependency, 6 Dependency, 7 CANCELLED, 8 RUNNING")
 	c.exit("2", 0)
-	c.do(c.jobChange("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
+	c.commit(c.jobChange("3", &weirv1.JobChange{Verb: weirv1.JobChange_VERB_UPDATE, Dependency: proto.String("")}))
 	c.want("1 FAILED, 2 COMPLETED, 3 None, 4 RUNNING, 5 RUNNING, 6 RUNNING, 7 CANCELLED, 8 RUNNING")
 }
 
@@ -192,10 +192,10 @@ func TestDependentJobWaitsForProcessesToExit(t *testing.T) {
 func TestJobsStayOffNodesOfEarlierReleases(t *testing.T) {
 	c := slurmCluster{newLog(), t}
 	c.join("n1")
-	c.do(c.job(""))
+	c.commit(c.job(""))
 	gangs, _ := c.Waiting(c.now)
 	plan := schedule.PlaceOnFree(c.SchedulableNodes(), gangs)
-	c.do(nodeJoined("n1"))
+	c.commit(nodeJoined("n1"))
 	if len(plan.Placements) != 1 || c.apply(placements(plan.Placements...)).Err == nil {
 		t.Fatalf("the plan %v was accepted after the node was downgraded", plan.Placements)
 	}
@@ -244,7 +244,7 @@ func TestNodeLossRequeuesJobUnlessNoRequeue(t *testing.T) {
 	c := newSlurmCluster(t)
 	c.sbatch("-N2 -c3", "-N2 --no-requeue")
 	for _, name := range []string{"1", "2"} {
-		c.do(taskStatus(c.lookup(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
+		c.commit(taskStatus(c.lookup(name).Steps[0].Tasks[1].Id, lost, &weirv1.Exit{WithNode: true}, nil))
 	}
 	c.want("1 COMPLETING, 2 COMPLETING")
 	c.exit("2", 143)
@@ -319,7 +319,7 @@ func TestUpdatedPendingTaskKeepsArrayDependencies(t *testing.T) {
 	t.Run("aftercorr", func(t *testing.T) {
 		c := newSlurmCluster(t)
 		c.sbatch("-a 0-1", "-a 0-1 -d aftercorr:1")
-		c.do(c.jobChange("4_1", shorter))
+		c.commit(c.jobChange("4_1", shorter))
 		c.start()
 		c.want("1_0 RUNNING, 1_1 RUNNING, 4_0 Dependency, 4_1 Dependency")
 		c.exit("1_1", 0)
@@ -328,7 +328,7 @@ func TestUpdatedPendingTaskKeepsArrayDependencies(t *testing.T) {
 	t.Run("singleton", func(t *testing.T) {
 		c := newSlurmCluster(t)
 		c.sbatch("", "-a 0-1 -d singleton")
-		c.do(c.jobChange("2_1", shorter))
+		c.commit(c.jobChange("2_1", shorter))
 		c.start()
 		c.want("1 RUNNING, 2_0 Dependency, 2_1 Dependency")
 		c.exit("1", 0)
@@ -352,16 +352,16 @@ func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
 	report := func(address string) {
 		entry := taskStatus(task(0), running, nil, nil)
 		entry.GetTaskStatus().Job = &weirv1.JobReport{Number: 1, Address: address}
-		c.do(entry)
+		c.commit(entry)
 	}
-	c.do(c.job("-N2"))
+	c.commit(c.job("-N2"))
 	gangs, _ := c.Waiting(c.now.Add(time.Second))
-	c.do(placements(schedule.PlaceOnFree(c.SchedulableNodes(), gangs).Placements...))
+	c.commit(placements(schedule.PlaceOnFree(c.SchedulableNodes(), gangs).Placements...))
 	report("n1:1")
 	neverStarted := taskStatus(task(1), lost, &weirv1.Exit{WithNode: true}, nil)
 	neverStarted.GetTaskStatus().Pid = 0
-	c.do(neverStarted)
-	c.do(taskStatus(task(0), lost, &weirv1.Exit{Code: 143}, nil))
+	c.commit(neverStarted)
+	c.commit(taskStatus(task(0), lost, &weirv1.Exit{Code: 143}, nil))
 	c.now = c.now.Add(time.Minute)
 	c.start()
 	report("n1:2")
@@ -372,7 +372,7 @@ func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
 
 func TestBatchJobDoesNotTriggerSchedules(t *testing.T) {
 	c := newSlurmCluster(t)
-	c.do(putSchedule("report", "queue", &weirv1.Start{Run: "nightly"}))
+	c.commit(putSchedule("report", "queue", &weirv1.Start{Run: "nightly"}))
 	c.sbatch("-J nightly")
 	c.exit("1", 0)
 	if due := c.Due(); len(due) > 0 {
@@ -402,12 +402,12 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newSlurmCluster(t)
 		c.follower = restore(t, c.log)
-		some := func() string { return fmt.Sprint(rapid.Uint64Range(1, c.LastRunNumber()).Draw(t, "job")) }
+		randomJob := func() string { return fmt.Sprint(rapid.Uint64Range(1, c.LastRunNumber()).Draw(t, "job")) }
 		c.sbatch("-a 0-11%3")
 		for range rapid.IntRange(1, 40).Draw(t, "commands") {
-			switch name := some(); rapid.IntRange(0, 5).Draw(t, "command") {
+			switch name := randomJob(); rapid.IntRange(0, 5).Draw(t, "command") {
 			case 0:
-				c.do(c.job(strings.ReplaceAll(rapid.SampledFrom([]string{"", "-N2", "-H", "-a 0-11%2", "-a 0-11"}).Draw(t, "shape")+rapid.SampledFrom([]string{
+				c.commit(c.job(strings.ReplaceAll(rapid.SampledFrom([]string{"", "-N2", "-H", "-a 0-11%2", "-a 0-11"}).Draw(t, "shape")+rapid.SampledFrom([]string{
 					"", " -d singleton", " -d afterok:#", " -d aftercorr:#", " -d afternotok:#?after:1_7", " -d aftercorr:# --kill-on-invalid-dep=yes",
 				}).Draw(t, "terms"), "#", name)))
 			case 1, 2:
@@ -415,7 +415,7 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 					name += fmt.Sprint("_", rapid.IntRange(0, 11).Draw(t, "index"))
 				}
 				verb := weirv1.JobChange_Verb(rapid.Int32Range(1, int32(weirv1.JobChange_VERB_RESUME)).Draw(t, "verb"))
-				c.do(c.jobChange(name, &weirv1.JobChange{Verb: verb, Signal: &weirv1.JobSignal{Name: "SIGUSR1"}}))
+				c.commit(c.jobChange(name, &weirv1.JobChange{Verb: verb, Signal: &weirv1.JobSignal{Name: "SIGUSR1"}}))
 			case 3:
 				c.exit(name, rapid.Int32Range(0, 1).Draw(t, "code"))
 			case 4:

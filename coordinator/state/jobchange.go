@@ -25,23 +25,23 @@ func HasStarted(run *weirv1.Run) bool {
 // whole array affects only the tasks to which it applies.
 func CheckJobChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
 	verb, job := change.GetVerb(), run.Job
-	requeues := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
+	isRequeue := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
-	started, limits := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
+	started, changesLimit := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
 	switch {
-	case requeues && !mayRequeue(run):
+	case isRequeue && !mayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
-	case workflow.RunEnded(run.State) && requeues, endsGrace(run, change):
+	case workflow.RunEnded(run.State) && isRequeue, endsGrace(run, change):
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
 	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
-	case limits && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
+	case changesLimit && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
 		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
 	case job.GetArray() != nil:
 		return 0
-	case !started && (needsProcess || requeues):
+	case !started && (needsProcess || isRequeue):
 		return weirv1.JobRefusal_CAUSE_PENDING
 	case started && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
 		return weirv1.JobRefusal_CAUSE_NOT_PENDING
@@ -110,20 +110,20 @@ func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err erro
 func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
 	array, verb := run.Job.Array, entry.Change.Verb
 	for _, index := range indices {
-		switch waits, task := batch.Indices(array.Waiting).Has(index), c.taskOf(run, index); {
+		switch isWaiting, task := batch.Indices(array.Waiting).Has(index), c.taskOf(run, index); {
 		case task != nil:
 			err = errors.Join(err, c.changeJob(c.run(task.Id), entry, true))
-		case waits && verb == weirv1.JobChange_VERB_CANCEL:
+		case isWaiting && verb == weirv1.JobChange_VERB_CANCEL:
 			run.Job.CancelledBy = entry.User
 			c.dropTasks(run, []uint32{index})
-		case waits && (verb == weirv1.JobChange_VERB_HOLD || verb == weirv1.JobChange_VERB_RELEASE || verb == weirv1.JobChange_VERB_UPDATE):
-			if problem := c.spawn(run, index); problem != nil {
+		case isWaiting && (verb == weirv1.JobChange_VERB_HOLD || verb == weirv1.JobChange_VERB_RELEASE || verb == weirv1.JobChange_VERB_UPDATE):
+			if problem := c.spawnArrayTask(run, index); problem != nil {
 				return errors.Join(err, problem)
 			}
 			err = errors.Join(err, c.changeJob(c.run(ArrayTaskID(run.Id, index)), entry, true))
 		case verb == weirv1.JobChange_VERB_REQUEUE && batch.Indices(array.Dropped).Has(index) && mayRequeue(run):
 			array.Dropped, array.Waiting = batch.Indices(array.Dropped).Without(index), batch.Indices(array.Waiting).With(index)
-			err = errors.Join(err, c.reopen(run))
+			err = errors.Join(err, c.reopenJob(run))
 		}
 	}
 	return err
@@ -170,7 +170,7 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		if signal.Number = 1; len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
-		job.Signals, action = bounded(append(job.Signals, signal), maxSignals), "sent "+signal.Name
+		job.Signals, action = keepLast(append(job.Signals, signal), maxSignals), "sent "+signal.Name
 	case weirv1.JobChange_VERB_UPDATE:
 		c.updateJob(run, entry)
 		action = "updated"
@@ -184,28 +184,28 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 	})
 }
 
-func byUser(sentence, user string) string { return strings.TrimSuffix(sentence+" by "+user, " by ") }
+func byUser(message, user string) string { return strings.TrimSuffix(message+" by "+user, " by ") }
 
 // requeueJob requeues a running or finished job.
 func (c change) requeueJob(run *weirv1.Run, user string) error {
 	if !workflow.RunEnded(run.State) {
 		return c.requeue(run, run.Steps[0], byUser("run was requeued", user))
 	}
-	if task := run.Job.Task; task != nil && c.peek(task.Job) != nil {
-		if err := c.reopen(c.run(c.peek(task.Job).Id)); err != nil {
+	if task := run.Job.Task; task != nil && c.peekRun(task.Job) != nil {
+		if err := c.reopenJob(c.run(c.peekRun(task.Job).Id)); err != nil {
 			return err
 		}
 	}
-	began := len(run.Steps[0].Tasks) > 0
-	err := c.reopen(run)
-	if began {
+	hasStarted := len(run.Steps[0].Tasks) > 0
+	err := c.reopenJob(run)
+	if hasStarted {
 		run.Steps[0].Preemptions++
 	}
 	return errors.Join(err, c.reportToArray(run)) // Otherwise the array, which is reconciled first, would finish again without this task.
 }
 
-// reopen requeues a job if it has finished.
-func (c change) reopen(run *weirv1.Run) error {
+// reopenJob requeues a job if it has finished.
+func (c change) reopenJob(run *weirv1.Run) error {
 	if !workflow.RunEnded(run.State) {
 		c.touch(run)
 		return nil

@@ -22,7 +22,7 @@ import (
 const outOfMemorySignal = 125
 
 // RunByNumber returns the run with the given number, or nil. It is read-only.
-func (m *Machine) RunByNumber(number uint64) *weirv1.Run { return m.peek(number) }
+func (m *Machine) RunByNumber(number uint64) *weirv1.Run { return m.peekRun(number) }
 
 // RunByID returns the run with the given id, or nil. It is read-only.
 func (m *Machine) RunByID(id string) *weirv1.Run { return m.run(id) }
@@ -51,7 +51,7 @@ func (m *Machine) JobsOf(run *weirv1.Run, now time.Time, steps bool) (jobs []*we
 	if array == nil {
 		job := jobOf(run, now, steps)
 		if task := run.Job.GetTask(); task != nil {
-			job.ArrayThrottle = m.peek(task.Job).GetJob().GetArray().GetThrottle()
+			job.ArrayThrottle = m.peekRun(task.Job).GetJob().GetArray().GetThrottle()
 		}
 		return []*weirv1.Job{job}
 	}
@@ -143,17 +143,17 @@ func sumResources(job *weirv1.Job, spec *weirv1.JobSpec, resources []*weirv1.Res
 }
 
 // startedAt returns when the first step of a run started, or was placed, or nil if none has been.
-func startedAt(run *weirv1.Run) (first *timestamppb.Timestamp) {
+func startedAt(run *weirv1.Run) (earliest *timestamppb.Timestamp) {
 	for _, step := range run.Steps {
 		at := step.StartedAt
-		if at == nil && len(step.Tasks) > 0 && (holdsResources(step) && active(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
+		if at == nil && len(step.Tasks) > 0 && (holdsResources(step) && isActive(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
 			at = step.Tasks[0].PlacedAt
 		}
-		if at != nil && (first == nil || at.AsTime().Before(first.AsTime())) {
-			first = at
+		if at != nil && (earliest == nil || at.AsTime().Before(earliest.AsTime())) {
+			earliest = at
 		}
 	}
-	return proto.CloneOf(first)
+	return proto.CloneOf(earliest)
 }
 
 // jobOf returns a run as an individual job.
@@ -205,7 +205,7 @@ func outcomeOf(run *weirv1.Run) weirv1.JobState {
 	case run.Job.GetSuspendedAt() != nil:
 		return weirv1.JobState_JOB_STATE_SUSPENDED
 	case slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
-		return s.State == weirv1.StepState_STEP_STATE_RUNNING || active(s) && holdsResources(s)
+		return s.State == weirv1.StepState_STEP_STATE_RUNNING || isActive(s) && holdsResources(s)
 	}):
 		return weirv1.JobState_JOB_STATE_RUNNING
 	}
@@ -238,7 +238,7 @@ func slurmExit(exit *weirv1.Exit) (code, signal int32) {
 
 // withheldReason returns why a run requests no nodes, as a Slurm reason code and a sentence. Both are empty if it does
 // request nodes.
-func withheldReason(run *weirv1.Run) (word, sentence string) {
+func withheldReason(run *weirv1.Run) (code, message string) {
 	switch job := run.Job; {
 	case job.GetHeld():
 		return "JobHeldUser", fmt.Sprintf("the job is held; release it with 'scontrol release %d'", run.Number)
@@ -302,7 +302,7 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	}
 	for _, s := range all {
 		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+s.CpuSeconds, max(job.PeakMemoryBytes, s.PeakMemoryBytes)
-		if s.EndedAt == nil && !live(first) { // The process exited before it reported the end of the job step.
+		if s.EndedAt == nil && !isLive(first) { // The process exited before it reported the end of the job step.
 			s.State, s.EndedAt = weirv1.JobState_JOB_STATE_CANCELLED, proto.CloneOf(first.EndedAt)
 		}
 	}
@@ -321,35 +321,35 @@ var stepStates = map[weirv1.StepState]weirv1.JobState{
 // once it has finished, those of its largest step.
 func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	for i, step := range run.Steps {
-		shown := &weirv1.JobStep{Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt)}
+		jobStep := &weirv1.JobStep{Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt)}
 		var millis, memory uint64
 		var gpus uint32
 		for _, group := range step.Groups {
-			shown.Tasks, gpus = shown.Tasks+group.Count, gpus+group.Count*group.Resources.GetGpus()
+			jobStep.Tasks, gpus = jobStep.Tasks+group.Count, gpus+group.Count*group.Resources.GetGpus()
 			millis, memory = millis+uint64(group.Count)*uint64(group.Resources.GetCpuMillis()), memory+uint64(group.Count)*group.Resources.GetMemoryBytes()
 		}
-		shown.Cpus = uint32((millis + 999) / 1000)
+		jobStep.Cpus = uint32((millis + 999) / 1000)
 		for _, task := range step.Tasks {
-			shown.Nodes = append(shown.Nodes, task.Node)
-			shown.CpuSeconds, shown.PeakMemoryBytes = shown.CpuSeconds+task.Exit.GetCpuSeconds(), max(shown.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
+			jobStep.Nodes = append(jobStep.Nodes, task.Node)
+			jobStep.CpuSeconds, jobStep.PeakMemoryBytes = jobStep.CpuSeconds+task.Exit.GetCpuSeconds(), max(jobStep.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
 		}
-		slices.SortFunc(shown.Nodes, slurm.CompareHosts)
-		shown.Nodes = slices.Compact(shown.Nodes)
+		slices.SortFunc(jobStep.Nodes, slurm.CompareHosts)
+		jobStep.Nodes = slices.Compact(jobStep.Nodes)
 		if step.State == weirv1.StepState_STEP_STATE_FAILED {
-			shown.ExitCode, shown.Signal = job.ExitCode, job.Signal
+			jobStep.ExitCode, jobStep.Signal = job.ExitCode, job.Signal
 		}
-		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+shown.CpuSeconds, max(job.PeakMemoryBytes, shown.PeakMemoryBytes)
+		job.CpuSeconds, job.PeakMemoryBytes = job.CpuSeconds+jobStep.CpuSeconds, max(job.PeakMemoryBytes, jobStep.PeakMemoryBytes)
 		ended := workflow.RunEnded(run.State)
-		if active(step) {
-			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = job.Tasks+shown.Tasks, job.Cpus+shown.Cpus, job.MemoryBytes+memory, job.Gpus+gpus
-		} else if ended && shown.Cpus > job.Cpus {
-			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = shown.Tasks, shown.Cpus, memory, gpus
+		if isActive(step) {
+			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = job.Tasks+jobStep.Tasks, job.Cpus+jobStep.Cpus, job.MemoryBytes+memory, job.Gpus+gpus
+		} else if ended && jobStep.Cpus > job.Cpus {
+			job.Tasks, job.Cpus, job.MemoryBytes, job.Gpus = jobStep.Tasks, jobStep.Cpus, memory, gpus
 		}
-		if ended || active(step) && holdsResources(step) {
-			job.Nodes = append(job.Nodes, shown.Nodes...)
+		if ended || isActive(step) && holdsResources(step) {
+			job.Nodes = append(job.Nodes, jobStep.Nodes...)
 		}
 		if steps && step.StartedAt != nil {
-			job.Steps = append(job.Steps, shown)
+			job.Steps = append(job.Steps, jobStep)
 		}
 	}
 	slices.SortFunc(job.Nodes, slurm.CompareHosts)

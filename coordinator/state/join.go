@@ -45,8 +45,8 @@ func (m *Machine) JoinedWith(token string) *weirv1.JoinedMachine {
 }
 
 func findMember(list []*weirv1.JoinedMachine, role, name string) (int, bool) {
-	wanted := &weirv1.JoinedMachine{Role: role, Name: name}
-	return slices.BinarySearchFunc(list, wanted, func(a, b *weirv1.JoinedMachine) int {
+	target := &weirv1.JoinedMachine{Role: role, Name: name}
+	return slices.BinarySearchFunc(list, target, func(a, b *weirv1.JoinedMachine) int {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Name, b.Name))
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func joinToken(id, role string, uses uint32, until time.Time) *weirv1.Entry {
-	token := &weirv1.JoinToken{Id: id, Hash: []byte("h"), Role: role, Uses: uses, ExpiresAt: timestamppb.New(until)}
+func joinToken(id, role string, uses uint32, expiry time.Time) *weirv1.Entry {
+	token := &weirv1.JoinToken{Id: id, Hash: []byte("h"), Role: role, Uses: uses, ExpiresAt: timestamppb.New(expiry)}
 	return &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: token}}
 }
 
@@ -23,11 +23,11 @@ func machineJoined(token, role, name, key string) *weirv1.Entry {
 
 func TestJoinTokens(t *testing.T) {
 	l := newLog()
-	soon := l.now.Add(time.Hour)
-	l.must(t, joinToken("many", state.RoleNode, 0, soon))
-	l.must(t, joinToken("one", state.RoleCoordinator, 1, soon))
+	expiry := l.now.Add(time.Hour)
+	l.mustApply(t, joinToken("many", state.RoleNode, 0, expiry))
+	l.mustApply(t, joinToken("one", state.RoleCoordinator, 1, expiry))
 	for _, step := range []struct {
-		what  string
+		name  string
 		entry *weirv1.Entry
 		in    bool
 	}{
@@ -41,17 +41,17 @@ func TestJoinTokens(t *testing.T) {
 		{"a second machine with a single-use token", machineJoined("one", state.RoleCoordinator, "", "k5"), false},
 	} {
 		if err := l.apply(step.entry).Err; (err == nil) != step.in {
-			t.Errorf("%s: %v", step.what, err)
+			t.Errorf("%s: %v", step.name, err)
 		}
 	}
 	if first := l.JoinedWith("one"); first.GetName() != "c1" || first.GetKey() != "k4" {
 		t.Errorf("the coordinator that joined is %v", first)
 	}
-	l.now = soon
+	l.now = expiry
 	if err := l.apply(machineJoined("many", state.RoleNode, "n4", "k4")).Err; !errors.Is(err, state.ErrStale) {
 		t.Errorf("expired token: got %v, want ErrStale", err)
 	}
-	if l.JoinToken("many", soon) != nil {
+	if l.JoinToken("many", expiry) != nil {
 		t.Error("JoinToken returned an expired token")
 	}
 }
@@ -59,11 +59,11 @@ func TestJoinTokens(t *testing.T) {
 func TestCoordinatorNamesAreNeverReused(t *testing.T) {
 	l := newLog()
 	members := []*weirv1.Coordinator{{Id: "c1", Address: "a:1", RaftAddress: "a:2", Voter: true}, {Id: "c2", Address: "b:1", RaftAddress: "b:2"}}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: members}}})
-	l.must(t, joinToken("t", state.RoleCoordinator, 0, l.now.Add(time.Hour)))
-	l.must(t, machineJoined("t", state.RoleCoordinator, "", "k3"))
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: "c2"}})
-	l.must(t, machineJoined("t", state.RoleCoordinator, "", "k4"))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: members}}})
+	l.mustApply(t, joinToken("t", state.RoleCoordinator, 0, l.now.Add(time.Hour)))
+	l.mustApply(t, machineJoined("t", state.RoleCoordinator, "", "k3"))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: "c2"}})
+	l.mustApply(t, machineJoined("t", state.RoleCoordinator, "", "k4"))
 	for name, key := range map[string]string{"c3": "k3", "c4": "k4"} {
 		if got := l.Member(state.RoleCoordinator, name).GetKey(); got != key {
 			t.Errorf("%s has the key %q, want %q", name, got, key)
@@ -73,14 +73,14 @@ func TestCoordinatorNamesAreNeverReused(t *testing.T) {
 
 func TestExpelledNodeLosesItsKey(t *testing.T) {
 	l := newLog()
-	l.must(t, joinToken("t", state.RoleNode, 0, l.now.Add(time.Hour)))
-	l.must(t, machineJoined("t", state.RoleNode, "n1", "k1"))
-	l.must(t, nodeJoined("n1"))
-	l.must(t, nodeJoined("n2"))
+	l.mustApply(t, joinToken("t", state.RoleNode, 0, l.now.Add(time.Hour)))
+	l.mustApply(t, machineJoined("t", state.RoleNode, "n1", "k1"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n2"))
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n1", Removed: true})).Err; err == nil {
 		t.Error("a connected node was removed")
 	}
-	l.must(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Expelled: true}))
+	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Expelled: true}))
 	if l.Member(state.RoleNode, "n1") != nil {
 		t.Error("an expelled node keeps its key")
 	}

@@ -27,7 +27,7 @@ func (c change) setLate(late *weirv1.TaskLate) error {
 	if err != nil {
 		return err
 	}
-	if !o.current() || o.step == nil || !trains(o.step) || o.task.CpuClass == "" {
+	if !o.isCurrent() || o.step == nil || !isTraining(o.step) || o.task.CpuClass == "" {
 		return fmt.Errorf("%w: task %s is not an active member of a training job", ErrStale, late.TaskId)
 	}
 	if isLate(o.task) == (late.Reason != "") {
@@ -88,9 +88,9 @@ type TrainingTask struct {
 // Trainings maps the id of each running, assigned training job to whether it has late processes.
 func (m *Machine) Trainings() map[string]bool {
 	ids := make(map[string]bool)
-	for _, o := range m.fresh().unfinished {
+	for _, o := range m.currentIndex().unfinished {
 		for _, step := range o.run.Steps {
-			if trains(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil {
+			if isTraining(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil {
 				ids[o.run.Id+"/"+step.Name] = slices.ContainsFunc(step.Tasks, isLate)
 			}
 		}
@@ -99,43 +99,43 @@ func (m *Machine) Trainings() map[string]bool {
 }
 
 // Watch returns the status of a training job. ok is false unless the job is running and has an assignment.
-func (m *Machine) Watch(training string) (w TrainingStatus, ok bool) {
-	_, step, err := m.training(training)
+func (m *Machine) Watch(trainingID string) (status TrainingStatus, ok bool) {
+	_, step, err := m.findTraining(trainingID)
 	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {
-		return w, false
+		return status, false
 	}
-	w = TrainingStatus{Training: training, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
+	status = TrainingStatus{Training: trainingID, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
 	if config, err := topologyOf(step); err == nil {
-		w.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
+		status.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
 	}
 	if step.Checkpoint != nil {
-		w.Saved = step.Checkpoint.CommittedAt.AsTime()
+		status.Saved = step.Checkpoint.CommittedAt.AsTime()
 	}
-	only := lastCopies(step)
+	soleCopies := lastCopies(step)
 	responsive := make(map[weirv1.Role]int)
-	waits := len(step.Assignment.Copies) > 0 && !allMembersLive(step)
+	isBlocked := len(step.Assignment.Copies) > 0 && !allMembersLive(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !isCurrentSlot(step, id) || task.Preempted {
+		if err != nil || !isLive(task) || !isCurrentSlot(step, id) || task.Preempted {
 			continue
 		}
 		if task.CpuClass == "" {
-			if waits && m.node(task.Node).GetEngine() == "" {
-				w.Awaited = append(w.Awaited, TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role})
+			if isBlocked && m.node(task.Node).GetEngine() == "" {
+				status.Awaited = append(status.Awaited, TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role})
 			}
 			continue
 		}
-		t := TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, LastCopy: only[task.Id]}
+		t := TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, LastCopy: soleCopies[task.Id]}
 		if isLate(task) {
 			t.LateSince = task.LateSince.AsTime()
 		} else {
 			responsive[task.Role]++
 		}
-		w.Tasks = append(w.Tasks, t)
+		status.Tasks = append(status.Tasks, t)
 	}
-	for i := range w.Tasks {
-		t := &w.Tasks[i]
+	for i := range status.Tasks {
+		t := &status.Tasks[i]
 		t.Redundant = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
 	}
-	return w, true
+	return status, true
 }

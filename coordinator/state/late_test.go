@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
-func late(task, reason string) *weirv1.Entry {
+func lateEntry(task, reason string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Late{Late: &weirv1.TaskLate{TaskId: task, Reason: reason}}}
 }
 
@@ -18,28 +18,28 @@ func late(task, reason string) *weirv1.Entry {
 func TestLateProcessKeepsItsSlot(t *testing.T) {
 	const worker = "A/train/1/worker/0/1"
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(5)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(5)))
 	l.start(t)
 	find := func() state.TrainingTask {
 		t.Helper()
-		watched, _ := l.Watch("A/train")
-		i := slices.IndexFunc(watched.Tasks, func(task state.TrainingTask) bool { return task.ID == worker })
+		status, _ := l.Watch("A/train")
+		i := slices.IndexFunc(status.Tasks, func(task state.TrainingTask) bool { return task.ID == worker })
 		if i < 0 {
-			t.Fatalf("the task lost its slot: %v", watched.Tasks)
+			t.Fatalf("the task lost its slot: %v", status.Tasks)
 		}
-		return watched.Tasks[i]
+		return status.Tasks[i]
 	}
 	for _, c := range []struct {
 		pause  time.Duration
 		lapses uint32
 	}{{30 * time.Second, 1}, {30 * time.Second, 1}, {time.Second, 2}, {time.Second, 3}, {10 * time.Second, 3}} {
-		l.must(t, late(worker, "has not answered for 500ms"))
+		l.mustApply(t, lateEntry(worker, "has not answered for 500ms"))
 		if got := find().LateSince; !got.Equal(l.now) {
 			t.Fatalf("it is late since %v, want %v", got, l.now)
 		}
 		l.now = l.now.Add(c.pause - time.Second) // The next entry is one second later.
-		l.must(t, late(worker, ""))
+		l.mustApply(t, lateEntry(worker, ""))
 		if task := find(); !task.LateSince.IsZero() || task.Lapses != c.lapses {
 			t.Errorf("after a pause of %v it has %d lapses, want %d", c.pause, task.Lapses, c.lapses)
 		}

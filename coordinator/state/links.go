@@ -45,15 +45,15 @@ func (c change) maySetAside(o taskRef, late *weirv1.TaskLate) error {
 func lastCopies(step *weirv1.Step) map[string]bool {
 	working := make(map[string]bool)
 	for _, task := range step.Tasks {
-		working[task.Id] = live(task) && !isLate(task)
+		working[task.Id] = isLive(task) && !isLate(task)
 	}
 	last := make(map[string]bool)
 	for _, copies := range training.GangOf(step.Assignment).Partitions {
-		left := slices.DeleteFunc(slices.Clone(copies.Listed), func(task string) bool { return !working[task] })
+		remaining := slices.DeleteFunc(slices.Clone(copies.Listed), func(task string) bool { return !working[task] })
 		switch {
-		case len(left) == 1:
-			last[left[0]] = true
-		case len(left) == 0 && working[copies.Joining]:
+		case len(remaining) == 1:
+			last[remaining[0]] = true
+		case len(remaining) == 0 && working[copies.Joining]:
 			last[copies.Joining] = true
 		}
 	}
@@ -68,13 +68,13 @@ func (c change) lostToLink(o taskRef) bool {
 // avoidedNodes returns the nodes at the ends of the failed links that caused a step's processes to be replaced. The
 // nodes on which those processes ran come first.
 func avoidedNodes(step *weirv1.Step) []string {
-	var own, peers []string
+	var ownNodes, peers []string
 	for _, task := range step.Tasks {
 		if nodes := task.Exit.GetFailedLink(); len(nodes) > 0 {
-			own, peers = append(own, nodes[0]), append(peers, nodes[1:]...)
+			ownNodes, peers = append(ownNodes, nodes[0]), append(peers, nodes[1:]...)
 		}
 	}
-	return append(own, peers...)
+	return append(ownNodes, peers...)
 }
 
 // Processes returns the tasks of a job for package linkfail. responsive reports whether a task responds to the leader.

@@ -17,7 +17,7 @@ const (
 )
 
 func setAsideEntry(task, peer string, lastCopy bool) *weirv1.Entry {
-	entry := late(task, "has a failed link")
+	entry := lateEntry(task, "has a failed link")
 	entry.GetLate().Peer, entry.GetLate().LastCopy = peer, lastCopy
 	return entry
 }
@@ -53,7 +53,7 @@ func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := replicatedJob(t, 2, trainStep(5))
 			for _, entry := range test.before {
-				l.must(t, entry)
+				l.mustApply(t, entry)
 			}
 			if err := l.apply(test.refused).Err; !errors.Is(err, state.ErrStale) {
 				t.Errorf("got %v, want ErrStale", err)
@@ -67,8 +67,8 @@ func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 
 func TestUnresponsiveLastCopyCanBeSetAside(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
-	l.must(t, kill(linkServer0))
-	l.must(t, setAsideEntry(linkServer1, "", true))
+	l.mustApply(t, kill(linkServer0))
+	l.mustApply(t, setAsideEntry(linkServer1, "", true))
 }
 
 func TestWorkerReplacedForALinkMovesAndCostsNoRestart(t *testing.T) {
@@ -82,7 +82,7 @@ func TestWorkerReplacedForALinkMovesAndCostsNoRestart(t *testing.T) {
 	for range 4 {
 		old := worker()
 		link := []string{old.Node, map[string]string{"n0": "n1", "n1": "n0", "n2": "n0"}[old.Node]}
-		l.must(t, taskStatus(old.Id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Message: "was replaced", FailedLink: link}, nil))
+		l.mustApply(t, taskStatus(old.Id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Message: "was replaced", FailedLink: link}, nil))
 		l.start(t)
 		if now := worker(); now.Id == old.Id || slices.Contains(link, now.Node) {
 			t.Fatalf("after a failed link %v the worker is %s on %s", link, now.Id, now.Node)

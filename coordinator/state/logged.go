@@ -59,8 +59,8 @@ func (c change) logRun(log *weirv1.RunLog) error {
 	}
 	settings, tags, logged := mergeLog(run, log, known)
 	for name, value := range log.Settings {
-		if before, has := known[name]; has && before != value {
-			return fmt.Errorf("%w: parameter %s is already %.200s and cannot be changed to %.200s: parameters are immutable", ErrInvalid, name, before, value)
+		if old, ok := known[name]; ok && old != value {
+			return fmt.Errorf("%w: parameter %s is already %.200s and cannot be changed to %.200s: parameters are immutable", ErrInvalid, name, old, value)
 		}
 	}
 	if err := checkLog(settings, tags, logged); err != nil {
@@ -135,8 +135,8 @@ func mergeLog(run *weirv1.Run, log *weirv1.RunLog, known map[string]string) (set
 	}
 	maps.Copy(logged.Metrics, log.Metrics)
 	for _, data := range log.Data {
-		same := func(d *weirv1.LoggedData) bool { return d.Name == data.Name && d.Digest == data.Digest }
-		if !slices.ContainsFunc(logged.Data, same) {
+		matches := func(d *weirv1.LoggedData) bool { return d.Name == data.Name && d.Digest == data.Digest }
+		if !slices.ContainsFunc(logged.Data, matches) {
 			logged.Data = append(logged.Data, data)
 		}
 	}
@@ -160,7 +160,7 @@ func (m *Machine) LoggedRuns() (ids []string) {
 
 // ActiveLoggedRuns returns the ids of the unfinished runs that only their logging program can finish.
 func (m *Machine) ActiveLoggedRuns() (ids []string) {
-	for _, o := range m.fresh().unfinished {
+	for _, o := range m.currentIndex().unfinished {
 		if o.run.Logged.GetAlone() {
 			ids = append(ids, o.run.Id)
 		}

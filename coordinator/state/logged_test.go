@@ -75,10 +75,10 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 		t.Fatalf("changing a parameter: got %v, want ErrInvalid", err)
 	}
 	run := l.run()
-	if _, has := run.Inputs["depth"]; has || run.Inputs["rate"] != "0.1" || run.Logged.Name != "" {
+	if _, ok := run.Inputs["depth"]; ok || run.Inputs["rate"] != "0.1" || run.Logged.Name != "" {
 		t.Errorf("a rejected update was partly applied: %v", run)
 	}
-	if _, has := run.Tags["a"]; !has {
+	if _, ok := run.Tags["a"]; !ok {
 		t.Error("a tag with an empty value was dropped")
 	}
 	long := make([]byte, maxLoggedText+1)

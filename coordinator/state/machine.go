@@ -119,8 +119,8 @@ type change struct {
 	*Machine
 	index uint64
 	now   time.Time
-	// reached holds the progress of training jobs, as the leader attached it to the entry.
-	reached []*weirv1.Reached
+	// progress holds the progress of training jobs, as the leader attached it to the entry.
+	progress []*weirv1.Reached
 	// team is the team on whose behalf the entry was proposed. It is empty for the coordinators' own entries.
 	team string
 }
@@ -133,12 +133,12 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	}
 	m.state.Index, m.events = index, nil
 	m.lookup.touched = make(map[*owner]view)
-	raises := entry.GetFormat() > m.state.Format
+	raisesFormat := entry.GetFormat() > m.state.Format
 	defer func() {
 		m.flushAdded()
 		m.changes = m.lookup.finishEntry(entry)
-		m.changes.Rules, m.changes.Capacity = raises, m.changes.Capacity || raises
-		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raises, m.changes.QueueSettings || raises
+		m.changes.Rules, m.changes.Capacity = raisesFormat, m.changes.Capacity || raisesFormat
+		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raisesFormat, m.changes.QueueSettings || raisesFormat
 		for id := range m.changes.Runs {
 			m.changes.Children = m.changes.Children || m.awaitingChildren[id]
 			m.changes.Deadlines = m.changes.Deadlines || !m.deadlines[id].IsZero()
@@ -149,10 +149,10 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	if entry.GetFormat() == 0 {
 		return Result{Err: fmt.Errorf("%w: it has no format", ErrInvalid)}
 	}
-	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), reached: entry.GetReached(), team: entry.GetTeam()}
-	if before := m.state.Format; entry.Format > before {
+	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), progress: entry.GetReached(), team: entry.GetTeam()}
+	if oldFormat := m.state.Format; entry.Format > oldFormat {
 		m.state.Format = entry.Format
-		c.migrate(before)
+		c.migrate(oldFormat)
 	}
 	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
 	if id := entry.GetRequestId(); id != "" {
@@ -162,7 +162,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	}
 	runID, err := c.execute(entry)
 	err = errors.Join(err, c.reconcileJobs())
-	if m.lookup.access {
+	if m.lookup.accessChanged {
 		c.checkScheduleOwners()
 	}
 	if id := entry.GetRequestId(); id != "" && err == nil {
@@ -264,7 +264,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	case *weirv1.Entry_Reuses:
 		if c.Has(RuleReuse) {
-			return "", c.reuse(command.Reuses.GetSteps())
+			return "", c.reuseCached(command.Reuses.GetSteps())
 		}
 	case *weirv1.Entry_ChildRuns:
 		if c.Has(RuleChildren) {
@@ -365,10 +365,10 @@ func (c change) keepReceipt(receipt *weirv1.Receipt) {
 
 func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.now) }
 
-// bounded drops elements from the front of list until at most limit remain.
-func bounded[T any](list []T, limit int) []T {
-	if extra := len(list) - limit; extra > 0 {
-		return slices.Delete(list, 0, extra)
+// keepLast drops elements from the front of list until at most limit remain.
+func keepLast[T any](list []T, limit int) []T {
+	if excess := len(list) - limit; excess > 0 {
+		return slices.Delete(list, 0, excess)
 	}
 	return list
 }

@@ -54,7 +54,7 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 		result.Events = append(result.Events, l.apply(approveChecks(checks)).Events...)
 	}
 	if steps := l.Switching(); len(steps) > 0 && !l.lagging {
-		result.Events = append(result.Events, l.apply(deploys("", steps...)).Events...)
+		result.Events = append(result.Events, l.apply(isDeploy("", steps...)).Events...)
 	}
 	return result
 }
@@ -62,16 +62,16 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 // approveChecks returns the entry with which the leader approves deploy checks.
 func approveChecks(checks []state.DeployCheck) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
-	for _, q := range checks {
+	for _, check := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{
-			RunId: q.RunID, Step: q.Step, Attempt: q.Attempt, Compared: q.Current.GetDigest(), Secret: []byte("secret"),
+			RunId: check.RunID, Step: check.Step, Attempt: check.Attempt, Compared: check.Current.GetDigest(), Secret: []byte("secret"),
 		})
 	}
 	return &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}
 }
 
-// must applies an entry and fails the test if it is rejected.
-func (l *log) must(t testing.TB, entry *weirv1.Entry) {
+// mustApply applies an entry and fails the test if it is rejected.
+func (l *log) mustApply(t testing.TB, entry *weirv1.Entry) {
 	t.Helper()
 	if result := l.apply(entry); result.Err != nil {
 		t.Fatalf("%v: %v", entry, result.Err)
@@ -83,7 +83,7 @@ func (l *log) place(t testing.TB) {
 	t.Helper()
 	gangs, _ := l.Waiting(l.now.Add(time.Second))
 	if plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs); len(plan.Placements) > 0 {
-		l.must(t, placements(plan.Placements...))
+		l.mustApply(t, placements(plan.Placements...))
 	}
 }
 
@@ -142,16 +142,16 @@ func scale(runID string, workers, servers uint32) *weirv1.Entry {
 }
 
 func outputs(id string, values map[string]string) *weirv1.Entry {
-	return delivery(&weirv1.TaskDelivery{TaskId: id, Delivery: &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: values}}})
+	return deliveryEntry(&weirv1.TaskDelivery{TaskId: id, Delivery: &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: values}}})
 }
 
-func serving(id string, version uint64, message string) *weirv1.Entry {
-	return delivery(&weirv1.TaskDelivery{TaskId: id, Delivery: &weirv1.TaskDelivery_Serving{
+func servingEntry(id string, version uint64, message string) *weirv1.Entry {
+	return deliveryEntry(&weirv1.TaskDelivery{TaskId: id, Delivery: &weirv1.TaskDelivery_Serving{
 		Serving: &weirv1.ServingStatus{Version: version, Error: message},
 	}})
 }
 
-func delivery(d *weirv1.TaskDelivery) *weirv1.Entry {
+func deliveryEntry(d *weirv1.TaskDelivery) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: d}}
 }
 
@@ -223,7 +223,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		func() *weirv1.Entry {
 			return preemption(&weirv1.Preemption{RunId: runID, Step: "train", Attempt: 1}, nil, &weirv1.Preemption{RunId: runID, Step: "train", Attempt: 1, TaskId: taskID})
 		},
-		func() *weirv1.Entry { return yielded(taskID, number) },
+		func() *weirv1.Entry { return yieldEntry(taskID, number) },
 		func() *weirv1.Entry { return randomNamed(t, l, number) },
 		func() *weirv1.Entry { return randomRollout(t, l, number) },
 		func() *weirv1.Entry { return randomPool(t, nodeName, number) },
@@ -236,7 +236,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 			return taskStatus(taskID, weirv1.TaskState(rapid.IntRange(0, 5).Draw(t, "state")), exit, values)
 		},
 		func() *weirv1.Entry {
-			return serving(taskID, number, rapid.SampledFrom([]string{"", "broken"}).Draw(t, "error"))
+			return servingEntry(taskID, number, rapid.SampledFrom([]string{"", "broken"}).Draw(t, "error"))
 		},
 		func() *weirv1.Entry {
 			return &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
@@ -268,7 +268,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 			return placements(schedule.PlaceOnFree(l.SchedulableNodes(), gangs).Placements...)
 		}, func() *weirv1.Entry {
 			return taskJoined(taskID, rapid.SampledFrom([]string{"h:1", "h:2", ""}).Draw(t, "address"))
-		}, func() *weirv1.Entry { return serving(taskID, 1, "") }, func() *weirv1.Entry { return approveChecks(l.DeployChecks()) })
+		}, func() *weirv1.Entry { return servingEntry(taskID, 1, "") }, func() *weirv1.Entry { return approveChecks(l.DeployChecks()) })
 	}
 	entry := rapid.SampledFrom(kinds).Draw(t, "kind")()
 	if number == 0 {
@@ -289,7 +289,7 @@ func TestStateIsAFunctionOfTheLog(t *testing.T) {
 		entries := []*weirv1.Entry{
 			nodeJoined("n1"), nodeJoined("n2"), submit("A", trainStep(2)), submit("B", exportStep(), deployStep()),
 		}
-		pause := rapid.IntRange(0, 80).Draw(t, "snapshot")
+		snapshotAt := rapid.IntRange(0, 80).Draw(t, "snapshot")
 		for i := range rapid.IntRange(1, 80).Draw(t, "length") {
 			entry := random(t, l)
 			if i < len(entries) {
@@ -297,13 +297,13 @@ func TestStateIsAFunctionOfTheLog(t *testing.T) {
 			}
 			if l.apply(entry).Err == nil && entry.GetRetry() != nil {
 				maps.DeleteFunc(ended, func(key, _ string) bool {
-					run, of, _ := strings.Cut(key, "/")
-					return run == entry.GetRetry().RunId && !strings.Contains(of, "/") // A retry reopens the run and its steps, but not its tasks.
+					run, rest, _ := strings.Cut(key, "/")
+					return run == entry.GetRetry().RunId && !strings.Contains(rest, "/") // A retry reopens the run and its steps, but not its tasks.
 				})
 			}
 			follower.Apply(l.index, proto.CloneOf(entry))
 			restored.Apply(l.index, proto.CloneOf(entry))
-			if i == pause {
+			if i == snapshotAt {
 				restored = restore(t, l)
 			}
 			checkFinalStates(t, l, ended)

@@ -23,8 +23,8 @@ const (
 	KindWorkflow = "workflow"
 )
 
-// nouns holds the word for each kind in messages.
-var nouns = map[string]string{KindModel: "model", KindData: "data set", KindWorkflow: "workflow"}
+// kindNouns holds the word for each kind in messages.
+var kindNouns = map[string]string{KindModel: "model", KindData: "data set", KindWorkflow: "workflow"}
 
 // lineageRuns is how many of the most recent runs that used a version its lineage lists.
 const lineageRuns = 20
@@ -52,8 +52,8 @@ func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 	return false, nil
 }
 
-// base returns the record of a name, or nil if it does not exist or is not visible.
-func (m *Machine) base(kind, name string) *weirv1.Base {
+// nameRecord returns the record of a name, or nil if it does not exist or is not visible.
+func (m *Machine) nameRecord(kind, name string) *weirv1.Base {
 	if i, found := m.baseIndex(kind, name); found && m.isNameVisible(kind, name) {
 		return m.state.Bases[i]
 	}
@@ -103,10 +103,10 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 	if problem := workflow.CheckBase(version.Name); problem != "" {
 		return fmt.Errorf("%w: %q: %s", ErrInvalid, version.Name, problem)
 	}
-	if newest := c.newest(version.Kind, version.Name); newest != nil && newest.Digest == version.Digest {
+	if newest := c.newestVersion(version.Kind, version.Name); newest != nil && newest.Digest == version.Digest {
 		return nil // The newest version already has this content.
 	}
-	team, err := c.claim(version.Kind, version.Name, nil)
+	team, err := c.teamForNewObject(version.Kind, version.Name, nil)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (c change) addImported(version *weirv1.NamedVersion) error {
 	if existing := c.modelVersion(version.Name, newest); existing.GetDigest() == added.Digest {
 		return nil // The newest version already has this content.
 	}
-	team, err := c.claim(KindModel, version.Name, nil)
+	team, err := c.teamForNewObject(KindModel, version.Name, nil)
 	if err != nil {
 		return err
 	}
@@ -158,8 +158,8 @@ func (c change) publishModel(run *weirv1.Run, step *weirv1.Step, version *weirv1
 	}
 }
 
-// newest returns the newest version of a dataset or workflow, or nil.
-func (m *Machine) newest(kind, name string) *weirv1.NamedVersion {
+// newestVersion returns the newest version of a dataset or workflow, or nil.
+func (m *Machine) newestVersion(kind, name string) *weirv1.NamedVersion {
 	for _, version := range slices.Backward(m.visibleVersions()) {
 		if version.Kind == kind && version.Name == name {
 			return version
@@ -204,14 +204,14 @@ func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 		return fmt.Errorf("%w: %q: %s", ErrInvalid, alias, problem)
 	}
 	if version == 0 {
-		if base := c.base(kind, name); base != nil {
+		if base := c.nameRecord(kind, name); base != nil {
 			delete(base.Aliases, alias)
 			c.lookup.markNameChanged(kind, name)
 		}
 		return nil
 	}
 	if !c.hasVersion(kind, name, version) {
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[kind], name, version)
+		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[kind], name, version)
 	}
 	c.moveAlias(kind, name, alias, version, nil)
 	return nil
@@ -235,7 +235,7 @@ func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.
 func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 	kind, name, number := request.GetKind(), request.GetName(), request.GetVersion()
 	if !c.hasVersion(kind, name, number) {
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[kind], name, number)
+		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[kind], name, number)
 	}
 	if reason := c.InUse(kind, name, number); reason != "" {
 		return fmt.Errorf("%w: %s", ErrInvalid, reason)
@@ -262,9 +262,9 @@ func (m *Machine) newestModel(name string) (newest uint64) {
 
 // InUse returns why a version cannot be removed, or "" if it can.
 func (m *Machine) InUse(kind, name string, number uint64) string {
-	written := fmt.Sprintf("%s@%d", name, number)
+	ref := fmt.Sprintf("%s@%d", name, number)
 	if alias := m.aliases(kind, name, number); len(alias) > 0 {
-		return fmt.Sprintf("%s is %s@%s; move or remove the alias first", written, name, alias[0])
+		return fmt.Sprintf("%s is %s@%s; move or remove the alias first", ref, name, alias[0])
 	}
 	return m.NeededBy(kind, name, number)
 }
@@ -275,7 +275,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 		return ""
 	}
 	written := fmt.Sprintf("%s@%d", name, number)
-	if kind == KindModel && (m.fresh().uses[modelNumber{name, number}] > 0 || len(m.state.PreviousDeployments) > 0) {
+	if kind == KindModel && (m.currentIndex().versionRefs[modelNumber{name, number}] > 0 || len(m.state.PreviousDeployments) > 0) {
 		for _, deployment := range slices.Concat(m.state.Deployments, m.state.PreviousDeployments) {
 			if slices.Contains(versionsOf(deployment), modelNumber{name, number}) {
 				if !m.isDeploymentVisible(deployment) {
@@ -285,10 +285,10 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 			}
 		}
 	}
-	for _, o := range m.fresh().unfinished {
+	for _, o := range m.currentIndex().unfinished {
 		run := o.run
-		made := kind == KindModel && m.modelVersion(name, number).GetRunId() == run.Id
-		if made || slices.ContainsFunc(run.Names, func(u *weirv1.NameUse) bool { return u.Kind == kind && u.Name == name && u.Version == number }) {
+		isProducer := kind == KindModel && m.modelVersion(name, number).GetRunId() == run.Id
+		if isProducer || slices.ContainsFunc(run.Names, func(u *weirv1.NameUse) bool { return u.Kind == kind && u.Name == name && u.Version == number }) {
 			if !m.isRunVisible(run) {
 				return written + " is used by another team"
 			}
@@ -300,7 +300,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 
 // aliases returns the sorted aliases of a version.
 func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
-	for alias, version := range m.base(kind, name).GetAliases() {
+	for alias, version := range m.nameRecord(kind, name).GetAliases() {
 		if version == number {
 			aliases = append(aliases, alias)
 		}
@@ -313,7 +313,7 @@ func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
 func (c change) checkNames(run *weirv1.Run) error {
 	for _, use := range run.Names {
 		if use.GetVersion() > 0 && !c.hasVersion(use.Kind, use.Name, use.Version) {
-			return fmt.Errorf("%w: %s %s@%d was removed", ErrStale, nouns[use.Kind], use.Name, use.Version)
+			return fmt.Errorf("%w: %s %s@%d was removed", ErrStale, kindNouns[use.Kind], use.Name, use.Version)
 		}
 	}
 	return nil
@@ -325,15 +325,15 @@ func (c change) recordUses(run *weirv1.Run) {
 	if run.Parent != "" {
 		return
 	}
-	noted := make(map[*weirv1.Lineage]bool)
+	seen := make(map[*weirv1.Lineage]bool)
 	for _, use := range run.Names {
 		lineage := c.lineage(use.Kind, use.Name, use.Version)
-		if lineage == nil || noted[lineage] {
+		if lineage == nil || seen[lineage] {
 			continue
 		}
-		noted[lineage] = true
+		seen[lineage] = true
 		lineage.Uses++
-		lineage.UsedBy = bounded(append(lineage.UsedBy, run.Number), lineageRuns)
+		lineage.UsedBy = keepLast(append(lineage.UsedBy, run.Number), lineageRuns)
 	}
 }
 

@@ -20,10 +20,10 @@ func (l *log) exportAs(t testing.TB, runID, alias string, names ...*weirv1.NameU
 	entry := submit(runID, step)
 	entry.GetSubmit().Names = names
 	entry.GetSubmit().Workflow = "makes-m"
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	l.start(t)
-	l.must(t, outputs(runID+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/` + runID + `", "digest": "` + runID + `"}`}))
-	l.must(t, taskStatus(runID+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, outputs(runID+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/` + runID + `", "digest": "` + runID + `"}`}))
+	l.mustApply(t, taskStatus(runID+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 }
 
 func (l *log) find(t testing.TB, kind, text string) (*weirv1.NameUse, error) {
@@ -49,12 +49,12 @@ func removeVersion(kind, name string, version uint64) *weirv1.Entry {
 
 func TestNamesResolveToVersions(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "champion")
 	l.exportAs(t, "B", "")
-	l.must(t, addVersion("data", "clicks", "monday"))
-	l.must(t, addVersion("data", "clicks", "tuesday"))
-	l.must(t, addVersion("data", "clicks", "tuesday")) // Identical content creates no new version.
+	l.mustApply(t, addVersion("data", "clicks", "monday"))
+	l.mustApply(t, addVersion("data", "clicks", "tuesday"))
+	l.mustApply(t, addVersion("data", "clicks", "tuesday")) // Identical content creates no new version.
 	for _, c := range []struct{ kind, name, want string }{
 		{"model", "m@1", `{"name":"m","version":1,"prefix":"models/m/A","digest":"A"}`},
 		{"model", "m@latest", `{"name":"m","version":2,"prefix":"models/m/B","digest":"B"}`},
@@ -79,15 +79,15 @@ func TestNamesResolveToVersions(t *testing.T) {
 
 func TestVersionNumbersAreNeverReused(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	for _, run := range []string{"A", "B"} {
 		l.exportAs(t, run, "")
-		l.must(t, addVersion("data", "clicks", run))
+		l.mustApply(t, addVersion("data", "clicks", run))
 	}
-	l.must(t, removeVersion("model", "m", 2))
-	l.must(t, removeVersion("data", "clicks", 2))
+	l.mustApply(t, removeVersion("model", "m", 2))
+	l.mustApply(t, removeVersion("data", "clicks", 2))
 	l.exportAs(t, "C", "")
-	l.must(t, addVersion("data", "clicks", "C"))
+	l.mustApply(t, addVersion("data", "clicks", "C"))
 	if use, err := l.find(t, "model", "m@latest"); err != nil || use.Version != 3 {
 		t.Errorf("the model after a removed one has version %d, %v", use.GetVersion(), err)
 	}
@@ -98,9 +98,9 @@ func TestVersionNumbersAreNeverReused(t *testing.T) {
 
 func TestVersionInUseCannotBeRemoved(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "champion")
-	l.must(t, addVersion("data", "clicks", "monday"))
+	l.mustApply(t, addVersion("data", "clicks", "monday"))
 	refuse := func(kind, name, want string) {
 		t.Helper()
 		if result := l.apply(removeVersion(kind, name, 1)); result.Err == nil || !strings.Contains(result.Err.Error(), want) {
@@ -111,7 +111,7 @@ func TestVersionInUseCannotBeRemoved(t *testing.T) {
 	if needed := l.NeededBy("model", "m", 1); needed != "" {
 		t.Errorf("NeededBy = %s, want nothing", needed)
 	}
-	l.must(t, setAlias("model", "m", "champion", 0))
+	l.mustApply(t, setAlias("model", "m", "champion", 0))
 
 	model, err := l.find(t, "model", "m@1")
 	if err != nil {
@@ -123,23 +123,23 @@ func TestVersionInUseCannotBeRemoved(t *testing.T) {
 	}
 	entry := submit("B", commandStep("x"))
 	entry.GetSubmit().Names = []*weirv1.NameUse{model, data, data}
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	refuse("model", "m", "m@1 is used by run 2, which is still active")
 	refuse("data", "clicks", "clicks@1 is used by run 2, which is still active")
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "B"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "B"}})
 
 	deploy := deployStep()
 	deploy.Config, deploy.Needs = `{"model": `+model.Value+`, "name": "d"}`, nil
-	l.must(t, submit("C", deploy))
+	l.mustApply(t, submit("C", deploy))
 	refuse("model", "m", "m@1 is served by the deployment d")
-	l.must(t, setAlias("model", "m", "champion", 1))
+	l.mustApply(t, setAlias("model", "m", "champion", 1))
 	if needed := l.NeededBy("model", "m", 1); needed != "m@1 is served by the deployment d" {
 		t.Errorf("NeededBy = %q, want the deployment", needed)
 	}
 	if got := l.Models("m")[0]; !slices.Equal(got.Deployments, []string{"d"}) || !slices.Equal(got.Lineage.GetUsedBy(), []uint64{2}) || got.Lineage.Uses != 1 {
 		t.Errorf("m@1 is listed as %v", got)
 	}
-	l.must(t, removeVersion("data", "clicks", 1))
+	l.mustApply(t, removeVersion("data", "clicks", 1))
 	late := submit("D", commandStep("x"))
 	late.GetSubmit().Names = []*weirv1.NameUse{data}
 	if result := l.apply(late); result.Err == nil {
@@ -149,8 +149,8 @@ func TestVersionInUseCannotBeRemoved(t *testing.T) {
 
 func TestModelVersionsRecordLineage(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, addVersion("data", "clicks", "monday"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, addVersion("data", "clicks", "monday"))
 	data, err := l.find(t, "data", "clicks@latest")
 	if err != nil {
 		t.Fatal(err)
@@ -169,7 +169,7 @@ func TestModelVersionsRecordLineage(t *testing.T) {
 func TestEarlierFormatsHaveNoNames(t *testing.T) {
 	l := newLog()
 	l.format = uint32(state.RuleNames) - 1
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	if result := l.apply(addVersion("data", "clicks", "monday")); result.Err == nil {
 		t.Error("a dataset was registered before RuleNames")
 	}
@@ -184,14 +184,14 @@ func TestEarlierFormatsHaveNoNames(t *testing.T) {
 // An imported model is numbered like any other. Importing the same files again creates no new version.
 func TestImportedModelsAreVersioned(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "")
 	push := func(digest string) *weirv1.Entry {
 		value := `{"name": "m", "prefix": "models/m/` + digest + `", "digest": "` + digest + `", "runtime": "onnx"}`
 		return &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: &weirv1.NamedVersion{Kind: "model", Name: "m", Value: value}}}
 	}
 	for _, digest := range []string{"B", "B", "C"} {
-		l.must(t, push(digest))
+		l.mustApply(t, push(digest))
 	}
 	for name, want := range map[string]string{
 		"m@1":      `{"name":"m","version":1,"prefix":"models/m/A","digest":"A"}`,

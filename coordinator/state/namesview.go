@@ -17,14 +17,14 @@ import (
 // Find resolves a name to a version. If there is no match, the error suggests alternatives.
 func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error) {
 	use := &weirv1.NameUse{Kind: kind, Name: name.Base, Written: name.String(), Value: "null"}
-	numbers := m.numbers(kind, name.Base)
+	numbers := m.versionNumbers(kind, name.Base)
 	version := name.Number()
 	switch {
 	case len(numbers) == 0:
 	case name.Version == workflow.Latest:
 		version = slices.Max(numbers)
 	case version == 0:
-		version = m.base(kind, name.Base).GetAliases()[name.Version]
+		version = m.nameRecord(kind, name.Base).GetAliases()[name.Version]
 	}
 	if !slices.Contains(numbers, version) {
 		if name.OrNone {
@@ -43,8 +43,8 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 	return use, err
 }
 
-// numbers returns the version numbers of a name, oldest first.
-func (m *Machine) numbers(kind, name string) (numbers []uint64) {
+// versionNumbers returns the version numbers of a name, oldest first.
+func (m *Machine) versionNumbers(kind, name string) (numbers []uint64) {
 	if kind == KindModel {
 		for _, version := range m.modelVersions(name) {
 			numbers = append(numbers, version.Version)
@@ -62,21 +62,21 @@ func (m *Machine) numbers(kind, name string) (numbers []uint64) {
 // notFoundError returns the error for a name that does not resolve, with suggestions.
 func (m *Machine) notFoundError(kind string, name workflow.Name, numbers []uint64) error {
 	if len(numbers) == 0 {
-		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, nouns[kind], name.Base, suggest(name.Base, m.names(kind)))
+		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, kindNouns[kind], name.Base, suggest(name.Base, m.names(kind)))
 	}
 	if name.Number() > 0 {
-		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", ErrNotFound, nouns[kind], name.Base, name.Version, slices.Max(numbers))
+		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", ErrNotFound, kindNouns[kind], name.Base, name.Version, slices.Max(numbers))
 	}
 	aliases := []string{workflow.Latest}
-	for alias := range m.base(kind, name.Base).GetAliases() {
+	for alias := range m.nameRecord(kind, name.Base).GetAliases() {
 		aliases = append(aliases, alias)
 	}
-	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, nouns[kind], name.Base, name.Version, suggest(name.Version, aliases))
+	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, kindNouns[kind], name.Base, name.Version, suggest(name.Version, aliases))
 }
 
 // suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
 func suggest(name string, known []string) string {
-	const most = 12
+	const limit = 12
 	slices.Sort(known)
 	known = slices.Compact(known)
 	switch best := workflow.FirstClosest(name, known); {
@@ -84,8 +84,8 @@ func suggest(name string, known []string) string {
 		return fmt.Sprintf(" (did you mean %q?)", best)
 	case len(known) == 0:
 		return ": none is registered yet"
-	case len(known) > most:
-		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:most], ", "))
+	case len(known) > limit:
+		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:limit], ", "))
 	}
 	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
 }
@@ -119,7 +119,7 @@ func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 	for _, version := range versions {
 		version.Aliases = m.aliases(KindModel, version.Model, version.Version)
 		version.Deployments = deployments[modelNumber{version.Model, version.Version}]
-		version.Team = teamName(m.base(KindModel, version.Model).GetTeam())
+		version.Team = teamName(m.nameRecord(KindModel, version.Model).GetTeam())
 		m.hideOrigin(version)
 	}
 	return versions
@@ -132,25 +132,25 @@ func (m *Machine) Versions(kind, name string) []*weirv1.NamedVersion {
 	})
 	for _, version := range versions {
 		version.Aliases = m.aliases(version.Kind, version.Name, version.Version)
-		version.Team = teamName(m.base(version.Kind, version.Name).GetTeam())
+		version.Team = teamName(m.nameRecord(version.Kind, version.Name).GetTeam())
 	}
 	return versions
 }
 
 // Alias returns the version that an alias points to, or 0.
 func (m *Machine) Alias(kind, name, alias string) uint64 {
-	return m.base(kind, name).GetAliases()[alias]
+	return m.nameRecord(kind, name).GetAliases()[alias]
 }
 
 // SharedWith returns the teams other than the owner that may use a name.
 func (m *Machine) SharedWith(kind, name string) []string {
-	return slices.Clone(m.base(kind, name).GetSharedWith())
+	return slices.Clone(m.nameRecord(kind, name).GetSharedWith())
 }
 
 // hideOrigin removes from a copy of a shared model's version what belongs to the owner alone: the run that exported it,
 // and those of its sources that are not shared too.
 func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
-	if m.teams.Has(m.base(KindModel, version.GetModel()).GetTeam()) {
+	if m.teams.Has(m.nameRecord(KindModel, version.GetModel()).GetTeam()) {
 		return
 	}
 	version.RunId, version.Step = "", ""
@@ -161,8 +161,8 @@ func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
 
 // Shadowed reports whether the name in "name" or "name@version" is that of a hidden deployment that serves a model with
 // another name.
-func (m *Machine) Shadowed(written string) bool {
-	name, _, _ := strings.Cut(written, "@")
+func (m *Machine) Shadowed(ref string) bool {
+	name, _, _ := strings.Cut(ref, "@")
 	o := m.lookup.deployments[name]
 	if o == nil || m.isDeploymentVisible(o.deployment) {
 		return false
@@ -183,7 +183,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 		if total++; name <= request.GetAfter() || len(found) == limit {
 			continue
 		}
-		versions, base := m.modelVersions(name), m.base(KindModel, name)
+		versions, base := m.modelVersions(name), m.nameRecord(KindModel, name)
 		s := &weirv1.ModelSummary{
 			Model: name, Versions: uint32(len(versions)), Team: teamName(base.GetTeam()), SharedWith: slices.Clone(base.GetSharedWith()),
 		}

@@ -9,10 +9,10 @@ import (
 
 func TestSharedModelHidesItsOrigin(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, addVersion("data", "clicks", "monday"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, addVersion("data", "clicks", "monday"))
 	l.exportAs(t, "A", "", &weirv1.NameUse{Kind: "data", Name: "clicks", Version: 1})
-	l.must(t, shareName("model", "m", "speech"))
+	l.mustApply(t, shareName("model", "m", "speech"))
 	for _, team := range []string{"speech", rbac.DefaultTeam} {
 		view, owns := l.For(rbac.Teams{team}), team == rbac.DefaultTeam
 		summaries, _ := view.SummarizeModels(&weirv1.ListModelsRequest{})
@@ -26,7 +26,7 @@ func TestSharedModelHidesItsOrigin(t *testing.T) {
 
 func TestHiddenDeploymentShadowsOnlyOtherModels(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(1, `,"name":"till"`)))
+	l.mustApply(t, isDeploy("", deployVersion(1, `,"name":"till"`)))
 	speech := l.For(rbac.Teams{"speech"})
 	if !speech.Shadowed("till@1") || speech.Shadowed("price@1") || speech.Shadowed("none@1") || l.Shadowed("till@1") {
 		t.Error("only till, a deployment of the model price, shadows a name, and only for another team")

@@ -42,9 +42,9 @@ func (c change) joinNode(node *weirv1.Node) error {
 		node.Quarantined = false // Nodes computes this.
 		c.setFault(node, node.Fault, c.node(node.Name).GetFault())
 	}
-	if before := c.node(node.Name); before != nil {
-		node.DrainedAt, node.DrainedUntil, node.GivenLabels = before.DrainedAt, before.DrainedUntil, before.GivenLabels
-		node.DrainReason, node.DrainedBy = before.DrainReason, before.DrainedBy
+	if existing := c.node(node.Name); existing != nil {
+		node.DrainedAt, node.DrainedUntil, node.GivenLabels = existing.DrainedAt, existing.DrainedUntil, existing.GivenLabels
+		node.DrainReason, node.DrainedBy = existing.DrainReason, existing.DrainedBy
 	}
 	i, found := slices.BinarySearchFunc(c.state.Nodes, node, func(a, b *weirv1.Node) int { return cmp.Compare(a.Name, b.Name) })
 	if found {
@@ -70,9 +70,9 @@ func (c change) loseNode(lost *weirv1.NodeLost) error {
 	}
 	node.Connected = false
 	var ids []string
-	runs, deployments := c.fresh().ownersOn(node.Name)
+	runs, deployments := c.currentIndex().ownersOn(node.Name)
 	for _, o := range append(runs, deployments...) {
-		for _, task := range o.held[node.Name].tasks {
+		for _, task := range o.usageByNode[node.Name].tasks {
 			ids = append(ids, task.Id)
 		}
 	}
@@ -91,7 +91,7 @@ func (c change) loseNode(lost *weirv1.NodeLost) error {
 
 // Nodes returns copies of all known nodes, with their resource usage.
 func (m *Machine) Nodes() []*weirv1.Node {
-	x, isQuarantined := m.fresh(), m.quarantine()
+	x, isQuarantined := m.currentIndex(), m.quarantineChecker()
 	nodes := make([]*weirv1.Node, len(m.state.Nodes))
 	for i, node := range m.state.Nodes {
 		nodes[i] = proto.CloneOf(node)
@@ -123,7 +123,7 @@ func (m *Machine) AllNodes() []schedule.Node { return m.schedulerNodes(true) }
 
 func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 	nodes := make([]schedule.Node, 0, len(m.state.Nodes))
-	isQuarantined := m.quarantine()
+	isQuarantined := m.quarantineChecker()
 	for _, node := range m.state.Nodes {
 		if all || !isEvacuating(node) && !isQuarantined(node) {
 			nodes = append(nodes, m.schedulerNode(node))
@@ -146,7 +146,7 @@ func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 // freeOf returns the unallocated resources of a node.
 func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
 	free := schedule.FromProto(node.Capacity)
-	if l := m.fresh().nodes[node.Name]; l != nil {
+	if l := m.currentIndex().nodes[node.Name]; l != nil {
 		return free.Minus(l.used)
 	}
 	return free

@@ -20,29 +20,29 @@ func TestOnlyReservedNumbersAreAssigned(t *testing.T) {
 		return &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: v}}
 	}
 	l := newLog()
-	l.must(t, reserveNumbers(1, 1))
-	l.must(t, submit("A", commandStep("a")))
-	l.must(t, version(1))
-	beyond := []*weirv1.Entry{submit("B", commandStep("a")), version(2)}
-	for _, entry := range beyond {
+	l.mustApply(t, reserveNumbers(1, 1))
+	l.mustApply(t, submit("A", commandStep("a")))
+	l.mustApply(t, version(1))
+	unreserved := []*weirv1.Entry{submit("B", commandStep("a")), version(2)}
+	for _, entry := range unreserved {
 		if err := l.apply(entry).Err; !errors.Is(err, state.ErrStale) {
 			t.Errorf("%v: %v", entry, err)
 		}
 	}
-	l.must(t, reserveNumbers(2, 2))
-	for _, entry := range beyond {
-		l.must(t, entry)
+	l.mustApply(t, reserveNumbers(2, 2))
+	for _, entry := range unreserved {
+		l.mustApply(t, entry)
 	}
 }
 
 func TestArrayTasksWaitForRunNumbers(t *testing.T) {
 	c := newSlurmCluster(t)
-	c.do(reserveNumbers(2, 1))
+	c.commit(reserveNumbers(2, 1))
 	c.sbatch("--array=0-2")
 	if last := c.LastRunNumber(); last != 2 {
 		t.Fatalf("the last run number is %d, want 2", last)
 	}
-	c.do(reserveNumbers(10, 1))
+	c.commit(reserveNumbers(10, 1))
 	c.start()
 	c.want("1_0 RUNNING, 1_1 RUNNING, 1_2 RUNNING")
 }

@@ -39,6 +39,6 @@ func (m *Machine) isRunAlive(run *weirv1.Run) bool {
 }
 
 func (m *Machine) isStepAlive(step *weirv1.Step) bool {
-	return slices.ContainsFunc(step.GetTasks(), live) ||
+	return slices.ContainsFunc(step.GetTasks(), isLive) ||
 		slices.ContainsFunc(step.GetChildren().GetList(), func(child *weirv1.Child) bool { return m.isRunAlive(m.run(child.RunId)) })
 }

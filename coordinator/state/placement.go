@@ -10,29 +10,29 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. later is when
-// the next backoff expires, or zero if there is none.
-func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, later time.Time) {
-	x := m.fresh()
-	inBackoff := backoffChecker(now, &later)
+// Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. nextExpiry is
+// when the next backoff expires, or zero if there is none.
+func (m *Machine) Waiting(now time.Time) (gangs []schedule.Gang, nextExpiry time.Time) {
+	x := m.currentIndex()
+	inBackoff := backoffChecker(now, &nextExpiry)
 	for _, o := range x.servers {
 		gangs = append(gangs, m.waitingReplicas(o.deployment, inBackoff)...)
 	}
 	for _, o := range x.unfinished {
 		gangs = append(gangs, m.waitingSteps(o, inBackoff)...)
 	}
-	return gangs, later
+	return gangs, nextExpiry
 }
 
 // backoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
-// in later.
-func backoffChecker(now time.Time, later *time.Time) func(until time.Time) bool {
+// in nextExpiry.
+func backoffChecker(now time.Time, nextExpiry *time.Time) func(until time.Time) bool {
 	return func(until time.Time) bool {
 		if !until.After(now) {
 			return false
 		}
-		if later.IsZero() || until.Before(*later) {
-			*later = until
+		if nextExpiry.IsZero() || until.Before(*nextExpiry) {
+			*nextExpiry = until
 		}
 		return true
 	}
@@ -46,25 +46,25 @@ type waitingGang struct {
 	predecessors []string
 }
 
-// gangsOf returns the waiting gangs of a run's steps.
-func gangsOf(run *weirv1.Run) (gangs []waitingGang) {
+// waitingGangs returns the waiting gangs of a run's steps.
+func waitingGangs(run *weirv1.Run) (gangs []waitingGang) {
 	if staysOutOfQueue(run) {
 		return nil
 	}
 	for _, step := range run.Steps {
 		// The processes of a deploy step belong to its deployment.
-		if deploys(step) || !active(step) {
+		if isDeploy(step) || !isActive(step) {
 			continue
 		}
 		g := waitingGang{predecessors: predecessors(step)}
 		if step.NotBefore != nil {
 			g.notBefore = step.NotBefore.AsTime()
 		}
-		wanted := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingSlots(run, step)))
-		if len(wanted) == 0 && !g.notBefore.IsZero() {
+		stepGangs := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingSlots(run, step)))
+		if len(stepGangs) == 0 && !g.notBefore.IsZero() {
 			gangs = append(gangs, g)
 		}
-		for _, g.gang = range wanted {
+		for _, g.gang = range stepGangs {
 			gangs = append(gangs, g)
 		}
 	}
@@ -81,23 +81,23 @@ func (m *Machine) waitingSteps(o *owner, inBackoff func(until time.Time) bool) (
 	return gangs
 }
 
-// gangOf returns a scheduler gang for the given slots of a step.
-func gangOf(run *weirv1.Run, step *weirv1.Step, slots []schedule.Task) schedule.Gang {
+// newGang returns a scheduler gang for the given slots of a step.
+func newGang(run *weirv1.Run, step *weirv1.Step, slots []schedule.Task) schedule.Gang {
 	return schedule.Gang{
-		Key: run.Id + "/" + step.Name, Tasks: slots, Peers: seats(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
+		Key: run.Id + "/" + step.Name, Tasks: slots, Peers: liveLocations(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
 		Where: schedule.WhereOf(step), Team: teamName(run.Team), Avoid: avoidedNodes(step),
 	}
 }
 
-// seats returns the role and node of each live task.
-func seats(tasks []*weirv1.Task) []schedule.Location {
-	var taken []schedule.Location
+// liveLocations returns the role and node of each live task.
+func liveLocations(tasks []*weirv1.Task) []schedule.Location {
+	var locations []schedule.Location
 	for _, task := range tasks {
-		if live(task) {
-			taken = append(taken, schedule.Location{Role: task.Role, Node: task.Node})
+		if isLive(task) {
+			locations = append(locations, schedule.Location{Role: task.Role, Node: task.Node})
 		}
 	}
-	return taken
+	return locations
 }
 
 // waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
@@ -106,34 +106,34 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	if step.Gang != nil {
 		return waitingGangSlots(run, step)
 	}
-	type seat struct {
+	type slotKey struct {
 		role  weirv1.Role
 		index uint32
 	}
-	occupied := make(map[seat]bool)
-	last := make(map[seat]uint32)
+	occupied := make(map[slotKey]bool)
+	last := make(map[slotKey]uint32)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
 		if err != nil {
 			continue
 		}
 		if id.Attempt != step.Attempt {
-			if live(task) {
+			if isLive(task) {
 				return nil
 			}
 			continue
 		}
-		if task.Preempted && live(task) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
+		if task.Preempted && isLive(task) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return nil
 		}
-		slot := seat{task.Role, task.Index}
+		slot := slotKey{task.Role, task.Index}
 		last[slot] = max(last[slot], id.Incarnation)
-		occupied[slot] = occupied[slot] || live(task) && !task.Leaving
+		occupied[slot] = occupied[slot] || isLive(task) && !task.Leaving
 	}
 	var slots []schedule.Task
 	for _, group := range step.Groups {
 		for index := range numSlots(group) {
-			slot := seat{group.Role, index}
+			slot := slotKey{group.Role, index}
 			if occupied[slot] {
 				continue
 			}
@@ -149,12 +149,12 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	return slots
 }
 
-// place assigns processes to nodes. The plan was computed from an older state, so it is validated again (QU8). If any
-// placement is stale, none is applied.
+// place assigns processes to nodes. The plan was computed from an older state, so it is validated again (rule QU8 in
+// coordinator/schedule/DESIGN.md). If any placement is stale, none is applied.
 func (c change) place(placements []*weirv1.Placement) error {
 	waiting, occupied := c.placeableSlots(placements)
 	free, planned := make(map[string]schedule.Resources), make(map[string]schedule.Resources)
-	isQuarantined := c.quarantine()
+	isQuarantined := c.quarantineChecker()
 	for _, p := range placements {
 		if node := c.node(p.GetNode()); !isEvacuating(node) && !isQuarantined(node) {
 			free[node.Name] = c.freeOf(node)
@@ -170,17 +170,17 @@ func (c change) place(placements []*weirv1.Placement) error {
 		}
 		delete(waiting, p.TaskId)
 		planned[p.TaskId] = slot.Resources
-		if !schedule.Matches(c.node(p.Node), slot.where) {
+		if !schedule.Matches(c.node(p.Node), slot.selector) {
 			return fmt.Errorf("%w: node %q lacks the labels that %s requires", ErrStale, p.Node, p.TaskId)
 		}
 		if c.Has(RuleQueue) {
 			slot.Resources = slot.Resources.Plus(schedule.FromProto(p.Rest))
 		}
-		left, connected := free[p.Node]
-		if !connected || !left.Covers(slot.Resources) {
+		remaining, schedulable := free[p.Node]
+		if !schedulable || !remaining.Covers(slot.Resources) {
 			return fmt.Errorf("%w: %s does not fit node %q", ErrStale, p.TaskId, p.Node)
 		}
-		free[p.Node] = left.Minus(slot.Resources)
+		free[p.Node] = remaining.Minus(slot.Resources)
 	}
 	for _, p := range placements {
 		if occupied[p.TaskId] && c.hasSlotFor(p.TaskId) { // An earlier eviction may have ended the step or deployment.
@@ -198,8 +198,9 @@ func (c change) place(placements []*weirv1.Placement) error {
 	return nil
 }
 
-// matchesPlan reports whether a serving process is still desired with the planned resources. The loss of its
-// predecessor may have aborted an exchange and changed them. It is true for all other processes.
+// matchesPlan reports whether a serving process is still desired with the planned resources. Evicting its
+// predecessor may have aborted a pending version change (see startExchange), which changes the desired resources. It is
+// true for all other processes.
 func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 	id, err := ParseTaskID(taskID)
 	if err != nil || !id.Serves() || !c.Has(RulePools) {
@@ -212,7 +213,7 @@ func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 // openSlot is a slot that waits for a process, with its node selector.
 type openSlot struct {
 	schedule.Task
-	where []*weirv1.Where
+	selector []*weirv1.Where
 }
 
 // checkWholeGangs returns an error if a plan places only part of a command gang.
@@ -241,14 +242,14 @@ func (c change) checkWholeGangs(plan []*weirv1.Placement) error {
 func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]openSlot, occupied map[string]bool) {
 	waiting, occupied = make(map[string]openSlot), make(map[string]bool)
 	known := make(map[*owner]bool)
-	var later time.Time
+	var nextCheck time.Time
 	for _, p := range plan {
 		o := c.ownerOf(p.GetTaskId())
 		if o == nil || known[o] {
 			continue
 		}
 		known[o] = true
-		inBackoff := backoffChecker(c.now, &later)
+		inBackoff := backoffChecker(c.now, &nextCheck)
 		gangs := c.waitingSteps(o, inBackoff)
 		if o.deployment != nil {
 			gangs = c.waitingReplicas(o.deployment, inBackoff)
@@ -273,7 +274,7 @@ func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]ope
 
 // ownerOf returns the run, deployment or pool that owns a task, or nil.
 func (m *Machine) ownerOf(taskID string) *owner {
-	x := m.fresh()
+	x := m.currentIndex()
 	id, err := ParseTaskID(taskID)
 	if err != nil {
 		return nil
@@ -297,7 +298,7 @@ func (m *Machine) hasSlotFor(taskID string) bool {
 		return m.deploymentOf(id) != nil
 	}
 	step := findStep(m.run(id.Run), id.Step)
-	return step != nil && active(step) && isCurrentSlot(step, id)
+	return step != nil && isActive(step) && isCurrentSlot(step, id)
 }
 
 // addTask creates the task for a placement, and carries over the counters of the slot's previous task.
@@ -338,7 +339,7 @@ func (c change) addTask(p *weirv1.Placement) {
 				task.Preemptions++
 			}
 		}
-		if err == nil && otherID.Attempt == id.Attempt && (other.Role != task.Role || other.Index != task.Index || other.Leaving && live(other)) {
+		if err == nil && otherID.Attempt == id.Attempt && (other.Role != task.Role || other.Index != task.Index || other.Leaving && isLive(other)) {
 			kept = append(kept, other)
 		}
 	}

@@ -40,14 +40,14 @@ func neededOfPool(d *weirv1.Deployment) uint32 {
 
 // desiredProcesses returns how many processes of its own a pool or deployment should have.
 func desiredProcesses(d *weirv1.Deployment) uint32 {
-	wanted := uint32(0)
+	desired := uint32(0)
 	if isPool(d) || d.Pool == "" {
-		wanted = d.Replicas
+		desired = d.Replicas
 	}
 	if d.Next.GetIsolated() {
-		wanted = max(wanted, requiredLoads(d, d.Next))
+		desired = max(desired, requiredLoads(d, d.Next))
 	}
-	return wanted
+	return desired
 }
 
 // processResources returns the resources to reserve for a new process of a pool or deployment.
@@ -73,8 +73,8 @@ func ownResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources
 	return &weirv1.Resources{MemoryBytes: memory}
 }
 
-// ownWhere returns the node selector for the dedicated processes of a deployment.
-func ownWhere(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
+// ownSelector returns the node selector for the dedicated processes of a deployment.
+func ownSelector(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
 	if len(next.GetWhere()) > 0 {
 		return next.Where
 	}
@@ -138,16 +138,16 @@ func (c change) resize(size *weirv1.PoolSize) error {
 // checkResize returns an error if a node lacks the capacity to grow the pool's processes to size.
 func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error {
 	free := make(map[string]schedule.Resources)
-	for _, node := range append(c.SchedulableNodes(), c.quarantined()...) {
+	for _, node := range append(c.SchedulableNodes(), c.quarantinedNodes()...) {
 		free[node.Name] = node.Free
 	}
 	for _, task := range d.Tasks {
-		left, connected := free[task.Node]
-		if !live(task) || !connected {
+		remaining, connected := free[task.Node]
+		if !isLive(task) || !connected {
 			continue
 		}
-		more := schedule.FromProto(size).Minus(schedule.FromProto(task.Resources))
-		if free[task.Node] = left.Minus(more); more.MemoryBytes > 0 && free[task.Node].MemoryBytes < 0 || more.CPUMillis > 0 && free[task.Node].CPUMillis < 0 {
+		growth := schedule.FromProto(size).Minus(schedule.FromProto(task.Resources))
+		if free[task.Node] = remaining.Minus(growth); growth.MemoryBytes > 0 && free[task.Node].MemoryBytes < 0 || growth.CPUMillis > 0 && free[task.Node].CPUMillis < 0 {
 			return fmt.Errorf("%w: node %s has no capacity for processes of %d MiB", ErrStale, task.Node, size.MemoryBytes>>20)
 		}
 	}
@@ -156,7 +156,7 @@ func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error 
 
 // poolNamed returns the shared pool or isolated deployment that a pool name refers to, or nil. See package route.
 func (m *Machine) poolNamed(name string) *weirv1.Deployment {
-	if deployment, own := route.OwnerOf(name); own {
+	if deployment, isDedicated := route.OwnerOf(name); isDedicated {
 		return m.deployment(deployment)
 	}
 	return m.pool(name)

@@ -26,7 +26,7 @@ func deployConfigs(compared string, configs ...string) *weirv1.Entry {
 	for i, config := range configs {
 		requests[i] = &weirv1.Deploying{Config: config}
 	}
-	return deploys(compared, requests...)
+	return isDeploy(compared, requests...)
 }
 
 // config returns the settings of a deployment of version 1 of the model m, followed by settings.
@@ -37,7 +37,7 @@ func config(name, settings string) string {
 	return fmt.Sprintf(`{"name": %q, "model": {"name": "m", "version": 1, "prefix": "models/m/1", "digest": "one"}%s}`, name, settings)
 }
 
-func loaded(deployment string, version uint64, digest, problem string) *weirv1.Entry {
+func loadedEntry(deployment string, version uint64, digest, problem string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: []*weirv1.Serving{
 		{Deployment: deployment, Version: version, Digest: digest, Error: problem},
 	}}}}
@@ -72,12 +72,12 @@ func (l *log) routeOf(name string) *weirv1.Route {
 
 func TestDeploymentsShareProcesses(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1"))
-	l.must(t, deployConfigs("", config("a", ""), config("b", `, "replicas": 2`), config("c", `, "isolated": true`)))
+	l.mustApply(t, gatewayJoined("n1"))
+	l.mustApply(t, deployConfigs("", config("a", ""), config("b", `, "replicas": 2`), config("c", `, "isolated": true`)))
 	if l.MinSharedPoolSize() != 2 {
 		t.Errorf("the largest deployment needs %d processes, want 2", l.MinSharedPoolSize())
 	}
-	l.must(t, poolSize(route.Shared, 2, 0))
+	l.mustApply(t, poolSize(route.Shared, 2, 0))
 	l.place(t)
 	var ids []string
 	for _, spec := range l.Desired() {
@@ -87,7 +87,7 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 		t.Fatalf("processes %v, want %v", ids, want)
 	}
 	for _, id := range ids {
-		l.must(t, framesJoined(id))
+		l.mustApply(t, framesJoined(id))
 	}
 	if pool := l.Pool(route.Shared); len(pool.Processes) != 2 || !pool.Processes[0].Frames {
 		t.Errorf("the shared pool is %v", pool)
@@ -96,25 +96,25 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 		if l.routeOf(name) != nil {
 			t.Errorf("%s has a route before its model is loaded", name)
 		}
-		l.must(t, loaded(name, 1, "one", ""))
+		l.mustApply(t, loadedEntry(name, 1, "one", ""))
 		if r := l.routeOf(name); r.GetVersion().GetDigest() != "one" || r.Pool != want {
 			t.Errorf("the route of %s is %v, want pool %s", name, r, want)
 		}
 	}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "b"}})
-	if _, there := l.Served("b"); there || l.MinSharedPoolSize() != 1 {
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "b"}})
+	if _, ok := l.Served("b"); ok || l.MinSharedPoolSize() != 1 {
 		t.Errorf("after b was deleted, %d processes are needed, want 1", l.MinSharedPoolSize())
 	}
 }
 
 func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1"))
-	l.must(t, deployConfigs("", config("a", "")))
-	l.must(t, loaded("a", 1, "one", ""))
+	l.mustApply(t, gatewayJoined("n1"))
+	l.mustApply(t, deployConfigs("", config("a", "")))
+	l.mustApply(t, loadedEntry("a", 1, "one", ""))
 	next := strings.NewReplacer(`"version": 1`, `"version": 2`, `"one"`, `"two"`).Replace(config("a", `, "change_inputs": true`))
-	l.must(t, deployConfigs("one", next))
-	l.must(t, loaded("a", 2, "of another model", ""))
+	l.mustApply(t, deployConfigs("one", next))
+	l.mustApply(t, loadedEntry("a", 2, "of another model", ""))
 	if r := l.routeOf("a"); r.Version.Version != 1 {
 		t.Fatalf("version %d is served before it is loaded", r.Version.Version)
 	}
@@ -122,12 +122,12 @@ func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 	if len(s.Loads) != 1 || len(s.Loads[0].Versions) != 2 || len(s.Loads[0].Awaited) != 1 {
 		t.Errorf("load requests %+v, want both versions", s.Loads)
 	}
-	l.must(t, loaded("a", 2, "two", "weights are damaged"))
+	l.mustApply(t, loadedEntry("a", 2, "two", "weights are damaged"))
 	if d := l.deployment(t, "a"); d.Version != 1 || d.Next != nil || !strings.Contains(d.Problem, "damaged") {
 		t.Errorf("after a version that cannot be loaded: %v", d)
 	}
-	l.must(t, deployConfigs("one", next))
-	l.must(t, loaded("a", 2, "two", ""))
+	l.mustApply(t, deployConfigs("one", next))
+	l.mustApply(t, loadedEntry("a", 2, "two", ""))
 	if r := l.routeOf("a"); r.Version.Version != 2 || r.Previous.GetVersion() != 1 {
 		t.Errorf("after the exchange the route is %v", r)
 	}
@@ -135,8 +135,8 @@ func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 
 func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1"))
-	l.must(t, deployConfigs("", config("a", `, "replicas": "0..8"`)))
+	l.mustApply(t, gatewayJoined("n1"))
+	l.mustApply(t, deployConfigs("", config("a", `, "replicas": "0..8"`)))
 	if r := l.routeOf("a"); r == nil || r.Replicas != 0 {
 		t.Fatalf("the route is %v, want one without replicas", r)
 	}
@@ -149,7 +149,7 @@ func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 		}}}
 	}
 	for desired, want := range map[uint32]uint32{3: 3, 20: 8, 0: 0} {
-		l.must(t, scale(desired))
+		l.mustApply(t, scale(desired))
 		if got := l.deployment(t, "a").Replicas; got != want {
 			t.Errorf("scaled to %d replicas: got %d, want %d", desired, got, want)
 		}
@@ -158,11 +158,11 @@ func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 
 func TestPoolResizeIsLimitedByNodeCapacity(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1")) // 4 GiB
-	l.must(t, deployConfigs("", config("a", "")))
-	l.must(t, poolSize(route.Shared, 1, 0))
+	l.mustApply(t, gatewayJoined("n1")) // 4 GiB
+	l.mustApply(t, deployConfigs("", config("a", "")))
+	l.mustApply(t, poolSize(route.Shared, 1, 0))
 	l.place(t)
-	l.must(t, poolSize(route.Shared, 1, 3<<30))
+	l.mustApply(t, poolSize(route.Shared, 1, 3<<30))
 	if used := l.Nodes()[0].Used.MemoryBytes; used != 3<<30 {
 		t.Errorf("%d MiB are reserved, want 3072", used>>20)
 	}
@@ -179,25 +179,25 @@ func TestPoolResizeIsLimitedByNodeCapacity(t *testing.T) {
 func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 	l := newLog()
 	l.format = 2
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	replica := l.export(t, "A")[0]
-	l.must(t, serving(replica, 1, ""))
+	l.mustApply(t, servingEntry(replica, 1, ""))
 	l.export(t, "B") // waits for its version
 
 	l.format = 0
-	l.must(t, gatewayJoined("n1"))
+	l.mustApply(t, gatewayJoined("n1"))
 	if r := l.routeOf("d"); r.GetVersion().GetVersion() != 1 || r.Pool != route.DedicatedPool("d") {
 		t.Fatalf("under the new rules the route is %v", r)
 	}
 	if task, err := l.Task(replica); err != nil || task.Deployment.GetVersion() != 2 {
 		t.Fatalf("the task has deployment %v, %v; want version 2", task.Deployment, err)
 	}
-	l.must(t, serving(replica, 2, ""))
+	l.mustApply(t, servingEntry(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || l.routeOf("d").Version.Version != 2 {
 		t.Fatalf("run is %v, the route %v", run.State, l.routeOf("d"))
 	}
-	l.must(t, deployConfigs("d", strings.Replace(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`, 1)))
-	l.must(t, serving(replica, 3, ""))
+	l.mustApply(t, deployConfigs("d", strings.Replace(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`, 1)))
+	l.mustApply(t, servingEntry(replica, 3, ""))
 	if d := l.deployment(t, "d"); d.Version != 3 || d.Pool != "" || len(d.Tasks) != 1 || d.Tasks[0].Id != replica {
 		t.Errorf("after another version: %v", d)
 	}
@@ -205,31 +205,31 @@ func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 
 func TestTenThousandDeployments(t *testing.T) {
 	l := newLog()
-	l.must(t, gatewayJoined("n1"))
-	const many, each = 10_000, 1000
-	began := time.Now()
-	for i := 0; i < many; i += each {
+	l.mustApply(t, gatewayJoined("n1"))
+	const total, batchSize = 10_000, 1000
+	startedAt := time.Now()
+	for i := 0; i < total; i += batchSize {
 		var configs []string
-		for j := range each {
-			configs = append(configs, config(fmt.Sprintf("d%06d", (i+j)*7919%many), `, "replicas": "0..1"`))
+		for j := range batchSize {
+			configs = append(configs, config(fmt.Sprintf("d%06d", (i+j)*7919%total), `, "replicas": "0..1"`))
 		}
-		l.must(t, deployConfigs("", configs...))
+		l.mustApply(t, deployConfigs("", configs...))
 	}
-	t.Logf("%d deployments in %v", many, time.Since(began))
-	if names := l.DeploymentNames(); len(names) != many || !slices.IsSorted(names) {
+	t.Logf("%d deployments in %v", total, time.Since(startedAt))
+	if names := l.DeploymentNames(); len(names) != total || !slices.IsSorted(names) {
 		t.Fatalf("%d deployments, sorted: %v", len(names), slices.IsSorted(names))
 	}
-	began = time.Now()
+	startedAt = time.Now()
 	frozen, err := l.Freeze()
-	t.Logf("a snapshot blocks entries for %v", time.Since(began))
+	t.Logf("a snapshot blocks entries for %v", time.Since(startedAt))
 	if err != nil {
 		t.Fatal(err)
 	}
-	began = time.Now()
-	l.must(t, loaded("d000001", 1, "one", ""))
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d000002"}})
+	startedAt = time.Now()
+	l.mustApply(t, loadedEntry("d000001", 1, "one", ""))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d000002"}})
 	l.Waiting(l.now)
-	t.Logf("two entries and a call of Waiting take %v", time.Since(began))
+	t.Logf("two entries and a call of Waiting take %v", time.Since(startedAt))
 	written, err := frozen.WriteTo(new(strings.Builder))
 	t.Logf("a snapshot has %d MiB", written>>20)
 	if err != nil {
@@ -248,8 +248,8 @@ func randomPool(t *rapid.T, node string, number uint64) *weirv1.Entry {
 	return rapid.SampledFrom([]*weirv1.Entry{
 		gatewayJoined(node),
 		deployConfigs("one", config(name, settings)),
-		loaded(name, 1, "one", ""),
-		loaded(name, 1, "one", "broken"),
+		loadedEntry(name, 1, "one", ""),
+		loadedEntry(name, 1, "one", "broken"),
 		poolSize(pool, uint32(number), number<<29),
 		{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: &weirv1.DeploymentScales{
 			Scales: []*weirv1.DeploymentScale{{Deployment: name, Replicas: uint32(number)}},

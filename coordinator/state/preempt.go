@@ -26,9 +26,9 @@ const (
 // reasonPreempted is the Step.reason of a command that the scheduler has preempted. It is part of the replicated state.
 const reasonPreempted = "it was preempted"
 
-// preemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
-func (m *Machine) preemptible(step *weirv1.Step) bool {
-	if !m.Has(RulePreempt) || deploys(step) || step.Children != nil || trains(step) && !supportsCopies(step) {
+// isPreemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
+func (m *Machine) isPreemptible(step *weirv1.Step) bool {
+	if !m.Has(RulePreempt) || isDeploy(step) || step.Children != nil || isTraining(step) && !supportsCopies(step) {
 		return false
 	}
 	if step.Preemptible != nil {
@@ -39,23 +39,23 @@ func (m *Machine) preemptible(step *weirv1.Step) bool {
 
 // preemptibleIfStalled reports whether a step may be requeued when it is stalled, even if it is not preemptible (QU5).
 func (m *Machine) preemptibleIfStalled(step *weirv1.Step) bool {
-	return m.Has(RulePreempt) && trains(step) && supportsCopies(step)
+	return m.Has(RulePreempt) && isTraining(step) && supportsCopies(step)
 }
 
 // supportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
 // not, cannot yield either.
 func supportsCopies(step *weirv1.Step) bool {
-	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && t.CpuClass != "" && !t.Copies })
+	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return isLive(t) && t.CpuClass != "" && !t.Copies })
 }
 
 // isYielding reports whether a live task is already stopping, so that its resources will be freed without another
 // preemption.
 func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
-	if !live(task) {
+	if !isLive(task) {
 		return false
 	}
 	id, err := ParseTaskID(task.Id)
-	return err != nil || step.Yield != nil || !active(step) || !holdsSlot(step, task, id)
+	return err != nil || step.Yield != nil || !isActive(step) || !holdsSlot(step, task, id)
 }
 
 // savedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
@@ -63,7 +63,7 @@ func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
 func savedAt(step *weirv1.Step) (at time.Time) {
 	if step.StartedAt != nil {
 		at = step.StartedAt.AsTime()
-	} else if i := slices.IndexFunc(step.Tasks, live); i >= 0 {
+	} else if i := slices.IndexFunc(step.Tasks, isLive); i >= 0 {
 		at = step.Tasks[i].PlacedAt.AsTime()
 	} else {
 		return time.Time{}
@@ -81,10 +81,10 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		run := c.run(p.GetRunId())
 		step := findStep(run, p.GetStep())
 		switch {
-		case step == nil || !active(step) || step.Attempt != p.Attempt || step.Yield != nil:
+		case step == nil || !isActive(step) || step.Attempt != p.Attempt || step.Yield != nil:
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
-		case (c.preemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
+		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
 			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, step.Name+" is preempted")))
 		}
 	}
@@ -94,12 +94,12 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 // requeue stops the processes of a step and requeues it at a user's request. The step need not be preemptible, and gets
 // its full timeout again. reason is the message of the event.
 func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	if !active(step) || !holdsResources(step) {
+	if !isActive(step) || !holdsResources(step) {
 		return fmt.Errorf("%w: step %s of run %d has no process", ErrInvalid, step.Name, run.Number)
 	}
 	return c.update(run, func() error {
 		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
-		err := c.vacate(run, step, "it was requeued")
+		err := c.vacateStep(run, step, "it was requeued")
 		step.WorkedMs = 0
 		return err
 	})
@@ -109,7 +109,7 @@ func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error
 func holdsResources(step *weirv1.Step) bool {
 	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool {
 		id, err := ParseTaskID(task.Id)
-		return err == nil && live(task) && holdsSlot(step, task, id)
+		return err == nil && isLive(task) && holdsSlot(step, task, id)
 	})
 }
 
@@ -117,7 +117,7 @@ func (c change) preemptStep(run *weirv1.Run, step *weirv1.Step, reason string) e
 	return c.update(run, func() error {
 		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
 		if !c.canProgress(step) {
-			return c.vacate(run, step, reasonPreempted)
+			return c.vacateStep(run, step, reasonPreempted)
 		}
 		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(yieldTimeout(step)))}
 		return nil
@@ -135,15 +135,15 @@ func yieldTimeout(step *weirv1.Step) time.Duration {
 // canProgress reports whether a step is a training job with a responsive worker and a responsive copy of every
 // partition.
 func (m *Machine) canProgress(step *weirv1.Step) bool {
-	if !trains(step) || !isAssigned(step) {
+	if !isTraining(step) || !isAssigned(step) {
 		return false
 	}
 	procs := rosterOf(step)
 	if len(step.Assignment.Copies) == 0 && !procs.complete {
 		return false
 	}
-	away := func(task *weirv1.Task) bool { return !m.isReachable(task) }
-	return slices.ContainsFunc(procs.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(procs.servers, away))
+	isUnreachable := func(task *weirv1.Task) bool { return !m.isReachable(task) }
+	return slices.ContainsFunc(procs.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(procs.servers, isUnreachable))
 }
 
 // completeYield requeues a yielding training job that has paused at a committed checkpoint.
@@ -151,7 +151,9 @@ func (c change) completeYield(o taskRef, version uint64) error {
 	if o.step.GetYield() == nil || o.step.Checkpoint.GetVersion() < version {
 		return fmt.Errorf("%w: no checkpoint was requested from task %s, or there is none at step %d", ErrStale, o.task.Id, version)
 	}
-	return c.update(o.run, func() error { return c.vacate(o.run, o.step, fmt.Sprintf("it was preempted at version %d", version)) })
+	return c.update(o.run, func() error {
+		return c.vacateStep(o.run, o.step, fmt.Sprintf("it was preempted at version %d", version))
+	})
 }
 
 // settleYields requeues the yielding jobs of a run that can no longer write their last checkpoint, or have missed the
@@ -162,27 +164,27 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 			continue
 		}
 		reason := fmt.Sprintf("it was preempted, could not commit another checkpoint, and goes back to version %d", step.Checkpoint.GetVersion())
-		err = errors.Join(err, c.vacate(run, step, reason))
+		err = errors.Join(err, c.vacateStep(run, step, reason))
 	}
 	return err
 }
 
 // deadlineOf returns the earliest timeout or yield deadline of a run, or zero if it has none.
 func deadlineOf(run *weirv1.Run) time.Time {
-	first := workflow.Deadline(run)
+	earliest := workflow.Deadline(run)
 	for _, step := range run.Steps {
-		if until := step.Yield.GetUntil(); until != nil && (first.IsZero() || until.AsTime().Before(first)) {
-			first = until.AsTime()
+		if until := step.Yield.GetUntil(); until != nil && (earliest.IsZero() || until.AsTime().Before(earliest)) {
+			earliest = until.AsTime()
 		}
 	}
-	return first
+	return earliest
 }
 
-// vacate marks all processes of a step as preempted, which stops them, and requeues the step.
-func (c change) vacate(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	step.StartsShort = trains(step) && (step.StartsShort && !isAssigned(step) || !hasMinSize(step, c.isReachable))
+// vacateStep marks all processes of a step as preempted, which stops them, and requeues the step.
+func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
+	step.StartsShort = isTraining(step) && (step.StartsShort && !isAssigned(step) || !hasMinSize(step, c.isReachable))
 	for _, task := range step.Tasks {
-		task.Preempted = task.Preempted || live(task)
+		task.Preempted = task.Preempted || isLive(task)
 	}
 	if step.Gang != nil {
 		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}

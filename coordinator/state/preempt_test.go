@@ -23,11 +23,11 @@ func preempt(step, task string) *weirv1.Entry {
 	return preemption(&weirv1.Preemption{RunId: "A", Step: step, Attempt: 1, TaskId: task, Reason: step + " is preempted for a test"})
 }
 
-func yielded(task string, version uint64) *weirv1.Entry {
-	return delivery(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Yielded{Yielded: version}})
+func yieldEntry(task string, version uint64) *weirv1.Entry {
+	return deliveryEntry(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Yielded{Yielded: version}})
 }
 
-func committed(lineage uint32, version, rawBytes uint64) *weirv1.Entry {
+func commitEntry(lineage uint32, version, rawBytes uint64) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 		Training: "A/train", Lineage: lineage, Version: version, Manifest: fmt.Sprint("m", version), RawBytes: rawBytes,
 	}}}
@@ -43,7 +43,7 @@ func (l *log) endPreempted(t testing.TB) {
 	t.Helper()
 	for _, task := range l.step(t).Tasks {
 		if task.Preempted && task.EndedAt == nil {
-			l.must(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGTERM"}, nil))
+			l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGTERM"}, nil))
 		}
 	}
 }
@@ -75,18 +75,18 @@ func (l *log) wantQueued(t testing.TB, preemptions uint32) {
 
 func TestPreemptedTrainingCommitsACheckpointFirst(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(0))
-	l.must(t, preempt("train", ""))
+	l.mustApply(t, preempt("train", ""))
 	until := l.step(t).Yield.GetUntil().AsTime()
-	l.must(t, preempt("train", "")) // already yielding
+	l.mustApply(t, preempt("train", "")) // already yielding
 	if task, err := l.Task("A/train/1/worker/0/1"); err != nil || !task.Yield.GetUntil().AsTime().Equal(until) || len(desiredIDs(l)) != 4 {
 		t.Fatalf("the worker has yield %v, %v; desired tasks %v", task.Yield, err, desiredIDs(l))
 	}
-	l.must(t, committed(1, 60, 0)) // This checkpoint was already in flight.
-	if err := l.apply(yielded("A/train/1/worker/0/1", 61)).Err; !errors.Is(err, state.ErrStale) {
+	l.mustApply(t, commitEntry(1, 60, 0)) // This checkpoint was already in flight.
+	if err := l.apply(yieldEntry("A/train/1/worker/0/1", 61)).Err; !errors.Is(err, state.ErrStale) {
 		t.Fatalf("yield without its checkpoint: got %v, want ErrStale", err)
 	}
-	l.must(t, committed(1, 61, 0))
-	l.must(t, yielded("A/train/1/worker/0/1", 61))
+	l.mustApply(t, commitEntry(1, 61, 0))
+	l.mustApply(t, yieldEntry("A/train/1/worker/0/1", 61))
 	l.wantQueued(t, 1)
 	l.wantWaiting(t) // Its processes are still alive.
 	l.endPreempted(t)
@@ -100,7 +100,7 @@ func TestPreemptedTrainingCommitsACheckpointFirst(t *testing.T) {
 }
 
 func TestYieldEndsWithoutACheckpoint(t *testing.T) {
-	for name, happens := range map[string]func(t *testing.T, l *log){
+	for name, event := range map[string]func(t *testing.T, l *log){
 		"deadline passes": func(t *testing.T, l *log) {
 			run, at := l.NextDeadline()
 			if run != "A" || at.Sub(l.now) != 30*time.Second {
@@ -111,19 +111,19 @@ func TestYieldEndsWithoutACheckpoint(t *testing.T) {
 				if l.step(t).Yield == nil {
 					t.Fatal("the yield ended before its deadline")
 				}
-				l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
+				l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
 			}
 		},
 		"all workers are lost": func(t *testing.T, l *log) {
-			l.must(t, kill("A/train/1/worker/0/1"))
+			l.mustApply(t, kill("A/train/1/worker/0/1"))
 			l.wantWaiting(t) // A yielding job needs no replacement.
-			l.must(t, kill("A/train/1/worker/1/1"))
+			l.mustApply(t, kill("A/train/1/worker/1/1"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := replicatedJob(t, 2, trainStep(5))
-			l.must(t, preempt("train", ""))
-			happens(t, l)
+			l.mustApply(t, preempt("train", ""))
+			event(t, l)
 			l.wantQueued(t, 1)
 			if reason := l.step(t).Reason; !strings.Contains(reason, "goes back to version 50") {
 				t.Error(reason)
@@ -133,7 +133,7 @@ func TestYieldEndsWithoutACheckpoint(t *testing.T) {
 }
 
 func TestWhichStepsArePreemptible(t *testing.T) {
-	with := func(step *weirv1.Step, preemptible bool) *weirv1.Step {
+	withPreemptible := func(step *weirv1.Step, preemptible bool) *weirv1.Step {
 		step.Preemptible = &preemptible
 		return step
 	}
@@ -144,17 +144,17 @@ func TestWhichStepsArePreemptible(t *testing.T) {
 		preemptible bool
 	}{
 		"training":                       {step: trainStep(0), preemptible: true},
-		"protected training":             {step: with(trainStep(0), false)},
+		"protected training":             {step: withPreemptible(trainStep(0), false)},
 		"training of an earlier release": {step: trainStep(0), oldRelease: true},
 		"training in format 4":           {step: trainStep(0), format: 4},
 		"operator":                       {step: exportStep(), preemptible: true},
 		"command":                        {step: commandStep("c")},
-		"command that allows it":         {step: with(commandStep("c"), true), preemptible: true},
+		"command that allows it":         {step: withPreemptible(commandStep("c"), true), preemptible: true},
 	} {
 		l := newLog()
 		l.copies, l.format = !c.oldRelease, c.format
-		l.must(t, nodeJoined("n"))
-		l.must(t, submit("A", c.step))
+		l.mustApply(t, nodeJoined("n"))
+		l.mustApply(t, submit("A", c.step))
 		l.start(t)
 		l.apply(preemption(&weirv1.Preemption{RunId: "gone"}, &weirv1.Preemption{RunId: "A", Step: c.step.Name, Attempt: 2}))
 		if step := l.step(t); step.Yield != nil || step.Preemptions > 0 {
@@ -169,17 +169,17 @@ func TestWhichStepsArePreemptible(t *testing.T) {
 
 func TestPreemptedCommandsResumeFromCheckpoint(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n"))
+	l.mustApply(t, nodeJoined("n"))
 	gang := gangStep(2, 0)
 	gang.Preemptible, gang.MaxRestarts = proto.Bool(true), 0
-	l.must(t, submit("A", gang))
+	l.mustApply(t, submit("A", gang))
 	l.start(t)
-	l.must(t, preempt("gang", ""))
+	l.mustApply(t, preempt("gang", ""))
 	l.wantQueued(t, 1)
 	// One process saves within its grace period and exits with 0. That does not make the step succeed.
 	end := taskStatus("A/gang/1/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"})
 	end.GetTaskStatus().Saved = &weirv1.Checkpoint{Version: 1, File: "state"}
-	l.must(t, end)
+	l.mustApply(t, end)
 	l.wantWaiting(t)
 	l.endPreempted(t)
 	l.wantWaiting(t, "Start command/0/2 command/1/2")
@@ -194,22 +194,22 @@ func TestTimeInTheQueueDoesNotCountTowardsTheTimeout(t *testing.T) {
 	for _, saved := range []bool{true, false} {
 		l := newLog()
 		l.copies = true
-		l.must(t, nodeJoined("n"))
+		l.mustApply(t, nodeJoined("n"))
 		training := trainStep(0)
 		training.TimeoutMs = uint64(time.Hour.Milliseconds())
-		l.must(t, submit("A", training))
+		l.mustApply(t, submit("A", training))
 		l.start(t)
-		began, version := l.now, uint64(0)
+		startedAt, version := l.now, uint64(0)
 		if saved {
 			version = 7
-			l.must(t, committed(1, version, 0))
+			l.mustApply(t, commitEntry(1, version, 0))
 		}
 		l.now = l.now.Add(20 * time.Minute)
-		l.must(t, preempt("train", ""))
-		l.must(t, yielded("A/train/1/worker/0/1", version))
+		l.mustApply(t, preempt("train", ""))
+		l.mustApply(t, yieldEntry("A/train/1/worker/0/1", version))
 		want := time.Hour
 		if saved {
-			want -= l.now.Sub(began)
+			want -= l.now.Sub(startedAt)
 		}
 		l.endPreempted(t)
 		l.now = l.now.Add(5 * time.Hour)
@@ -233,12 +233,12 @@ func TestStalledTrainingRestartsWithMinimalGang(t *testing.T) {
 		training := trainStep(5)
 		training.Groups[1].Count = 3
 		l := replicatedJob(t, 1, training)
-		l.must(t, committed(1, 60, c.rawBytes))
-		l.must(t, kill("A/train/1/worker/0/1"))
+		l.mustApply(t, commitEntry(1, 60, c.rawBytes))
+		l.mustApply(t, kill("A/train/1/worker/0/1"))
 		l.wantWaiting(t, "Repair worker/0/2")
-		l.must(t, kill("A/train/1/worker/1/1"))
+		l.mustApply(t, kill("A/train/1/worker/1/1"))
 		l.wantWaiting(t, "Stalled worker/0/2")
-		l.must(t, preempt("train", ""))
+		l.mustApply(t, preempt("train", ""))
 		l.wantQueued(t, 1) // immediately, because the job is stalled
 		l.endPreempted(t)
 		l.wantWaiting(t, c.start)
@@ -247,20 +247,20 @@ func TestStalledTrainingRestartsWithMinimalGang(t *testing.T) {
 			t.Fatalf("resumed step: %v", step)
 		}
 		l.wantWaiting(t, c.repairs...)
-		l.must(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/1/2", Node: "n0"}))
-		l.must(t, taskJoined("A/train/1/worker/1/2", "host:1"))
+		l.mustApply(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/1/2", Node: "n0"}))
+		l.mustApply(t, taskJoined("A/train/1/worker/1/2", "host:1"))
 		l.wantShares(t, 2, 2) // although servers may be missing
 	}
 }
 
 func TestTrainingWithDisconnectedServersIsStalled(t *testing.T) {
 	l := replicatedJob(t, 1, trainStep(5))
-	l.must(t, nodeLost("n0"))
+	l.mustApply(t, nodeLost("n0"))
 	gangs, _ := l.Evacuations(l.now, func(string) bool { return false })
 	if len(gangs) != 1 || gangs[0].Kind != schedule.Stalled || len(gangs[0].Tasks) != 2 {
 		t.Fatalf("evacuation gangs: %v", gangs)
 	}
-	l.must(t, preempt("train", ""))
+	l.mustApply(t, preempt("train", ""))
 	l.wantQueued(t, 1)
 	l.wantWaiting(t, "Start worker/0/2 ps/0/2")
 }

@@ -85,15 +85,15 @@ func (c change) startTimeline(r *weirv1.Recovery) error {
 func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) error {
 	var lost []string
 	for _, step := range run.Steps {
-		training := run.Id + "/" + step.Name
+		trainingID := run.Id + "/" + step.Name
 		if slices.Contains(r.Gone, step.Checkpoint.GetManifest()) {
 			step.Checkpoint = nil
-			if intact := c.checkpointsFor(training); len(intact) > 0 {
+			if intact := c.checkpointsFor(trainingID); len(intact) > 0 {
 				step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
 			}
 		}
 		for _, found := range r.Checkpoints {
-			if found.GetTraining() == training && found.Version > step.Checkpoint.GetVersion() {
+			if found.GetTraining() == trainingID && found.Version > step.Checkpoint.GetVersion() {
 				found.CommittedAt = c.timestamp()
 				c.state.Checkpoints = append(c.state.Checkpoints, found)
 				step.Checkpoint = proto.CloneOf(found)
@@ -105,7 +105,7 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 			step.Assignment.Copies = nil // The copies may be ahead of the restored state.
 		}
 		for _, task := range step.Tasks {
-			if live(task) && task.Role != weirv1.Role_ROLE_COMMAND {
+			if isLive(task) && task.Role != weirv1.Role_ROLE_COMMAND {
 				lost = append(lost, task.Id)
 			}
 		}

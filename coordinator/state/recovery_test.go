@@ -14,22 +14,22 @@ func recovery(r *weirv1.Recovery) *weirv1.Entry {
 
 func TestRecoveryFromEarlierState(t *testing.T) {
 	l := newLog()
-	l.must(t, putCoordinators(member("c1", "host1", true), member("c2", "host2", true), member("c3", "host3", true)))
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, putCoordinators(member("c1", "host1", true), member("c2", "host2", true), member("c3", "host3", true)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	old := l.start(t)
 	checkpoint := func(version uint64) *weirv1.Checkpoint {
 		return &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: version, Manifest: "manifest"}
 	}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: checkpoint(10)}})
-	l.must(t, submit("B", commandStep("wait")))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: checkpoint(10)}})
+	l.mustApply(t, submit("B", commandStep("wait")))
 	l.place(t)
 	const running = weirv1.TaskState_TASK_STATE_RUNNING
-	l.must(t, taskStatus("B/wait/1/command/0/1", running, nil, nil))
+	l.mustApply(t, taskStatus("B/wait/1/command/0/1", running, nil, nil))
 
-	later := checkpoint(20)
-	later.Manifest = "later"
-	l.must(t, recovery(&weirv1.Recovery{Coordinator: member("c2", "host2", false), Checkpoints: []*weirv1.Checkpoint{later}, Gone: []string{"manifest"}}))
+	newer := checkpoint(20)
+	newer.Manifest = "later"
+	l.mustApply(t, recovery(&weirv1.Recovery{Coordinator: member("c2", "host2", false), Checkpoints: []*weirv1.Checkpoint{newer}, Gone: []string{"manifest"}}))
 	if members := l.Coordinators(); len(members) != 1 || members[0].Id != "c2" || !members[0].Voter {
 		t.Errorf("the coordinators are %v", members)
 	}
@@ -37,9 +37,9 @@ func TestRecoveryFromEarlierState(t *testing.T) {
 		t.Error("a node is schedulable before it has reconnected")
 	}
 
-	l.must(t, nodeJoined("n1"))
-	if wanted := l.DesiredTaskIDs("n1"); !slices.Equal(wanted, []string{"B/wait/1/command/0/1"}) {
-		t.Errorf("desired tasks on the node: %v, want only the command", wanted)
+	l.mustApply(t, nodeJoined("n1"))
+	if desired := l.DesiredTaskIDs("n1"); !slices.Equal(desired, []string{"B/wait/1/command/0/1"}) {
+		t.Errorf("desired tasks on the node: %v, want only the command", desired)
 	}
 	for _, id := range l.start(t) {
 		if slices.Contains(old, id) || id == "A/train/1/worker/0/2" { // The lost part of the log may have used this id.
@@ -56,15 +56,15 @@ func TestRecoveryFromEarlierState(t *testing.T) {
 }
 
 func TestRecoveryWithoutSecretDropsRotation(t *testing.T) {
-	for _, without := range []bool{false, true} {
+	for _, withoutSecret := range []bool{false, true} {
 		l := newLog()
-		l.must(t, putCoordinators(member("c1", "host1", true)))
-		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{
+		l.mustApply(t, putCoordinators(member("c1", "host1", true)))
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{
 			Rotation: &weirv1.SecretRotation{From: "a", To: "b", Sealed: []byte("b"), Step: state.LearnSecret},
 		}}})
-		l.must(t, recovery(&weirv1.Recovery{Coordinator: member("c1", "host1", true), WithoutSecret: without}))
-		if known := l.Rotation() != nil; known == without {
-			t.Errorf("restored without the secret: %v, rotation recorded: %v", without, known)
+		l.mustApply(t, recovery(&weirv1.Recovery{Coordinator: member("c1", "host1", true), WithoutSecret: withoutSecret}))
+		if known := l.Rotation() != nil; known == withoutSecret {
+			t.Errorf("restored without the secret: %v, rotation recorded: %v", withoutSecret, known)
 		}
 	}
 }

@@ -63,12 +63,12 @@ func (m *Machine) flushAdded() {
 
 // removeDeployment removes a deployment, which also removes its processes from the desired state.
 func (c change) removeDeployment(name string) {
-	named := func(d *weirv1.Deployment) bool { return d.Name == name }
+	hasName := func(d *weirv1.Deployment) bool { return d.Name == name }
 	if i, found := deploymentIndex(c.state.Deployments, name); found {
 		c.state.Deployments = slices.Delete(c.state.Deployments, i, i+1)
 	}
-	c.lookup.added = slices.DeleteFunc(c.lookup.added, named)
-	c.state.PreviousDeployments = slices.DeleteFunc(c.state.PreviousDeployments, named)
+	c.lookup.added = slices.DeleteFunc(c.lookup.added, hasName)
+	c.state.PreviousDeployments = slices.DeleteFunc(c.state.PreviousDeployments, hasName)
 	if o := c.lookup.deployments[name]; o != nil {
 		c.lookup.touch(o)
 		o.removed = true

@@ -33,17 +33,17 @@ func (c change) openRejoinWindow(since *timestamppb.Timestamp) {
 }
 
 // MayRejoin reports whether a node that is not listed with its key is readmitted, given when its certificate was issued.
-func (m *Machine) MayRejoin(name string, issued, now time.Time) bool {
+func (m *Machine) MayRejoin(name string, issuedAt, now time.Time) bool {
 	w := m.rejoinWindow(now)
 	// Certificate times have a resolution of one second.
-	if w == nil || issued.Before(w.Since.AsTime().Truncate(time.Second)) || issued.After(w.Until.AsTime()) {
+	if w == nil || issuedAt.Before(w.Since.AsTime().Truncate(time.Second)) || issuedAt.After(w.Until.AsTime()) {
 		return false
 	}
-	if removed := w.Removed[name]; removed != nil && !issued.After(removed.AsTime()) {
+	if removed := w.Removed[name]; removed != nil && !issuedAt.After(removed.AsTime()) {
 		return false
 	}
 	member := m.Member(RoleNode, name)
-	return member == nil || issued.After(member.JoinedAt.AsTime()) // The machine that took the name last keeps it.
+	return member == nil || issuedAt.After(member.JoinedAt.AsTime()) // The machine that took the name last keeps it.
 }
 
 // rejoinNode readmits a node that a restore has dropped from the members. It is idempotent.

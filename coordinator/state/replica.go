@@ -45,15 +45,15 @@ func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, inBackoff func(
 		byIndex[task.Index] = task
 	}
 	var gangs []schedule.Gang
-	taken := seats(deployment.Tasks)
+	locations := liveLocations(deployment.Tasks)
 	for index := range desiredProcesses(deployment) {
 		last := byIndex[index]
-		if last != nil && (live(last) || inBackoff(replacementTime(last))) {
+		if last != nil && (isLive(last) || inBackoff(replacementTime(last))) {
 			continue
 		}
 		id := firstReplica(deployment)
 		id.Index, id.Incarnation = index, last.GetIncarnation()+1
-		gangs = append(gangs, m.replicaGang(deployment, taken, schedule.Task{
+		gangs = append(gangs, m.replicaGang(deployment, locations, schedule.Task{
 			TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(processResources(deployment)),
 		}, index))
 	}
@@ -73,32 +73,32 @@ func firstReplica(deployment *weirv1.Deployment) TaskID {
 // nodes that support the model's edition qualify.
 func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Location, slot schedule.Task, index uint32) schedule.Gang {
 	id := firstReplica(deployment)
-	kin := id.Run + "/" + id.Step
+	groupKey := id.Run + "/" + id.Step
 	return schedule.Gang{
-		Key: fmt.Sprintf("%s/%d", kin, index), SpreadGroup: kin, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
-		Where: ownWhere(deployment, deployment.Next), Team: m.teamOfServer(deployment),
+		Key: fmt.Sprintf("%s/%d", groupKey, index), SpreadGroup: groupKey, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
+		Where: ownSelector(deployment, deployment.Next), Team: m.teamOfServer(deployment),
 	}
 }
 
 // replacementTime returns when a lost replica may be replaced. There is no backoff if it had served, because that
 // proves that the model loads.
 func replacementTime(lost *weirv1.Task) time.Time {
-	ended := lost.EndedAt.AsTime()
+	endedAt := lost.EndedAt.AsTime()
 	if lost.FailedStarts == 0 {
-		return ended
+		return endedAt
 	}
-	failed, longest := lost.FailedStarts, maxReplicaBackoff
+	failed, maxBackoff := lost.FailedStarts, maxReplicaBackoff
 	if lost.Frames { // Many models wait for the process, and at most one of them is at fault.
-		failed, longest = failed-1, maxPoolBackoff
+		failed, maxBackoff = failed-1, maxPoolBackoff
 	}
 	if failed == 0 {
-		return ended
+		return endedAt
 	}
-	pause := minReplicaBackoff
-	for n := failed; n > 1 && pause < longest; n-- {
-		pause *= 2
+	backoff := minReplicaBackoff
+	for n := failed; n > 1 && backoff < maxBackoff; n-- {
+		backoff *= 2
 	}
-	return ended.Add(min(pause, longest))
+	return endedAt.Add(min(backoff, maxBackoff))
 }
 
 // addReplica puts a new task into its slot, and carries over the counters of the slot's previous task.

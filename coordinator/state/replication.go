@@ -29,7 +29,7 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 	}
 	joined := 0
 	for _, task := range step.Tasks {
-		if id, err := ParseTaskID(task.Id); err == nil && id.Attempt == step.Attempt && live(task) && task.CpuClass != "" {
+		if id, err := ParseTaskID(task.Id); err == nil && id.Attempt == step.Attempt && isLive(task) && task.CpuClass != "" {
 			if !task.Copies {
 				return false
 			}
@@ -38,7 +38,7 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 	}
 	old := step.Assignment
 	return joined > 0 && (old == nil || step.Preemptions > 0 && len(old.Servers) == 0 || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
-		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && live(t) })
+		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && isLive(t) })
 	}))
 }
 
@@ -53,9 +53,9 @@ func isNeeded(step *weirv1.Step, task *weirv1.Task, id TaskID) bool {
 	return len(step.Assignment.GetCopies()) > 0 && id.Attempt == step.Attempt && !task.Preempted && isMember(step.Assignment, task.Id)
 }
 
-// handsOver reports whether a process that is being moved off a drained or crowded node keeps working until its
+// isHandingOver reports whether a process that is being moved off a drained or crowded node keeps working until its
 // replacement has taken over.
-func (c change) handsOver(o taskRef) bool {
+func (c change) isHandingOver(o taskRef) bool {
 	return c.node(o.task.Node).GetConnected() && o.step != nil && isNeeded(o.step, o.task, o.id) && !isLate(o.task)
 }
 
@@ -81,7 +81,7 @@ func rosterOf(step *weirv1.Step) roster {
 	current, elastic := roster{complete: isComplete(step)}, isElastic(step)
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		if err != nil || !live(task) || !holdsSlot(step, task, id) && !isNeeded(step, task, id) {
+		if err != nil || !isLive(task) || !holdsSlot(step, task, id) && !isNeeded(step, task, id) {
 			continue
 		}
 		switch {
@@ -110,9 +110,9 @@ func isDeparting(step *weirv1.Step, task *weirv1.Task) bool {
 	return err != nil || !holdsSlot(step, task, id)
 }
 
-// arrange computes the next assignment of a job with replicated partitions. now holds the copies as modified by the
-// current entry, or nil if it modified none.
-func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.Copies) error {
+// planAssignment computes the next assignment of a job with replicated partitions. now holds the copies as modified by
+// the current entry, or nil if it modified none.
+func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []training.Copies) error {
 	config, err := topologyOf(step)
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.C
 	}
 	servers := serversOf(step, procs)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
-	wanted := training.DesiredCopies(int(config.Copies), staying)
+	desiredCopies := training.DesiredCopies(int(config.Copies), staying)
 	if !planted.Is(planted.OnlyListed) {
 		current = training.Inherit(current, servers)
 	}
@@ -144,7 +144,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.C
 		Fence:    &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
 		Lineage:  old.GetLineage(), Restore: old.GetRestore(),
 		Replicas: config.Replicas, Partitions: config.Partitions,
-		CopiesWanted: uint32(wanted),
+		CopiesWanted: uint32(desiredCopies),
 	}
 	if !procs.complete {
 		next.CopiesWanted = max(next.CopiesWanted, old.GetCopiesWanted())
@@ -156,7 +156,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.C
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 	}
-	copies := training.Arrange(current, servers, wanted)
+	copies := training.Arrange(current, servers, desiredCopies)
 	if !rollback && !procs.complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
 		leaveToSuccessors(copies, current)
 	}
@@ -176,7 +176,7 @@ func (c change) arrange(run *weirv1.Run, step *weirv1.Step, current []training.C
 			copies[i].Promoted = copies[i].Fence
 		}
 	}
-	next.Workers = assignReplicas(config.leaves(), old.GetWorkers(), procs)
+	next.Workers = assignReplicas(config.numUnits(), old.GetWorkers(), procs)
 	writeServers(next, procs.servers, copies, func(task string) bool {
 		return slices.ContainsFunc(staying, func(s training.Server) bool { return s.Task == task })
 	})
@@ -268,9 +268,9 @@ func leaveToSuccessors(next, current []training.Copies) {
 }
 
 // writeServers adds servers and copies to an assignment. A departing server is listed only while it holds copies.
-func writeServers(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, stays func(task string) bool) {
+func writeServers(next *weirv1.Assignment, servers []*weirv1.Task, copies []training.Copies, isStaying func(task string) bool) {
 	for _, task := range servers {
-		if stays(task.Id) || slices.ContainsFunc(copies, func(c training.Copies) bool { return c.Has(task.Id) }) {
+		if isStaying(task.Id) || slices.ContainsFunc(copies, func(c training.Copies) bool { return c.Has(task.Id) }) {
 			next.Servers = append(next.Servers, memberOf(task))
 		}
 	}
@@ -314,34 +314,34 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 // assignReplicas distributes replicas over the workers. While a worker is missing, the others keep their replicas,
 // because an assignment interrupts only what it changes (B7), and the least loaded ones take the orphaned replicas. A
 // new worker gets an equal share even if others are still missing.
-func assignReplicas(leaves uint32, before []*weirv1.Member, procs roster) []*weirv1.Member {
+func assignReplicas(numUnits uint32, previous []*weirv1.Member, procs roster) []*weirv1.Member {
 	workers := make([]*weirv1.Member, len(procs.workers))
 	for i, task := range procs.workers {
 		workers[i] = memberOf(task)
 	}
-	known := func(t *weirv1.Task) bool { return hasMember(before, t.Id) }
-	grows := slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
+	known := func(t *weirv1.Task) bool { return hasMember(previous, t.Id) }
+	isGrowing := slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
 		!slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return t.Leaving })
-	if procs.complete || grows || !slices.ContainsFunc(procs.workers, known) {
-		divide(leaves, workers)
+	if procs.complete || isGrowing || !slices.ContainsFunc(procs.workers, known) {
+		divideRanges(numUnits, workers)
 		return workers
 	}
-	taken := make([]bool, leaves)
+	taken := make([]bool, numUnits)
 	for _, worker := range workers {
-		for _, old := range before {
+		for _, old := range previous {
 			if old.TaskId == worker.TaskId {
-				for _, leaf := range old.Indices {
-					if leaf < leaves {
-						worker.Indices, taken[leaf] = append(worker.Indices, leaf), true
+				for _, unit := range old.Indices {
+					if unit < numUnits {
+						worker.Indices, taken[unit] = append(worker.Indices, unit), true
 					}
 				}
 			}
 		}
 	}
-	for leaf := range leaves {
-		if !taken[leaf] {
-			least := slices.MinFunc(workers, func(a, b *weirv1.Member) int { return len(a.Indices) - len(b.Indices) })
-			least.Indices = append(least.Indices, leaf)
+	for unit := range numUnits {
+		if !taken[unit] {
+			leastLoaded := slices.MinFunc(workers, func(a, b *weirv1.Member) int { return len(a.Indices) - len(b.Indices) })
+			leastLoaded.Indices = append(leastLoaded.Indices, unit)
 		}
 	}
 	for _, worker := range workers {

@@ -21,11 +21,11 @@ func replicatedJob(t testing.TB, numNodes int, step *weirv1.Step) *log {
 	l := newLog()
 	l.copies = true
 	for i := range numNodes {
-		l.must(t, nodeJoined(fmt.Sprint("n", i)))
+		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
 	}
-	l.must(t, submit("A", step))
+	l.mustApply(t, submit("A", step))
 	l.start(t)
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
 	return l
 }
 
@@ -49,7 +49,7 @@ func (l *log) joinCopies(t testing.TB) (joined int) {
 		if p < 0 {
 			return joined
 		}
-		l.must(t, copyReport(g, p, g.Partitions[p].Joining, ""))
+		l.mustApply(t, copyReport(g, p, g.Partitions[p].Joining, ""))
 		joined++
 	}
 }
@@ -77,11 +77,11 @@ func kill(id string) *weirv1.Entry {
 func TestLostServerFailsOverWithoutRollback(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
 	first := l.wantReplicated(t, 2)
-	lost, left := first.Servers[0].TaskId, first.Servers[1].TaskId
-	l.must(t, kill(lost))
+	lost, remaining := first.Servers[0].TaskId, first.Servers[1].TaskId
+	l.mustApply(t, kill(lost))
 	now := l.assignment(t)
 	for p, c := range now.Partitions {
-		if !slices.Equal(c.Listed, []string{left}) || c.Joining != "" || now.Lineage != 1 {
+		if !slices.Equal(c.Listed, []string{remaining}) || c.Joining != "" || now.Lineage != 1 {
 			t.Fatalf("right after the loss, partition %d has %+v in lineage %d", p, c, now.Lineage)
 		}
 		if c.Fence != training.FenceOf(now.Fence) {
@@ -90,7 +90,7 @@ func TestLostServerFailsOverWithoutRollback(t *testing.T) {
 	}
 	wantIDs(t, l.start(t), strings.TrimSuffix(lost, "1")+"2")
 	for p, c := range l.assignment(t).Partitions {
-		if !slices.Equal(c.Listed, []string{left}) || c.Joining == "" {
+		if !slices.Equal(c.Listed, []string{remaining}) || c.Joining == "" {
 			t.Fatalf("partition %d has %+v after the replacement joined", p, c)
 		}
 	}
@@ -115,7 +115,7 @@ func TestLostServerFailsOverWithoutRollback(t *testing.T) {
 func TestLosingLastCopyRestoresCheckpoint(t *testing.T) {
 	l := replicatedJob(t, 1, trainStep(5))
 	first := l.wantReplicated(t, 1)
-	l.must(t, kill(first.Servers[0].TaskId))
+	l.mustApply(t, kill(first.Servers[0].TaskId))
 	now := l.assignment(t)
 	if now.Lineage != 2 || now.Restore.GetVersion() != 50 || len(now.Servers) != 1 {
 		t.Fatalf("want the remaining server to restore all partitions immediately, got %v", now.Assignment)
@@ -130,10 +130,10 @@ func TestLosingLastCopyRestoresCheckpoint(t *testing.T) {
 
 func TestRestoreWaitsForEnoughServerMemory(t *testing.T) {
 	l := replicatedJob(t, 1, trainStep(5))
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 		Training: "A/train", Lineage: 1, Version: 60, Manifest: "large", RawBytes: 1 << 28, // a server's entire memory
 	}}})
-	l.must(t, kill(l.assignment(t).Servers[0].TaskId))
+	l.mustApply(t, kill(l.assignment(t).Servers[0].TaskId))
 	if now := l.assignment(t); now.Lineage != 1 {
 		t.Fatalf("one server restored all partitions: %v", now.Assignment)
 	}
@@ -148,7 +148,7 @@ func TestReplicasOfLostWorkerAreReassigned(t *testing.T) {
 	step.Groups[0].Count = 4
 	l := replicatedJob(t, 2, step)
 	before := l.assignment(t)
-	l.must(t, kill(before.Workers[1].TaskId))
+	l.mustApply(t, kill(before.Workers[1].TaskId))
 	now := l.assignment(t)
 	assigned := 0
 	for _, w := range now.Workers {
@@ -178,7 +178,7 @@ func TestReplicasOfLostWorkerAreReassigned(t *testing.T) {
 func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 	l := replicatedJob(t, 3, trainStep(5))
 	for _, servers := range []uint32{4, 1, 3} {
-		l.must(t, scale("A", 0, servers))
+		l.mustApply(t, scale("A", 0, servers))
 		l.start(t)
 		before := l.assignment(t)
 		for i := range before.Servers {
@@ -202,7 +202,7 @@ func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 		}
 		for _, task := range l.run(t, "A").Steps[0].Tasks {
 			if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				l.must(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+				l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
 		}
 	}
@@ -211,17 +211,17 @@ func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 func TestDrainedNodeKeepsPartitionsUntilHandover(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
 	before := l.wantReplicated(t, 2)
-	l.must(t, nodeJoined("n2"))
+	l.mustApply(t, nodeJoined("n2"))
 	node := l.run(t, "A").Steps[0].Tasks[0].Node
-	l.must(t, drained(node, time.Time{}))
-	var there []string
+	l.mustApply(t, drainEntry(node, time.Time{}))
+	var onNode []string
 	for _, spec := range l.Desired() {
 		if spec.Node == node {
-			there = append(there, spec.TaskId)
+			onNode = append(onNode, spec.TaskId)
 		}
 	}
 	l.move(t)
-	for _, id := range there {
+	for _, id := range onNode {
 		if _, err := l.Task(id); err != nil {
 			t.Fatalf("%s was stopped before its replacement joined: %v", id, err)
 		}
@@ -231,7 +231,7 @@ func TestDrainedNodeKeepsPartitionsUntilHandover(t *testing.T) {
 	}
 	for _, spec := range l.Desired() {
 		if task, err := l.Task(spec.TaskId); err == nil && task.Assignment == nil {
-			l.must(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
+			l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 		}
 	}
 	l.joinCopies(t)
@@ -241,8 +241,8 @@ func TestDrainedNodeKeepsPartitionsUntilHandover(t *testing.T) {
 			t.Errorf("%s is still desired on the drained node", spec.TaskId)
 		}
 	}
-	for _, id := range there {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	for _, id := range onNode {
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 	step := l.run(t, "A").Steps[0]
 	if len(step.Tasks) != 4 || step.Restarts != 0 {
@@ -270,7 +270,7 @@ func TestCopyReportRequiresCurrentFence(t *testing.T) {
 			t.Errorf("%s: %v", name, result.Err)
 		}
 	}
-	l.must(t, copyReport(g, 0, backup, "it is too slow"))
+	l.mustApply(t, copyReport(g, 0, backup, "it is too slow"))
 	now := l.assignment(t).Partitions
 	if c := now[0]; !slices.Equal(c.Listed, []string{primary}) || c.Joining != backup {
 		t.Errorf("want the dropped copy to rejoin, got %+v", c)
@@ -282,7 +282,7 @@ func TestCopyReportRequiresCurrentFence(t *testing.T) {
 	g = l.assignment(t)
 	full := copyReport(g, 0, backup, "its memory is needed")
 	full.GetCopy().Full = true
-	l.must(t, full)
+	l.mustApply(t, full)
 	if c := l.assignment(t).Partitions[0]; c.Joining != "" {
 		t.Errorf("a server that is out of memory got another copy: %+v", c)
 	}
@@ -291,8 +291,8 @@ func TestCopyReportRequiresCurrentFence(t *testing.T) {
 func TestOnlyCurrentPrimaryFailsJobPermanently(t *testing.T) {
 	failPermanently := func(l *log, p int, task string, fence *weirv1.Fence) *weirv1.Run {
 		failure := &weirv1.TaskFailure{Message: "a gradient is not finite", Permanent: true, Partition: proto.Uint32(uint32(p)), Fence: fence}
-		l.must(t, delivery(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}}))
-		l.must(t, taskStatus(task, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{Code: 1}, nil))
+		l.mustApply(t, deliveryEntry(&weirv1.TaskDelivery{TaskId: task, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}}))
+		l.mustApply(t, taskStatus(task, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{Code: 1}, nil))
 		return l.run(t, "A")
 	}
 	l := replicatedJob(t, 2, trainStep(5))
@@ -312,19 +312,19 @@ func TestOnlyCurrentPrimaryFailsJobPermanently(t *testing.T) {
 
 func TestJobWithOldProcessIsNotReplicated(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n0"))
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(5)))
+	l.mustApply(t, nodeJoined("n0"))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(5)))
 	l.place(t)
 	for i, spec := range l.Desired() {
 		l.copies = i > 0
-		l.must(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
+		l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 	}
 	if g := l.assignment(t); g.Replicated || len(g.Servers) != 2 {
 		t.Fatalf("job with a process of an earlier release: %v", g.Assignment)
 	}
 	// All replacements support replication, and a lost server forces a rollback anyway.
-	l.must(t, kill(l.Desired()[0].TaskId))
+	l.mustApply(t, kill(l.Desired()[0].TaskId))
 	l.start(t)
 	if g := l.assignment(t); g.Lineage == 1 && g.Replicated {
 		t.Errorf("replication started without a new lineage: %v", g.Assignment)
@@ -349,7 +349,7 @@ func TestLossOfANodeCountsOnce(t *testing.T) {
 	l.now = l.now.Add(time.Hour)
 	for _, id := range []string{"A/train/1/ps/0/1", "A/train/1/ps/1/1", "A/train/1/ps/2/1", "A/train/1/worker/0/1", "A/train/1/worker/1/1"} {
 		l.now = l.now.Add(-time.Second) // simultaneously
-		l.must(t, kill(id))
+		l.mustApply(t, kill(id))
 	}
 	if s := l.run(t, "A").Steps[0]; s.State != weirv1.StepState_STEP_STATE_RUNNING || s.Attempt != 1 {
 		t.Errorf("after the loss of a node, attempt %d is %v", s.Attempt, s.State)
@@ -362,14 +362,14 @@ func TestRejoiningCopyGetsNewFence(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
 	g := l.wantReplicated(t, 2)
 	follower := g.Partitions[0].Listed[1]
-	l.must(t, copyReport(g, 0, follower, "its stream broke"))
+	l.mustApply(t, copyReport(g, 0, follower, "its stream broke"))
 	first := l.assignment(t)
 	if first.Partitions[0].Joining != follower {
 		t.Fatalf("%s did not rejoin: %+v", follower, first.Partitions[0])
 	}
-	l.must(t, copyReport(first, 0, follower, "its stream broke again"))
-	if again := l.assignment(t).Partitions[0]; again.Joining != follower || again.Fence == first.Partitions[0].Fence {
-		t.Errorf("after the second loss the copies are %+v, and were %+v", again, first.Partitions[0])
+	l.mustApply(t, copyReport(first, 0, follower, "its stream broke again"))
+	if rejoined := l.assignment(t).Partitions[0]; rejoined.Joining != follower || rejoined.Fence == first.Partitions[0].Fence {
+		t.Errorf("after the second loss the copies are %+v, and were %+v", rejoined, first.Partitions[0])
 	}
 }
 
@@ -380,11 +380,11 @@ func TestCrashLoopingSlotBacksOff(t *testing.T) {
 	for i := range 5 {
 		entry := kill(fmt.Sprintf("A/train/1/ps/1/%d", i+1))
 		entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: uint64(100 * (i + 1))}}
-		l.must(t, entry)
-		gangs, later := l.Waiting(l.now)
-		if rest := later.Sub(l.now); len(gangs) == 0 {
+		l.mustApply(t, entry)
+		gangs, nextCheck := l.Waiting(l.now)
+		if rest := nextCheck.Sub(l.now); len(gangs) == 0 {
 			backoffs = append(backoffs, rest)
-			l.now = later
+			l.now = nextCheck
 		}
 		l.start(t)
 	}
@@ -400,10 +400,10 @@ func TestCrashLoopingSlotBacksOff(t *testing.T) {
 func TestLostCopyIsRecordedWithoutWorkers(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
 	for _, worker := range l.assignment(t).Workers {
-		l.must(t, kill(worker.TaskId))
+		l.mustApply(t, kill(worker.TaskId))
 	}
 	g := l.wantReplicated(t, 2)
-	l.must(t, copyReport(g, 0, g.Partitions[0].Listed[1], "its stream broke"))
+	l.mustApply(t, copyReport(g, 0, g.Partitions[0].Listed[1], "its stream broke"))
 	if now := l.assignment(t).Partitions[0]; len(now.Listed) != 1 || now.Fence == g.Partitions[0].Fence {
 		t.Errorf("the copies are %+v, and were %+v", now, g.Partitions[0])
 	}
@@ -415,16 +415,16 @@ func TestLostCopyIsRecordedWithoutWorkers(t *testing.T) {
 
 func TestJoiningCopyIsPromotedBeforeRollback(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
-	l.must(t, kill(l.assignment(t).Servers[0].TaskId))
+	l.mustApply(t, kill(l.assignment(t).Servers[0].TaskId))
 	l.start(t)
 	before := l.assignment(t)
 	joining := before.Partitions[0].Joining
-	l.must(t, kill(before.Partitions[0].Primary()))
+	l.mustApply(t, kill(before.Partitions[0].Primary()))
 	g := l.assignment(t)
 	if c := g.Partitions[0]; g.Lineage != 1 || c.Primary() != joining || c.Inherited != before.Partitions[0].Fence {
 		t.Fatalf("lineage %d with %+v, after %+v", g.Lineage, c, before.Partitions[0])
 	}
-	l.must(t, copyReport(g, 0, joining, "it was promoted without the newest version"))
+	l.mustApply(t, copyReport(g, 0, joining, "it was promoted without the newest version"))
 	if g = l.assignment(t); g.Lineage != 2 || g.Restore.GetVersion() != 50 || g.Copies[0].Inherited != nil {
 		t.Errorf("after its report: %v", g.Assignment)
 	}
@@ -434,27 +434,27 @@ func TestJoiningCopyIsPromotedBeforeRollback(t *testing.T) {
 // losses without progress.
 func TestHarmlessLossesHaveHigherLimit(t *testing.T) {
 	for name, c := range map[string]struct {
-		place        string
-		losses, rise uint64
-		joins, ends  bool
+		slot             string
+		losses, progress uint64
+		joins, ends      bool
 	}{
-		"servers at rising versions":   {place: "ps/1", losses: 12, rise: 10, joins: true},
-		"workers within one long step": {place: "worker/1", losses: 9, joins: true},
-		"replacements that never join": {place: "ps/1", losses: 9},
-		"no progress at all":           {place: "ps/1", losses: 10, joins: true, ends: true},
+		"servers at rising versions":   {slot: "ps/1", losses: 12, progress: 10, joins: true},
+		"workers within one long step": {slot: "worker/1", losses: 9, joins: true},
+		"replacements that never join": {slot: "ps/1", losses: 9},
+		"no progress at all":           {slot: "ps/1", losses: 10, joins: true, ends: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := replicatedJob(t, 2, trainStep(2))
 			for i := range c.losses {
-				id := fmt.Sprintf("A/train/1/%s/%d", c.place, i+1)
+				id := fmt.Sprintf("A/train/1/%s/%d", c.slot, i+1)
 				if l.now = l.now.Add(2 * time.Minute); c.joins {
 					l.start(t)
 					l.joinCopies(t)
 				} else if i > 0 {
-					l.must(t, placements(&weirv1.Placement{TaskId: id, Node: "n0"}))
-					l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
+					l.mustApply(t, placements(&weirv1.Placement{TaskId: id, Node: "n0"}))
+					l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 				}
-				l.lose(t, id, 100+c.rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
+				l.lose(t, id, 100+c.progress*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 			}
 			if step := l.run(t, "A").Steps[0]; (step.State != weirv1.StepState_STEP_STATE_RUNNING) != c.ends {
 				t.Errorf("attempt %d is %v: %s", step.Attempt, step.State, step.Reason)
@@ -466,17 +466,17 @@ func TestHarmlessLossesHaveHigherLimit(t *testing.T) {
 // The loss of a worker causes no rollback, so any higher version is progress, however uncertain the leader is about the
 // newest one.
 func TestSoleWorkerLossesWithProgressKeepAttempt(t *testing.T) {
-	for rise, continued := range map[uint64]bool{1: true, 0: false} {
+	for progress, continued := range map[uint64]bool{1: true, 0: false} {
 		step := trainStep(5)
 		groups := step.Groups
 		groups[slices.IndexFunc(groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_WORKER })].Count = 1
 		l := replicatedJob(t, 2, step)
 		for i := range uint64(3) {
 			l.start(t)
-			step = l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100+rise*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
+			step = l.lose(t, fmt.Sprintf("A/train/1/worker/0/%d", i+1), 100+progress*i, 500, &weirv1.Exit{Signal: "SIGKILL"})
 		}
 		if (step.State == weirv1.StepState_STEP_STATE_RUNNING) != continued {
-			t.Errorf("with %d versions between the losses, attempt %d is %v", rise, step.Attempt, step.State)
+			t.Errorf("with %d versions between the losses, attempt %d is %v", progress, step.Attempt, step.State)
 		}
 	}
 }
@@ -494,9 +494,9 @@ func TestBackoffDoesNotDelayOtherSlots(t *testing.T) {
 		if gangs, _ := l.Waiting(l.now); len(gangs) > 0 {
 			t.Fatalf("%v have no backoff after three short-lived processes", gangs)
 		}
-		l.must(t, kill("A/train/1/"+next))
-		if gangs, later := l.Waiting(l.now); len(gangs) == 0 {
-			t.Errorf("the replacement of %s waits for %v", next, later.Sub(l.now))
+		l.mustApply(t, kill("A/train/1/"+next))
+		if gangs, nextCheck := l.Waiting(l.now); len(gangs) == 0 {
+			t.Errorf("the replacement of %s waits for %v", next, nextCheck.Sub(l.now))
 		}
 	}
 }

@@ -87,13 +87,13 @@ func rejections(tasks []*weirv1.Task) (nodes []string, message string) {
 // hasOtherNode reports whether a schedulable node outside avoided matches the task's node selector. The scheduler
 // decides whether the task fits there. If it does not, it returns to a node that rejected it, and fails there.
 func (c change) hasOtherNode(o taskRef, avoided []string) bool {
-	isQuarantined := c.quarantine()
+	isQuarantined := c.quarantineChecker()
 	return slices.ContainsFunc(c.state.Nodes, func(node *weirv1.Node) bool {
 		if isEvacuating(node) || isQuarantined(node) || slices.Contains(avoided, node.Name) {
 			return false
 		}
 		if o.deployment != nil {
-			return schedule.Matches(node, ownWhere(o.deployment, o.deployment.Next))
+			return schedule.Matches(node, ownSelector(o.deployment, o.deployment.Next))
 		}
 		return schedule.RunsSteps(node) && schedule.Matches(node, schedule.WhereOf(o.step))
 	})
@@ -127,11 +127,11 @@ func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []sche
 	if len(nodes) == 0 {
 		return false
 	}
-	elsewhere := *gang
-	elsewhere.Where = append(slices.Clip(gang.Where), schedule.NotOn(nodes))
-	elsewhere.Note = strings.TrimSuffix(fmt.Sprintf("%s could not start it: %s", strings.Join(nodes, ", "), message), ": ")
-	if schedule.CheckFeasible(schedulable(), elsewhere) == nil {
-		*gang = elsewhere
+	candidate := *gang
+	candidate.Where = append(slices.Clip(gang.Where), schedule.NotOn(nodes))
+	candidate.Note = strings.TrimSuffix(fmt.Sprintf("%s could not start it: %s", strings.Join(nodes, ", "), message), ": ")
+	if schedule.CheckFeasible(schedulable(), candidate) == nil {
+		*gang = candidate
 	}
 	return true
 }

@@ -48,7 +48,7 @@ func newLeaderLog(t *testing.T, nodes ...string) *leaderLog {
 
 func (l *leaderLog) commit(entry *weirv1.Entry) {
 	l.t.Helper()
-	l.must(l.t, entry)
+	l.mustApply(l.t, entry)
 	l.feed.Note(l.Changes())
 }
 
@@ -57,10 +57,10 @@ func (l *leaderLog) commit(entry *weirv1.Entry) {
 func (l *leaderLog) pass() (placed []*weirv1.Placement, reason string) {
 	l.t.Helper()
 	now := l.now.Add(time.Second)
-	demand := l.feed.Read(l.Machine, now, func(string) bool { return false })
-	demand.Apply(l.queue)
-	if demand.NewNodes {
-		l.queue.SetNodes(demand.Nodes)
+	update := l.feed.Read(l.Machine, now, func(string) bool { return false })
+	update.Apply(l.queue)
+	if update.NewNodes {
+		l.queue.SetNodes(update.Nodes)
 	}
 	plan := l.queue.Pass(now, schedule.Full)
 	if len(plan.Waiting) > 0 {
@@ -111,7 +111,7 @@ func TestNodeFaultCostsNothingAndQuarantineEndsWithRepair(t *testing.T) {
 }
 
 func TestRejectedTaskTriesEachNodeOnceThenFails(t *testing.T) {
-	for _, test := range []struct{ nodes, tries int }{{1, 1}, {3, 3}, {50, 8}} {
+	for _, test := range []struct{ nodes, attempts int }{{1, 1}, {3, 3}, {50, 8}} {
 		for _, step := range []*weirv1.Step{commandStep("a"), gangStep(2, 0), trainStep(3)} {
 			l := newLeaderLog(t)
 			for i := range test.nodes {
@@ -119,8 +119,8 @@ func TestRejectedTaskTriesEachNodeOnceThenFails(t *testing.T) {
 			}
 			l.commit(submit("r", step))
 			tried := l.rejectAll(notFound)
-			if slices.Sort(tried); len(tried) != test.tries || len(slices.Compact(tried)) != test.tries {
-				t.Errorf("%s on %d nodes was tried on %v, want %d different ones", step.Name, test.nodes, tried, test.tries)
+			if slices.Sort(tried); len(tried) != test.attempts || len(slices.Compact(tried)) != test.attempts {
+				t.Errorf("%s on %d nodes was tried on %v, want %d different ones", step.Name, test.nodes, tried, test.attempts)
 			}
 			message := l.run(t, "r").Failure.GetMessage()
 			if !strings.Contains(message, notFound.Message) || strings.Contains(message, "could not start it either") != (test.nodes > 1) {
@@ -151,7 +151,7 @@ func TestRejectedTaskWaitsOnlyForNodesThatCanRunIt(t *testing.T) {
 		}
 		return l
 	}
-	for name, entry := range map[string]*weirv1.Entry{"lost": nodeLost("n2"), "drained": drained("n2", time.Time{}), "quarantined": healthReport("n2", diskFull)} {
+	for name, entry := range map[string]*weirv1.Entry{"lost": nodeLost("n2"), "drained": drainEntry("n2", time.Time{}), "quarantined": healthReport("n2", diskFull)} {
 		t.Run("the other node is "+name, func(t *testing.T) {
 			l := waiting(t)
 			l.commit(entry)
@@ -209,7 +209,7 @@ func TestPartialFaultNeverQuarantinesTheLastNodes(t *testing.T) {
 
 func TestHealthReportKeepsADrainAndStalePlansAreRefused(t *testing.T) {
 	l := newLeaderLog(t, "n1", "n2")
-	l.commit(drained("n2", time.Time{}))
+	l.commit(drainEntry("n2", time.Time{}))
 	l.commit(healthReport("n2", nil))
 	l.commit(healthReport("n1", diskFull))
 	if nodes := l.SchedulableNodes(); len(nodes) != 0 {

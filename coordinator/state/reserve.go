@@ -19,18 +19,18 @@ type Deployer struct {
 }
 
 // PossiblyIdle returns the deployments that reserve exactly legacyCPUMillis, and so may hold CPU that was never
-// requested. A spec can also request that amount explicitly, so the caller must check it. stated reports the
+// requested. A spec can also request that amount explicitly, so the caller must check it. isExplicit reports the
 // deployments for which that is already known.
-func (m *Machine) PossiblyIdle(stated func(runID, deployment string) bool) []Deployer {
+func (m *Machine) PossiblyIdle(isExplicit func(runID, deployment string) bool) []Deployer {
 	var found []Deployer
-	for _, o := range m.fresh().servers {
+	for _, o := range m.currentIndex().servers {
 		deployment := o.deployment
-		if deployment.Resources.GetCpuMillis() != legacyCPUMillis || stated(deployment.RunId, deployment.Name) {
+		if deployment.Resources.GetCpuMillis() != legacyCPUMillis || isExplicit(deployment.RunId, deployment.Name) {
 			continue
 		}
 		run := m.run(deployment.RunId)
 		for _, step := range run.GetSteps() {
-			if !deploys(step) {
+			if !isDeploy(step) {
 				continue
 			}
 			if config, err := deployConfig(step); err == nil && config.Name == deployment.Name {

@@ -12,7 +12,7 @@ import (
 // Twelve deployments without explicit resources leave a node's CPUs free for a training job.
 func TestDeploymentsLeaveCPUForTraining(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1")) // four cores and 4 GiB
+	l.mustApply(t, nodeJoined("n1")) // four cores and 4 GiB
 	for i := range 12 {
 		spec := fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: w, inputs: {data: {type: file, default: a.csv}}, steps: {
 			split: {operator: split, with: {data: "${inputs.data}", label: y}},
@@ -26,15 +26,15 @@ func TestDeploymentsLeaveCPUForTraining(t *testing.T) {
 		steps := compiled.Steps()
 		export, deploy := exportStep(), steps[len(steps)-1]
 		run := fmt.Sprintf("R%d", i)
-		l.must(t, submit(run, export, deploy))
+		l.mustApply(t, submit(run, export, deploy))
 		l.start(t)
-		l.must(t, outputs(run+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/1", "digest": "d"}`}))
-		l.must(t, taskStatus(run+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+		l.mustApply(t, outputs(run+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/1", "digest": "d"}`}))
+		l.mustApply(t, taskStatus(run+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 		if started := l.start(t); len(started) != 1 {
 			t.Fatalf("deployment %d starts %v", i, started)
 		}
 	}
-	l.must(t, submit("T", trainStep(0)))
+	l.mustApply(t, submit("T", trainStep(0)))
 	if started := l.start(t); len(started) != 4 {
 		t.Errorf("the training job started %v, want 4 tasks", started)
 	}
@@ -43,7 +43,7 @@ func TestDeploymentsLeaveCPUForTraining(t *testing.T) {
 func TestReservationOfADeploymentChangesWhileItServes(t *testing.T) {
 	l := newLog()
 	l.format = uint32(state.RuleReservation)
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	ids := l.export(t, "A")
 	idle := l.PossiblyIdle(func(string, string) bool { return false })
 	if len(idle) != 1 || idle[0].Deployment != "d" || idle[0].Step != "deploy" {
@@ -57,7 +57,7 @@ func TestReservationOfADeploymentChangesWhileItServes(t *testing.T) {
 	if l.apply(reserve("B")).Err == nil {
 		t.Error("a reservation for another run's deployment is accepted")
 	}
-	l.must(t, reserve("A"))
+	l.mustApply(t, reserve("A"))
 	if used := l.Nodes()[0].Used.CpuMillis; used != 0 || len(l.PossiblyIdle(func(string, string) bool { return false })) != 0 {
 		t.Errorf("the idle model reserves %d millicores", used)
 	}

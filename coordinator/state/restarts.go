@@ -25,8 +25,8 @@ const (
 func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	step, reached := o.step, c.progressOf(o)
 	event.Version = reached.GetVersion()
-	together, harmless := c.diedTogether(o), isHarmless(o)
-	same := c.countSameExits(o, reached, harmless || keepsVersions(o))
+	simultaneous, harmless := c.diedTogether(o), isHarmless(o)
+	sameExits := c.countSameExits(o, reached, harmless || keepsVersions(o))
 	requeued := c.requeueTask(o, event)
 	c.emit(o.run, event)
 	if requeued {
@@ -50,19 +50,19 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	message := event.Message
 	switch {
 	case o.task.Exit.GetPermanent():
-	case same >= maxSameExits && !harmless, same >= maxHarmlessExits:
-		message += fmt.Sprintf("; %d processes in its place ended like this, all at version %d", same, event.Version)
+	case sameExits >= maxSameExits && !harmless, sameExits >= maxHarmlessExits:
+		message += fmt.Sprintf("; %d processes in its place ended like this, all at version %d", sameExits, event.Version)
 	case harmless && o.id.Role == weirv1.Role_ROLE_PS:
 		event.Message += "; others have copies of its partitions"
 		return nil
 	case harmless:
 		event.Message += "; others do its work"
 		return nil
-	case together:
+	case simultaneous:
 		return nil
 	case step.Restarts < step.MaxRestarts:
 		step.Restarts++
-		if c.Has(RuleRestarts) && !trains(step) {
+		if c.Has(RuleRestarts) && !isTraining(step) {
 			step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(step.Restarts)))
 		}
 		return nil
@@ -82,11 +82,11 @@ func (c change) mustNotRepeat(o taskRef) bool {
 // progressOf returns the version that a task's training job has reached, which is at least that of its newest
 // checkpoint. It returns nil for other steps.
 func (c change) progressOf(o taskRef) *weirv1.Reached {
-	if !trains(o.step) {
+	if !isTraining(o.step) {
 		return nil
 	}
 	reached := &weirv1.Reached{Training: o.run.Id + "/" + o.step.Name}
-	for _, progress := range c.reached {
+	for _, progress := range c.progress {
 		if progress.GetTraining() == reached.Training {
 			reached.Version, reached.Doubt = progress.Version, progress.Doubt
 		}
@@ -114,10 +114,10 @@ func (c change) diedTogether(o taskRef) bool {
 	if step.Assignment == nil || !isMember(step.Assignment, lost.Id) {
 		return false
 	}
-	gone := func(member *weirv1.Member) bool {
-		return member.TaskId != lost.Id && !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && live(t) })
+	isLost := func(member *weirv1.Member) bool {
+		return member.TaskId != lost.Id && !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && isLive(t) })
 	}
-	return slices.ContainsFunc(step.Assignment.Workers, gone) || slices.ContainsFunc(step.Assignment.Servers, gone)
+	return slices.ContainsFunc(step.Assignment.Workers, isLost) || slices.ContainsFunc(step.Assignment.Servers, isLost)
 }
 
 // countSameExits returns how many consecutive processes in the slot of a lost task, including this one, exited in the
@@ -134,8 +134,8 @@ func (c change) countSameExits(o taskRef, reached *weirv1.Reached, monotonic boo
 			id.Step != o.id.Step || id.Attempt != o.id.Attempt || id.Role != o.id.Role || id.Index != o.id.Index {
 			continue
 		}
-		apart := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if apart > reached.Doubt || monotonic && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
+		distance := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
+		if distance > reached.Doubt || monotonic && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
 			break
 		}
 		same++

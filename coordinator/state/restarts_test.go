@@ -9,18 +9,18 @@ import (
 )
 
 // lose reports the loss of a task of A/train, with the version that the leader knows the job has reached.
-func (l *log) lose(t testing.TB, id string, version, doubt uint64, exit *weirv1.Exit) *weirv1.Step {
+func (l *log) lose(t testing.TB, id string, version, uncertainty uint64, exit *weirv1.Exit) *weirv1.Step {
 	t.Helper()
 	entry := taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, exit, nil)
-	entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: version, Doubt: doubt}}
-	l.must(t, entry)
+	entry.Reached = []*weirv1.Reached{{Training: "A/train", Version: version, Doubt: uncertainty}}
+	l.mustApply(t, entry)
 	return l.run(t, "A").Steps[0]
 }
 
 func TestProgressResetsRestartCount(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(2)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(2)))
 	l.start(t)
 	killed := &weirv1.Exit{Signal: "SIGKILL"}
 	for i := range 100 { // fifty times the restart limit
@@ -56,8 +56,8 @@ func TestCrashLoopFailsAttempt(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			l := newLog()
-			l.must(t, nodeJoined("n1"))
-			l.must(t, submit("A", trainStep(10)))
+			l.mustApply(t, nodeJoined("n1"))
+			l.mustApply(t, submit("A", trainStep(10)))
 			l.start(t)
 			var step *weirv1.Step
 			for i, version := range test.versions {
@@ -76,16 +76,16 @@ func TestCrashLoopFailsAttempt(t *testing.T) {
 
 func TestSimultaneousLossesCountOnce(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(1)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(1)))
 	for _, id := range l.start(t) {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 	}
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 1 || step.Restarts != 1 {
 		t.Fatalf("four processes died together: attempt %d, %d restarts", step.Attempt, step.Restarts)
 	}
 	l.place(t)
-	l.must(t, taskStatus("A/train/1/worker/0/2", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
+	l.mustApply(t, taskStatus("A/train/1/worker/0/2", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 2 {
 		t.Errorf("a process died again before the gang was complete: attempt %d, %d restarts", step.Attempt, step.Restarts)
 	}
@@ -94,19 +94,19 @@ func TestSimultaneousLossesCountOnce(t *testing.T) {
 // A stopping node may get tasks until the leader notices. They never start, so they do not count as losses.
 func TestTaskThatNeverStartedIsNoLoss(t *testing.T) {
 	l := newLog()
-	l.must(t, submit("A", commandStep("only")))
+	l.mustApply(t, submit("A", commandStep("only")))
 	for i := range 5 {
-		l.must(t, nodeJoined(fmt.Sprint("n", i)))
+		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
 		l.place(t)
 		l.replace(t)
 		task := l.Desired()[0]
 		if i%2 == 0 {
-			l.must(t, nodeStopped(task.Node))
+			l.mustApply(t, nodeStopped(task.Node))
 			continue
 		}
 		status := taskStatus(task.TaskId, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{Message: "not started: the agent stops"}, nil)
 		status.GetTaskStatus().Pid = 0
-		l.must(t, status)
+		l.mustApply(t, status)
 	}
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_RUNNING || run.Steps[0].Attempt != 1 {
 		t.Errorf("the run is %v in attempt %d", run.State, run.Steps[0].Attempt)
@@ -115,10 +115,10 @@ func TestTaskThatNeverStartedIsNoLoss(t *testing.T) {
 
 func TestPlannedFaultHappensOnce(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	step := trainStep(0)
 	step.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 5}}
-	l.must(t, submit("A", step))
+	l.mustApply(t, submit("A", step))
 	faults := func() (n int) {
 		for _, spec := range l.Desired() {
 			if spec.Fault != "" {
@@ -133,7 +133,7 @@ func TestPlannedFaultHappensOnce(t *testing.T) {
 	}
 	l.lose(t, "A/train/1/worker/0/1", 5, 0, &weirv1.Exit{Signal: "SIGKILL"})
 	for _, id := range []string{"A/train/1/worker/1/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 	l.now = l.now.Add(1e12)
 	if ids := l.start(t); len(ids) != 4 || faults() != 0 {

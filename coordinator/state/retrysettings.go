@@ -46,8 +46,8 @@ func (c change) compareSettings(run *weirv1.Run) {
 			continue
 		}
 		step.Checkpoint, step.Furthest = nil, 0
-		training := run.Id + "/" + step.Name
-		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == training })
+		trainingID := run.Id + "/" + step.Name
+		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID })
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
 			Message: step.Name + " begins anew, since other settings were given: " + strings.Join(changed, ", "),

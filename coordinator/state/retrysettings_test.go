@@ -24,28 +24,28 @@ func TestChangedSettingsDiscardCheckpoint(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			l := newLog()
-			l.must(t, nodeJoined("n1"))
+			l.mustApply(t, nodeJoined("n1"))
 			choose, train := commandStep("choose"), trainStep(0)
 			train.Needs = []string{"choose"}
 			train.Config = `"${steps.choose.x}"`
 			submitted := submit("A", choose, train)
 			steps := []*weirv1.Step{proto.CloneOf(choose), proto.CloneOf(train)}
-			l.must(t, submitted)
+			l.mustApply(t, submitted)
 			finish := func(attempt, settings string) {
 				l.place(t)
-				l.must(t, taskStatus("A/choose/"+attempt+"/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": settings}))
+				l.mustApply(t, taskStatus("A/choose/"+attempt+"/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": settings}))
 				l.start(t)
 			}
 			finish("1", before)
 			commit := func(version uint64) {
-				l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: version, Manifest: "m"}}})
+				l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: version, Manifest: "m"}}})
 			}
 			commit(50)
-			l.must(t, outputs("A/train/1/worker/0/1", nil))
+			l.mustApply(t, outputs("A/train/1/worker/0/1", nil))
 			for _, id := range []string{"A/train/1/worker/0/1", "A/train/1/worker/1/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
-				l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+				l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
-			l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Step: "choose", Steps: steps}}})
+			l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "A", Step: "choose", Steps: steps}}})
 			commit(60) // a late commit, before the new settings are known
 			finish("2", test.now)
 			commit(70)

@@ -40,10 +40,10 @@ type deployRequest struct {
 	config workflow.DeployConfig
 	// resources is the per-process reservation that a step specifies, or nil.
 	resources *weirv1.Resources
-	// where is the node selector for the processes.
-	where []*weirv1.Where
-	alias string
-	user  string
+	// selector is the node selector for the processes.
+	selector []*weirv1.Where
+	alias    string
+	user     string
 	// reason is recorded in the deployment's history.
 	reason string
 	// run and step wait for the deploy. They are nil for a request without a run.
@@ -64,8 +64,8 @@ func (req *deployRequest) version() *weirv1.ServedVersion {
 }
 
 // note returns a history note for this request.
-func (req *deployRequest) note(what, text string) *weirv1.DeploymentNote {
-	return &weirv1.DeploymentNote{What: what, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version, RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user}
+func (req *deployRequest) note(kind, text string) *weirv1.DeploymentNote {
+	return &weirv1.DeploymentNote{What: kind, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version, RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user}
 }
 
 // CurrentVersion returns the current version of a deployment, or nil.
@@ -89,7 +89,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 	}
-	team, err := c.claim(KindDeployment, req.name(), req.run)
+	team, err := c.teamForNewObject(KindDeployment, req.name(), req.run)
 	if err != nil {
 		return nil, err
 	}
@@ -107,11 +107,11 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			return nil, err
 		}
 	}
-	before := CurrentVersion(d)
+	current := CurrentVersion(d)
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
-	replaces := before == nil || !req.config.Tried() || sameVersion(before, version) && req.config.Test == nil
+	replaces := current == nil || !req.config.Tried() || sameVersion(current, version) && req.config.Test == nil
 	if err := c.configure(d, &req, replaces && version.Version != 0); err != nil {
 		return nil, err
 	}
@@ -123,19 +123,19 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		c.addNote(d, req.note(noteDeploying, req.reason))
 		next := &weirv1.Exchange{
 			Version: version, Replicas: uint32(req.config.Replicas.Least), Resources: req.processes(), Isolated: req.config.Isolated,
-			Where: req.where, RunId: req.run.GetId(), Step: req.step.GetName(),
+			Where: req.selector, RunId: req.run.GetId(), Step: req.step.GetName(),
 		}
 		if r := req.config.Replicas; r.Most > r.Least {
 			next.LeastReplicas, next.MostReplicas = uint32(r.Least), uint32(r.Most)
 		}
-		return d, c.exchange(d, next)
+		return d, c.startExchange(d, next)
 	}
 	trial, err := req.rollout()
 	if err != nil {
 		return nil, err
 	}
 	d.Trial, trial.Change = trial, c.index
-	c.addNote(d, req.note(noteDeploying, "to be tried beside version "+strconv.FormatUint(before.Version, 10)))
+	c.addNote(d, req.note(noteDeploying, "to be tried beside version "+strconv.FormatUint(current.Version, 10)))
 	return d, nil
 }
 
@@ -144,9 +144,9 @@ func (req *deployRequest) processes() *weirv1.Resources {
 	if req.config.Memory == 0 {
 		return req.resources
 	}
-	own := proto.CloneOf(cmp.Or(req.resources, new(weirv1.Resources)))
-	own.MemoryBytes = uint64(req.config.Memory)
-	return own
+	resources := proto.CloneOf(cmp.Or(req.resources, new(weirv1.Resources)))
+	resources.MemoryBytes = uint64(req.config.Memory)
+	return resources
 }
 
 // rollout returns the rollout that the request would start.
@@ -191,9 +191,9 @@ func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool,
 	return true, nil
 }
 
-// follow records the alias or training job that a deployment follows, with the settings for later deploys, or clears
-// them.
-func (c change) follow(d *weirv1.Deployment, req *deployRequest) error {
+// recordFollowed records the alias or training job that a deployment follows, with the settings for later deploys, or
+// clears them.
+func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	d.Settings.Follow, d.Settings.Followed, d.Settings.Config, d.Settings.Training, d.Settings.Point = "", 0, "", "", ""
 	if req.config.Training == "" && (!req.config.Follow || req.alias == "") {
 		return nil
@@ -223,13 +223,13 @@ func planOf(trial *weirv1.Trial) traffic.Plan {
 // addNote appends a note to the history of a deployment.
 func (c change) addNote(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
 	note.Time, note.Change = c.timestamp(), cmp.Or(note.Change, c.index)
-	d.Notes = bounded(append(d.Notes, note), maxNotes)
+	d.Notes = keepLast(append(d.Notes, note), maxNotes)
 	d.UpdatedAt = note.Time
 }
 
-// conclude records the outcome of deploying a version. It updates the pending "deploying" notes in place, so that each
-// change has one note. Concurrent deploys of the same version may have left several.
-func (c change) conclude(d *weirv1.Deployment, version *weirv1.ServedVersion, what, text string) {
+// concludeDeploy records the outcome of deploying a version. It updates the pending "deploying" notes in place, so that
+// each change has one note. Concurrent deploys of the same version may have left several.
+func (c change) concludeDeploy(d *weirv1.Deployment, version *weirv1.ServedVersion, what, text string) {
 	waited := false
 	for _, note := range d.Notes {
 		if note.What == noteDeploying && note.Model == version.GetModel() && note.Version == version.GetVersion() {
@@ -260,10 +260,10 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 	waiting := trial.Waiting
 	if problem != "" {
 		d.Trial = nil
-		c.conclude(d, trial.Version, noteFailed, problem)
+		c.concludeDeploy(d, trial.Version, noteFailed, problem)
 	} else {
 		trial.Ready, trial.StartedAt, trial.ShareAt = true, c.timestamp(), c.timestamp()
-		c.conclude(d, trial.Version, noteRollout, "gets "+describeRollout(trial))
+		c.concludeDeploy(d, trial.Version, noteRollout, "gets "+describeRollout(trial))
 		if trial.UntilDecided {
 			return nil
 		}
@@ -316,32 +316,32 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 		c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
 		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, reasonSuffix(reason)), within)
 	}
-	c.conclude(d, trial.Version, noteFailed, reason)
+	c.concludeDeploy(d, trial.Version, noteFailed, reason)
 	return c.finishWaitingStep(d, trial, trial.Waiting, reason, within)
 }
 
-// afterSwap updates the history after a version has replaced before, which is nil for the first version. back is set
-// for a rollback. It returns the rollout that the swap concludes, or nil.
-func (c change) afterSwap(d *weirv1.Deployment, before *weirv1.ServedVersion, back bool) (decided *weirv1.Trial) {
+// afterSwap updates the history after a version has replaced previous, which is nil for the first version. isRollback
+// is set for a rollback. It returns the rollout that the swap concludes, or nil.
+func (c change) afterSwap(d *weirv1.Deployment, previous *weirv1.ServedVersion, isRollback bool) (concluded *weirv1.Trial) {
 	current := CurrentVersion(d)
 	if d.Trial != nil && sameVersion(d.Trial.Version, current) {
-		decided, d.Trial = d.Trial, nil
+		concluded, d.Trial = d.Trial, nil
 	}
-	if last := len(d.Earlier) - 1; back && last >= 0 {
+	if last := len(d.Earlier) - 1; isRollback && last >= 0 {
 		d.Earlier = d.Earlier[:last]
-	} else if before != nil && !sameVersion(before, current) {
-		if before.Point != "" { // Only the most recent checkpoint is kept for rollback.
+	} else if previous != nil && !sameVersion(previous, current) {
+		if previous.Point != "" { // Only the most recent checkpoint is kept for rollback.
 			d.Earlier = slices.DeleteFunc(d.Earlier, func(v *weirv1.ServedVersion) bool { return v.Point != "" })
 		}
-		d.Earlier = bounded(append(d.Earlier, before), maxPreviousVersions)
+		d.Earlier = keepLast(append(d.Earlier, previous), maxPreviousVersions)
 	}
-	if before.GetPoint() != "" && current.Point != "" { // Otherwise checkpoints would flood the history.
+	if previous.GetPoint() != "" && current.Point != "" { // Otherwise checkpoints would flood the history.
 		d.Notes = slices.DeleteFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
-			return n.What == noteServing && n.Model == before.Model && n.Version == before.Version
+			return n.What == noteServing && n.Model == previous.Model && n.Version == previous.Version
 		})
 	}
-	c.conclude(d, current, noteServing, "")
-	return decided
+	c.concludeDeploy(d, current, noteServing, "")
+	return concluded
 }
 
 // Rollouts returns the deployments whose candidate is receiving traffic.

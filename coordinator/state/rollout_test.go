@@ -15,28 +15,28 @@ import (
 func priceCluster(t *testing.T) *log {
 	t.Helper()
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	for i := 1; i <= 3; i++ {
 		id := fmt.Sprintf("R%d", i)
-		l.must(t, submit(id, exportStep()))
+		l.mustApply(t, submit(id, exportStep()))
 		ids := l.start(t)
 		exported := fmt.Sprintf(`{"name":"price","prefix":"models/price/%d","digest":"d%d"}`, i, i)
-		l.must(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
+		l.mustApply(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
 	}
-	l.must(t, deploys("", deployVersion(1, "")))
+	l.mustApply(t, isDeploy("", deployVersion(1, "")))
 	l.serve(t, 1)
 	return l
 }
 
-// deployVersion returns the leader's request to deploy a version of price. more holds further JSON settings.
-func deployVersion(version int, more string) *weirv1.Deploying {
+// deployVersion returns the leader's request to deploy a version of price. extra holds further JSON settings.
+func deployVersion(version int, extra string) *weirv1.Deploying {
 	return &weirv1.Deploying{
-		Config:   fmt.Sprintf(`{"model":{"name":"price","version":%d,"prefix":"models/price/%[1]d","digest":"d%[1]d"},"replicas":1%s}`, version, more),
+		Config:   fmt.Sprintf(`{"model":{"name":"price","version":%d,"prefix":"models/price/%[1]d","digest":"d%[1]d"},"replicas":1%s}`, version, extra),
 		Compared: "d1", Secret: []byte("s"),
 	}
 }
 
-func deploys(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
+func isDeploy(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
 	for _, w := range requests {
 		if compared != "" {
 			w.Compared = compared
@@ -46,26 +46,26 @@ func deploys(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
 }
 
 // serve reports that enough processes have loaded a version.
-func (l *log) serve(t *testing.T, version uint64) { l.must(t, served(version, "")) }
+func (l *log) serve(t *testing.T, version uint64) { l.mustApply(t, servedEntry(version, "")) }
 
-func served(version uint64, problem string) *weirv1.Entry {
+func servedEntry(version uint64, problem string) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: []*weirv1.Serving{
 		{Deployment: "price", Version: version, Digest: fmt.Sprintf("d%d", version), Error: problem},
 	}}}}
 }
 
-func deploymentAction(action weirv1.DeploymentAction, fill func(*weirv1.ChangeDeploymentRequest)) *weirv1.Entry {
+func deploymentAction(action weirv1.DeploymentAction, mutate func(*weirv1.ChangeDeploymentRequest)) *weirv1.Entry {
 	request := &weirv1.ChangeDeploymentRequest{Name: "price", Action: action}
-	if fill != nil {
-		fill(request)
+	if mutate != nil {
+		mutate(request)
 	}
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeDeployments{ChangeDeployments: &weirv1.DeploymentChanges{Changes: []*weirv1.ChangeDeploymentRequest{request}}}}
 }
 
 const (
-	promote  = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
-	rollback = weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK
-	share    = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
+	promote   = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
+	rollback  = weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK
+	nodeUsage = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
 )
 
 // want checks the served versions, written as "1" or "1 and 10 % of 2".
@@ -87,19 +87,19 @@ func (l *log) want(t *testing.T, want string) *weirv1.Deployment {
 
 func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
 	l.want(t, "1")
 	l.serve(t, 2)
 	l.want(t, "1 and 10 % of 2")
-	l.must(t, deploymentAction(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
+	l.mustApply(t, deploymentAction(nodeUsage, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
 	l.want(t, "1 and 25 % of 2")
-	l.must(t, deploymentAction(promote, nil))
+	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	d := l.want(t, "2")
 	if last := d.Notes[len(d.Notes)-1]; last.What != "serving" || last.Text != "promoted" {
 		t.Errorf("its history ends with %v", last)
 	}
-	l.must(t, deploymentAction(rollback, nil))
+	l.mustApply(t, deploymentAction(rollback, nil))
 	l.serve(t, 1)
 	l.want(t, "1")
 	if result := l.apply(deploymentAction(rollback, nil)); !errors.Is(result.Err, state.ErrInvalid) {
@@ -111,11 +111,11 @@ func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 func TestRollbackVisitsVersionsInReverseOrder(t *testing.T) {
 	l := priceCluster(t)
 	for _, step := range []struct{ from, to int }{{1, 2}, {2, 1}, {1, 3}} {
-		l.must(t, deploys(fmt.Sprintf("d%d", step.from), deployVersion(step.to, "")))
+		l.mustApply(t, isDeploy(fmt.Sprintf("d%d", step.from), deployVersion(step.to, "")))
 		l.serve(t, uint64(step.to))
 	}
 	for _, version := range []uint64{1, 2, 1} {
-		l.must(t, deploymentAction(rollback, nil))
+		l.mustApply(t, deploymentAction(rollback, nil))
 		l.serve(t, version)
 		l.want(t, fmt.Sprint(version))
 	}
@@ -123,7 +123,7 @@ func TestRollbackVisitsVersionsInReverseOrder(t *testing.T) {
 
 func TestRolloutIsRolledBack(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(2, `,"canary":{}`)))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"canary":{}`)))
 	l.serve(t, 2)
 	d := l.want(t, "1 and 1 % of 2")
 	// A decision for a different traffic share is stale.
@@ -131,7 +131,7 @@ func TestRolloutIsRolledBack(t *testing.T) {
 	if result := l.apply(stale); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("stale decision: got %v, want ErrStale", result.Err)
 	}
-	l.must(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare, r.Reason = d.Trial.Id, 100, "5 % fail" }))
+	l.mustApply(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare, r.Reason = d.Trial.Id, 100, "5 % fail" }))
 	d = l.want(t, "1")
 	if last := d.Notes[len(d.Notes)-1]; last.What != "taken back" || last.Text != "5 % fail" || last.Version != 2 {
 		t.Errorf("its history ends with %v", last)
@@ -139,13 +139,13 @@ func TestRolloutIsRolledBack(t *testing.T) {
 }
 
 func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
-	for _, how := range []string{"", `,"traffic":0.5`, `,"shadow":1`} {
+	for _, extra := range []string{"", `,"traffic":0.5`, `,"shadow":1`} {
 		l := priceCluster(t)
-		l.must(t, deploys("", deployVersion(2, how)))
-		l.must(t, served(2, "it is damaged"))
+		l.mustApply(t, isDeploy("", deployVersion(2, extra)))
+		l.mustApply(t, servedEntry(2, "it is damaged"))
 		d := l.want(t, "1")
 		if last := d.Notes[len(d.Notes)-1]; last.What != "failed" || last.Text != "it is damaged" || last.User != "ann" {
-			t.Errorf("%s: the history ends with %v", how, last)
+			t.Errorf("%s: the history ends with %v", extra, last)
 		}
 	}
 }
@@ -153,8 +153,8 @@ func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 // Concurrent deploys of the same version all complete.
 func TestIdenticalDeploysCompleteTogether(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(2, "")))
-	l.must(t, deploys("", deployVersion(2, "")))
+	l.mustApply(t, isDeploy("", deployVersion(2, "")))
+	l.mustApply(t, isDeploy("", deployVersion(2, "")))
 	l.serve(t, 2)
 	for _, note := range l.want(t, "2").Notes {
 		if note.What != "serving" {
@@ -165,10 +165,10 @@ func TestIdenticalDeploysCompleteTogether(t *testing.T) {
 
 func TestDeployIsRejectedDuringABTest(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("", deployVersion(2, `,"test":{}`)))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"test":{}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 50 % of 2")
-	if result := l.apply(deploys("", deployVersion(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
+	if result := l.apply(isDeploy("", deployVersion(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
 		t.Errorf("another version in the middle of a test: %v", result.Err)
 	}
 	l.want(t, "1 and 50 % of 2")
@@ -176,7 +176,7 @@ func TestDeployIsRejectedDuringABTest(t *testing.T) {
 
 func TestComparisonWithAnotherVersionIsRefused(t *testing.T) {
 	l := priceCluster(t)
-	if result := l.apply(deploys("d0", deployVersion(2, ""))); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(isDeploy("d0", deployVersion(2, ""))); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("deploy after a stale comparison: got %v, want ErrStale", result.Err)
 	}
 }
@@ -188,14 +188,14 @@ func TestDeployStepStartsRollout(t *testing.T) {
 		l.skipChecks = true
 		step := commandStep("deploy")
 		step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1`).Config, nil
-		l.must(t, submit("T", step))
+		l.mustApply(t, submit("T", step))
 		checks := l.DeployChecks()
 		if len(checks) != 1 || checks[0].Current.GetVersion() != 1 {
 			t.Fatalf("deploy checks: %v", checks)
 		}
 		entry := approveChecks(checks)
 		entry.GetDeploys().Deployments[0].Problem = problem
-		l.must(t, entry)
+		l.mustApply(t, entry)
 		if problem != "" {
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_FAILED || run.Failure.Message != problem {
 				t.Errorf("run is %v: %v", run.State, run.Failure)
@@ -217,25 +217,25 @@ func TestDeployStepStartsRollout(t *testing.T) {
 // With await_decision, a step waits until its rollout is promoted or rolled back.
 func TestStepAwaitsTheDecision(t *testing.T) {
 	for _, c := range []struct {
-		name, more string
-		decision   func(l *log)
-		want       weirv1.RunState
-		why        string
+		name, extra string
+		decision    func(l *log)
+		want        weirv1.RunState
+		reason      string
 	}{
-		{"promoted", "", func(l *log) { l.must(t, deploymentAction(promote, nil)) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
+		{"promoted", "", func(l *log) { l.mustApply(t, deploymentAction(promote, nil)) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
 		{"rolled back", "", func(l *log) {
-			l.must(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = "Too slow." }))
+			l.mustApply(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = "Too slow." }))
 		}, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: Too slow."},
-		{"deployed directly", "", func(l *log) { l.must(t, deploys("d1", deployVersion(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
-		{"superseded", "", func(l *log) { l.must(t, deploys("d1", deployVersion(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
+		{"deployed directly", "", func(l *log) { l.mustApply(t, isDeploy("d1", deployVersion(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
+		{"superseded", "", func(l *log) { l.mustApply(t, isDeploy("d1", deployVersion(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := priceCluster(t)
 			l.skipChecks = true
 			step := commandStep("deploy")
 			step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, `,"traffic":0.1,"await_decision":true`).Config, nil
-			l.must(t, submit("T", step))
-			l.must(t, approveChecks(l.DeployChecks()))
+			l.mustApply(t, submit("T", step))
+			l.mustApply(t, approveChecks(l.DeployChecks()))
 			l.serve(t, 2)
 			l.want(t, "1 and 10 % of 2")
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
@@ -245,7 +245,7 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 				l.serve(t, l.Deployments("")[0].Next.Version.Version)
 			}
 			run := l.run(t, "T")
-			if run.State != c.want || run.GetFailure().GetMessage() != c.why {
+			if run.State != c.want || run.GetFailure().GetMessage() != c.reason {
 				t.Errorf("run is %v: %v", run.State, run.Failure)
 			}
 		})
@@ -257,22 +257,22 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 	l := priceCluster(t)
 	l.skipChecks = true
 	canary := `,"canary":{"steps":[0.1,0.5]}`
-	l.must(t, deploys("d1", deployVersion(2, canary)))
+	l.mustApply(t, isDeploy("d1", deployVersion(2, canary)))
 	l.serve(t, 2)
-	l.must(t, deploymentAction(share, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
+	l.mustApply(t, deploymentAction(nodeUsage, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
 	before := l.want(t, "1 and 50 % of 2").Trial.Id
-	l.must(t, deploys("d1", deployVersion(2, canary)))
+	l.mustApply(t, isDeploy("d1", deployVersion(2, canary)))
 	if after := l.want(t, "1 and 50 % of 2").Trial.Id; after != before {
 		t.Error("the canary restarted")
 	}
 	step := commandStep("deploy")
 	step.Operator, step.Config, step.Groups = "deploy", deployVersion(2, canary).Config, nil
-	l.must(t, submit("T", step))
-	l.must(t, approveChecks(l.DeployChecks()))
+	l.mustApply(t, submit("T", step))
+	l.mustApply(t, approveChecks(l.DeployChecks()))
 	if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Errorf("a step that requests the same rollout is %v", run.State)
 	}
-	l.must(t, deploys("d1", deployVersion(2, `,"canary":{"steps":[0.2,0.5]}`)))
+	l.mustApply(t, isDeploy("d1", deployVersion(2, `,"canary":{"steps":[0.2,0.5]}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 20 % of 2")
 }
@@ -280,7 +280,7 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 // A deploy that specifies memory gets dedicated processes.
 func TestExplicitMemoryIsolatesDeployment(t *testing.T) {
 	l := priceCluster(t)
-	l.must(t, deploys("d1", deployVersion(2, `,"memory":1073741824`)))
+	l.mustApply(t, isDeploy("d1", deployVersion(2, `,"memory":1073741824`)))
 	if next := l.Deployments("")[0].Next; !next.GetIsolated() || next.GetResources().GetMemoryBytes() != 1<<30 {
 		t.Errorf("next is %v", next)
 	}
@@ -292,7 +292,7 @@ func TestRolloutOfCurrentVersionWaitsForLeader(t *testing.T) {
 	l.skipChecks = true
 	step := commandStep("deploy")
 	step.Operator, step.Config, step.Groups = "deploy", deployVersion(1, `,"traffic":0.1`).Config, nil
-	l.must(t, submit("T", step))
+	l.mustApply(t, submit("T", step))
 	if checks := l.DeployChecks(); len(checks) != 1 {
 		t.Fatalf("deploy checks: %v", checks)
 	}
@@ -301,13 +301,13 @@ func TestRolloutOfCurrentVersionWaitsForLeader(t *testing.T) {
 func TestPromotionMovesAlias(t *testing.T) {
 	l := priceCluster(t)
 	alias := &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: 1}
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
 	named := deployVersion(1, "")
 	named.Alias = "champion"
-	l.must(t, deploys("", named))
-	l.must(t, deploys("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, isDeploy("", named))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
 	l.serve(t, 2)
-	l.must(t, deploymentAction(promote, nil))
+	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	l.want(t, "2")
 	if got := l.Alias(state.KindModel, "price", "champion"); got != 2 {
@@ -323,7 +323,7 @@ func randomRollout(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	case 0:
 		how := rapid.SampledFrom([]string{"", `,"traffic":0.1`, `,"test":{}`, `,"canary":{}`, `,"shadow":1`, `,"canary":{"steps":[]}`}).Draw(t, "how")
 		config := fmt.Sprintf(`{"model":{"name":"m","version":%d,"digest":"d%[1]d","prefix":"models/m/%[1]d"},"name":"d","replicas":%d%s}`, number, number%3, how)
-		return deploys("", &weirv1.Deploying{Config: config, Compared: found.GetDigest(), Secret: []byte("s")})
+		return isDeploy("", &weirv1.Deploying{Config: config, Compared: found.GetDigest(), Secret: []byte("s")})
 	case 1:
 		version := rapid.SampledFrom([]*weirv1.ServedVersion{found.GetNext().GetVersion(), trial.GetVersion()}).Draw(t, "version")
 		problem := rapid.SampledFrom([]string{"", "", "damaged"}).Draw(t, "problem")
@@ -344,8 +344,8 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 	champion := func(version uint64) *weirv1.Entry {
 		return &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: version}}}
 	}
-	l.must(t, champion(2))
-	l.must(t, deploys("", first))
+	l.mustApply(t, champion(2))
+	l.mustApply(t, isDeploy("", first))
 	l.serve(t, 2)
 	l.want(t, "2")
 	if found, _ := l.FollowerUpdates(); len(found) != 0 {
@@ -353,21 +353,21 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 	}
 	for _, problem := range []string{"input 1 was rooms", ""} {
 		version := map[string]uint64{"input 1 was rooms": 1, "": 3}[problem]
-		l.must(t, champion(version))
-		found, later := l.FollowerUpdates()
-		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Current.GetVersion() != 2 || later {
+		l.mustApply(t, champion(version))
+		found, hasMore := l.FollowerUpdates()
+		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Current.GetVersion() != 2 || hasMore {
 			t.Fatalf("follower updates: %v", found)
 		}
 		next := deployVersion(int(version), `,"follow":true`)
 		next.Alias, next.Problem = "champion", problem
-		l.must(t, deploys("d2", next))
+		l.mustApply(t, isDeploy("d2", next))
 		if found, _ := l.FollowerUpdates(); len(found) != 0 {
 			t.Fatalf("version %d is proposed again", version)
 		}
 	}
 	l.serve(t, 3)
 	d := l.want(t, "3")
-	if passed := d.Notes[len(d.Notes)-2]; passed.What != "failed" || passed.Text != "input 1 was rooms" {
-		t.Errorf("note for the incompatible version: %v", passed)
+	if skipped := d.Notes[len(d.Notes)-2]; skipped.What != "failed" || skipped.Text != "input 1 was rooms" {
+		t.Errorf("note for the incompatible version: %v", skipped)
 	}
 }

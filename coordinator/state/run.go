@@ -62,8 +62,8 @@ func (c change) checkSteps(steps []*weirv1.Step) error {
 			return fmt.Errorf("step name %q is empty, is a duplicate or contains a slash", step.GetName())
 		}
 		names[step.Name] = true
-		taken := step.ReusedFrom != "" && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED && c.Has(RuleChildren)
-		if step.State != weirv1.StepState_STEP_STATE_WAITING && !taken {
+		reused := step.ReusedFrom != "" && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED && c.Has(RuleChildren)
+		if step.State != weirv1.StepState_STEP_STATE_WAITING && !reused {
 			return fmt.Errorf("step %s cannot be submitted in state %v", step.Name, step.State)
 		}
 		if err := checkGang(step); err != nil {
@@ -84,7 +84,7 @@ func checkGang(step *weirv1.Step) error {
 		roles[group.GetRole()] = true
 		processes += group.GetCount()
 	}
-	if processes == 0 && !deploys(step) && step.Children == nil {
+	if processes == 0 && !isDeploy(step) && step.Children == nil {
 		return fmt.Errorf("step %s has no process to run it", step.Name)
 	}
 	return nil
@@ -146,7 +146,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		return err
 	}
 	return c.update(run, func() error {
-		before := slices.Clone(run.Steps)
+		oldSteps := slices.Clone(run.Steps)
 		if err := workflow.Retry(run, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
@@ -164,7 +164,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		if run.TimeoutMs > 0 {
 			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
-		c.rememberSettings(before, run.Steps)
+		c.rememberSettings(oldSteps, run.Steps)
 		return nil
 	})
 }
@@ -201,7 +201,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			continue
 		}
 		c.releasePlaced(step)
-		if deploys(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if isDeploy(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
 			c.settleRollout(run, step)
 			c.settleDeployment(run, step)
@@ -227,7 +227,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 // emit appends an event to a run and to the entry's result.
 func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	event.Index, event.Time = c.index, c.timestamp()
-	run.Events = bounded(append(run.Events, event), maxEvents)
+	run.Events = keepLast(append(run.Events, event), maxEvents)
 	runEvent := RunEvent{Run: run.Number, Event: event}
 	if event.Kind == weirv1.EventKind_EVENT_KIND_RUN && workflow.RunEnded(run.State) {
 		runEvent.Ended = run.State
@@ -235,14 +235,14 @@ func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	c.events = append(c.events, runEvent)
 }
 
-// verbs holds the phrase for each run or step state in event messages.
-var verbs = map[string]string{
+// statePhrases holds the phrase for each run or step state in event messages.
+var statePhrases = map[string]string{
 	"PENDING": "waits", "WAITING": "waits", "QUEUED": "is queued", "RUNNING": "is running",
 	"SUCCEEDED": "succeeded", "FAILED": "failed", "SKIPPED": "was skipped", "CANCELLED": "was cancelled",
 }
 
 func describeStep(step *weirv1.Step) string {
-	message := step.Name + " " + verbs[strings.TrimPrefix(step.State.String(), "STEP_STATE_")]
+	message := step.Name + " " + statePhrases[strings.TrimPrefix(step.State.String(), "STEP_STATE_")]
 	if step.Reason != "" {
 		message += ": " + step.Reason
 	}
@@ -250,7 +250,7 @@ func describeStep(step *weirv1.Step) string {
 }
 
 func describeRun(run *weirv1.Run) string {
-	message := "run " + verbs[strings.TrimPrefix(run.State.String(), "RUN_STATE_")]
+	message := "run " + statePhrases[strings.TrimPrefix(run.State.String(), "RUN_STATE_")]
 	if run.StartError != "" && workflow.RunEnded(run.State) {
 		return "run could not start: " + run.StartError
 	}
@@ -278,7 +278,7 @@ func ParseStepEvent(event *weirv1.Event) (state weirv1.StepState, reason string,
 	}
 	verb, reason, _ := strings.Cut(rest, ": ")
 	for number, name := range weirv1.StepState_name {
-		if verbs[strings.TrimPrefix(name, "STEP_STATE_")] == verb {
+		if statePhrases[strings.TrimPrefix(name, "STEP_STATE_")] == verb {
 			return weirv1.StepState(number), reason, true
 		}
 	}

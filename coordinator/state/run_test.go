@@ -14,8 +14,8 @@ func TestParseStepEventInvertsDescribeStep(t *testing.T) {
 		for _, reason := range []string{"", "command 0 on vm exited with code 1: no"} {
 			step := &weirv1.Step{Name: "train", State: weirv1.StepState(number), Reason: reason}
 			event := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: "train", Message: describeStep(step)}
-			if got, why, ok := ParseStepEvent(event); !ok || got != step.State || why != reason {
-				t.Errorf("%q parses as %v with reason %q", event.Message, got, why)
+			if got, gotReason, ok := ParseStepEvent(event); !ok || got != step.State || gotReason != reason {
+				t.Errorf("%q parses as %v with reason %q", event.Message, got, gotReason)
 			}
 		}
 	}

@@ -26,21 +26,21 @@ func (c change) scale(scale *weirv1.RunScale) error {
 	if scale.MostWorkers > 0 && (scale.Workers == 0 || scale.MostWorkers < scale.Workers) {
 		return fmt.Errorf("%w: worker range %d..%d: the minimum must be at least 1 and must not exceed the maximum", ErrInvalid, scale.Workers, scale.MostWorkers)
 	}
-	if max(scale.Workers, scale.MostWorkers) > topo.leaves() || scale.Servers > topo.Partitions {
+	if max(scale.Workers, scale.MostWorkers) > topo.numUnits() || scale.Servers > topo.Partitions {
 		return fmt.Errorf("%w: step %s can have at most %d workers (one per replica or replica shard) and at most %d parameter servers (one per partition)",
-			ErrInvalid, step.Name, topo.leaves(), topo.Partitions)
+			ErrInvalid, step.Name, topo.numUnits(), topo.Partitions)
 	}
 	return c.update(run, func() error {
 		for _, group := range step.Groups {
-			count, most := scale.Workers, scale.MostWorkers
+			count, maxWorkers := scale.Workers, scale.MostWorkers
 			if group.Role == weirv1.Role_ROLE_PS {
-				count, most = scale.Servers, 0
+				count, maxWorkers = scale.Servers, 0
 			}
 			if count > 0 {
 				group.Count = count
 			}
 			if count > 0 && c.Has(RulePreempt) {
-				group.Most = most
+				group.Most = maxWorkers
 			}
 		}
 		c.releasePlaced(step)
@@ -55,7 +55,7 @@ func (c change) scale(scale *weirv1.RunScale) error {
 func trainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var found *weirv1.Step
 	for _, step := range run.Steps {
-		if !trains(step) || workflow.StepEnded(step.State) || name != "" && step.Name != name {
+		if !isTraining(step) || workflow.StepEnded(step.State) || name != "" && step.Name != name {
 			continue
 		}
 		if found != nil {

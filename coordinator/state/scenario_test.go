@@ -21,7 +21,7 @@ func (l *log) start(t testing.TB) []string {
 	for _, spec := range l.Desired() {
 		known := func(other *weirv1.TaskSpec) bool { return other.TaskId == spec.TaskId }
 		if !slices.ContainsFunc(before, known) {
-			l.must(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
+			l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 			ids = append(ids, spec.TaskId)
 		}
 	}
@@ -38,8 +38,8 @@ func wantIDs(t *testing.T, got []string, want ...string) {
 
 func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(5)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(5)))
 	wantIDs(t, l.start(t), "A/train/1/ps/0/1", "A/train/1/ps/1/1", "A/train/1/worker/0/1", "A/train/1/worker/1/1")
 	first := l.run(t, "A").Steps[0].Assignment
 	if first.GetFence().GetIndex() != l.index || first.Lineage != 1 || first.Restore != nil {
@@ -49,15 +49,15 @@ func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 		t.Errorf("server 1 has partitions %v", got)
 	}
 
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
-	l.must(t, taskStatus("A/train/1/worker/0/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
+	l.mustApply(t, taskStatus("A/train/1/worker/0/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 	wantIDs(t, l.start(t), "A/train/1/worker/0/2")
 	second := l.run(t, "A").Steps[0].Assignment
 	if second.Lineage != 1 || second.Fence.Index <= first.Fence.Index || second.Restore != nil {
 		t.Fatalf("a lost worker changes the fence and nothing else, got %v", second)
 	}
 
-	l.must(t, taskStatus("A/train/1/ps/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+	l.mustApply(t, taskStatus("A/train/1/ps/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
 	if l.CheckpointSettled("A/train", 1, 60) {
 		t.Error("lineage 1 was abandoned before lineage 2 started")
 	}
@@ -74,7 +74,7 @@ func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 	if result := l.apply(outputs("A/train/1/worker/0/1", map[string]string{"x": "1"})); !errors.Is(result.Err, state.ErrStale) {
 		t.Errorf("outputs of a replaced worker: %v", result.Err)
 	}
-	l.must(t, outputs("A/train/1/worker/0/2", map[string]string{"x": "1"}))
+	l.mustApply(t, outputs("A/train/1/worker/0/2", map[string]string{"x": "1"}))
 	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(l.Desired()) != 0 {
 		t.Errorf("run is %v, %d tasks are still desired", run.State, len(l.Desired()))
 	}
@@ -82,12 +82,12 @@ func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 
 func TestFailureNamesTheProcess(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	l.start(t)
 	failure := &weirv1.TaskDelivery_Failure{Failure: &weirv1.TaskFailure{Message: "digits.csv:17: NaN", Permanent: true}}
-	l.must(t, delivery(&weirv1.TaskDelivery{TaskId: "A/train/1/worker/1/1", Delivery: failure}))
-	l.must(t, taskStatus("A/train/1/worker/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
+	l.mustApply(t, deliveryEntry(&weirv1.TaskDelivery{TaskId: "A/train/1/worker/1/1", Delivery: failure}))
+	l.mustApply(t, taskStatus("A/train/1/worker/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 	run := l.run(t, "A")
 	got := run.Failure
 	if run.State != weirv1.RunState_RUN_STATE_FAILED || got.GetTask().GetNode() != "n1" || got.Attempt != 1 ||
@@ -98,17 +98,17 @@ func TestFailureNamesTheProcess(t *testing.T) {
 
 func TestNextAttemptWaitsForProcessesToExit(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(0)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(0)))
 	l.start(t)
-	l.must(t, taskStatus("A/train/1/worker/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
+	l.mustApply(t, taskStatus("A/train/1/worker/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 2 || step.State != weirv1.StepState_STEP_STATE_QUEUED {
 		t.Fatalf("step is %v in attempt %d", step.State, step.Attempt)
 	}
 	l.now = l.now.Add(time.Hour)
 	wantIDs(t, l.start(t))
 	for _, id := range []string{"A/train/1/worker/0/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
-		l.must(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	}
 	wantIDs(t, l.start(t), "A/train/2/ps/0/1", "A/train/2/ps/1/1", "A/train/2/worker/0/1", "A/train/2/worker/1/1")
 }
@@ -117,7 +117,7 @@ func TestRequestsAreIdempotent(t *testing.T) {
 	l := newLog()
 	first, second := submit("A", commandStep("x")), submit("B", commandStep("x"))
 	first.RequestId, second.RequestId = "r", "r"
-	l.must(t, first)
+	l.mustApply(t, first)
 	if result := l.apply(second); result.RunID != "A" || result.Err != nil || len(l.Runs(10)) != 1 {
 		t.Errorf("got run %s, %v, %d runs", result.RunID, result.Err, len(l.Runs(10)))
 	}
@@ -126,19 +126,19 @@ func TestRequestsAreIdempotent(t *testing.T) {
 // export advances a run to its deploy step, and returns the ids of the replicas that it starts.
 func (l *log) export(t testing.TB, runID string) []string {
 	t.Helper()
-	l.must(t, submit(runID, exportStep(), deployStep()))
+	l.mustApply(t, submit(runID, exportStep(), deployStep()))
 	l.start(t)
-	l.must(t, outputs(runID+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/` + runID + `", "digest": "d"}`}))
-	l.must(t, taskStatus(runID+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, outputs(runID+"/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/` + runID + `", "digest": "d"}`}))
+	l.mustApply(t, taskStatus(runID+"/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	return l.start(t)
 }
 
 func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	replica := "deployment/d/1/serve/0/1"
 	wantIDs(t, l.export(t, "A"), replica)
-	l.must(t, serving(replica, 1, ""))
+	l.mustApply(t, servingEntry(replica, 1, ""))
 	run := l.run(t, "A")
 	if got := run.Steps[1].Outputs; run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || got["version"] != "1" || got["endpoint"] != `"http://host:`+replica+`"` {
 		t.Fatalf("run is %v, outputs %v", run.State, got)
@@ -151,14 +151,14 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 	if task, err := l.Task(replica); err != nil || task.Deployment.Version != 2 || task.Deployment.Prefix != "models/m/B" {
 		t.Fatalf("the replica has deployment %v, %v", task.Deployment, err)
 	}
-	l.must(t, serving(replica, 2, ""))
+	l.mustApply(t, servingEntry(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Fatalf("run is %v", run.State)
 	}
 
 	// A version that fails to load fails its run, and the current version stays.
 	l.export(t, "C")
-	l.must(t, serving(replica, 2, "weights are damaged"))
+	l.mustApply(t, servingEntry(replica, 2, "weights are damaged"))
 	run = l.run(t, "C")
 	if run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "weights are damaged") {
 		t.Fatalf("run is %v: %v", run.State, run.Failure)
@@ -167,7 +167,7 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 		t.Fatalf("after the failure: %v", d)
 	}
 
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d"}})
 	if len(l.Desired()) != 0 || len(l.Models("m")) != 3 {
 		t.Errorf("after deletion, desired tasks %v, models %v", l.Desired(), l.Models("m"))
 	}
@@ -175,23 +175,23 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 
 func TestReplicaIsReadyOnlyWithDesiredDigest(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
 	replica := "deployment/d/1/serve/0/1"
-	l.must(t, serving(replica, 1, ""))
+	l.mustApply(t, servingEntry(replica, 1, ""))
 
 	// Version 1 of another model takes over.
-	l.must(t, submit("B", exportStep(), deployStep()))
+	l.mustApply(t, submit("B", exportStep(), deployStep()))
 	l.start(t)
-	l.must(t, outputs("B/export/1/worker/0/1", map[string]string{"model": `{"name": "other", "prefix": "models/other/B", "digest": "e"}`}))
+	l.mustApply(t, outputs("B/export/1/worker/0/1", map[string]string{"model": `{"name": "other", "prefix": "models/other/B", "digest": "e"}`}))
 	status := func(digest string) *weirv1.Entry {
-		return delivery(&weirv1.TaskDelivery{TaskId: replica, Delivery: &weirv1.TaskDelivery_Serving{Serving: &weirv1.ServingStatus{Version: 1, Digest: digest}}})
+		return deliveryEntry(&weirv1.TaskDelivery{TaskId: replica, Delivery: &weirv1.TaskDelivery_Serving{Serving: &weirv1.ServingStatus{Version: 1, Digest: digest}}})
 	}
-	l.must(t, status("d"))
+	l.mustApply(t, status("d"))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
 		t.Fatalf("the replica serves the previous model, but the run is %v", run.State)
 	}
-	l.must(t, status("e"))
+	l.mustApply(t, status("e"))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Errorf("the replica serves the desired model, but the run is %v", run.State)
 	}
@@ -199,26 +199,26 @@ func TestReplicaIsReadyOnlyWithDesiredDigest(t *testing.T) {
 
 func TestReplicaBackoffResetsAfterServing(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
 	replica := func(incarnation int) string { return fmt.Sprintf("deployment/d/1/serve/0/%d", incarnation) }
-	l.must(t, serving(replica(1), 1, ""))
+	l.mustApply(t, servingEntry(replica(1), 1, ""))
 	tests := []struct {
-		served bool
-		pause  time.Duration
+		served  bool
+		backoff time.Duration
 	}{
 		{true, 0}, {false, time.Second}, {false, 2 * time.Second}, {false, 4 * time.Second}, {true, 0}, {true, 0}, {false, time.Second},
 	}
 	for i, test := range tests {
 		if test.served {
-			l.must(t, serving(replica(i+1), 1, ""))
+			l.mustApply(t, servingEntry(replica(i+1), 1, ""))
 		}
-		l.must(t, taskStatus(replica(i+1), weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
-		gangs, later := l.Waiting(l.now)
-		if now := len(gangs) == 1; now != (test.pause == 0) || !now && !later.Equal(l.now.Add(test.pause)) {
-			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.served, later, test.pause, l.now)
+		l.mustApply(t, taskStatus(replica(i+1), weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+		gangs, nextCheck := l.Waiting(l.now)
+		if now := len(gangs) == 1; now != (test.backoff == 0) || !now && !nextCheck.Equal(l.now.Add(test.backoff)) {
+			t.Errorf("loss %d (had served: %v): the replacement waits until %v, want a backoff of %v from %v", i+1, test.served, nextCheck, test.backoff, l.now)
 		}
-		l.now = l.now.Add(test.pause)
+		l.now = l.now.Add(test.backoff)
 		wantIDs(t, l.start(t), replica(i+2))
 	}
 }
@@ -228,41 +228,41 @@ func TestReplicaBackoffResetsAfterServing(t *testing.T) {
 func TestReplicasAreSpreadAndMonitored(t *testing.T) {
 	l := newLog()
 	for _, name := range []string{"n1", "n2", "n3"} {
-		l.must(t, nodeJoined(name))
+		l.mustApply(t, nodeJoined(name))
 	}
 	deploy := deployStep()
 	deploy.Config = strings.Replace(deploy.Config, "{", `{"replicas": 2, `, 1)
-	l.must(t, submit("A", exportStep(), deploy))
+	l.mustApply(t, submit("A", exportStep(), deploy))
 	l.start(t)
-	l.must(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
-	l.must(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
+	l.mustApply(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
-	apart := func(when string) {
+	checkSpread := func(phase string) {
 		t.Helper()
 		tasks := l.Deployments("d")[0].Tasks
 		if len(tasks) != 2 || tasks[0].Node == tasks[1].Node {
-			t.Fatalf("%s: %v", when, tasks)
+			t.Fatalf("%s: %v", phase, tasks)
 		}
 		for _, task := range tasks {
 			if session, ok := l.SessionTasks()[task.Id]; !ok || session.Node != task.Node {
-				t.Errorf("%s: %s is not a session task on its node", when, task.Id)
+				t.Errorf("%s: %s is not a session task on its node", phase, task.Id)
 			}
 		}
 	}
-	apart("at first")
-	l.must(t, nodeLost(l.Deployments("d")[0].Tasks[1].Node))
+	checkSpread("at first")
+	l.mustApply(t, nodeLost(l.Deployments("d")[0].Tasks[1].Node))
 	l.replace(t)
 	for _, task := range l.Deployments("d")[0].Tasks {
-		l.must(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
+		l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	}
-	apart("after the loss of a node")
+	checkSpread("after the loss of a node")
 }
 
 func TestFailedFirstDeploymentLeavesNothing(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
 	if len(l.Deployments("")) != 0 || len(l.Desired()) != 0 {
 		t.Errorf("left over: %v", l.Deployments(""))
 	}
@@ -271,7 +271,7 @@ func TestFailedFirstDeploymentLeavesNothing(t *testing.T) {
 func TestFindRunByIDPrefixOrNumber(t *testing.T) {
 	l := newLog()
 	for _, id := range []string{"01AB", "01AC", "02"} {
-		l.must(t, submit(id, commandStep("x")))
+		l.mustApply(t, submit(id, commandStep("x")))
 	}
 	for name, want := range map[string]string{"last": "02", "1": "01AB", "01AC": "01AC", "01ac": "01AC", "02": "02", "01A": "", "9": "", "": ""} {
 		run, err := l.FindRun(name)

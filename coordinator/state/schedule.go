@@ -66,7 +66,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 			s.Paused, s.Decided = false, c.timestamp() // Times that passed during the pause are skipped.
 		}
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER:
-		if s.Overlap == workflow.OverlapSkip && c.busy(s) {
+		if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
 			return fmt.Errorf("%w: run %d of %s is still active, and the schedule is set to 'overlap: skip'", ErrInvalid, s.RunNumber, s.Name)
 		}
 		c.addFiring(s, &weirv1.Firing{Time: c.timestamp(), Cause: "a person", Chain: []string{s.Name}})
@@ -81,7 +81,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
-	if s == nil || stopped(s) || !instant.After(s.Decided.AsTime()) {
+	if s == nil || isScheduleStopped(s) || !instant.After(s.Decided.AsTime()) {
 		return fmt.Errorf("%w: schedule %q at %v", ErrStale, reached.GetSchedule(), instant)
 	}
 	s.Decided = reached.Instant
@@ -105,19 +105,19 @@ func (o trigger) String() string {
 	case o.kind == kindRun:
 		return fmt.Sprintf("run %d of %s", o.version, o.name)
 	case o.alias != "":
-		return fmt.Sprintf("%s %s@%s, which is version %d now", nouns[o.kind], o.name, o.alias, o.version)
+		return fmt.Sprintf("%s %s@%s, which is version %d now", kindNouns[o.kind], o.name, o.alias, o.version)
 	}
-	return fmt.Sprintf("%s %s@%d", nouns[o.kind], o.name, o.version)
+	return fmt.Sprintf("%s %s@%d", kindNouns[o.kind], o.name, o.version)
 }
 
 // matches reports whether a start condition of a schedule matches the trigger.
 func (o trigger) matches(start *weirv1.Start) bool {
-	wanted := map[string]string{KindData: start.GetData(), KindModel: start.GetModel(), kindRun: start.GetRun()}[o.kind]
-	name, alias, _ := strings.Cut(wanted, "@")
+	triggerName := map[string]string{KindData: start.GetData(), KindModel: start.GetModel(), kindRun: start.GetRun()}[o.kind]
+	name, alias, _ := strings.Cut(triggerName, "@")
 	if alias == workflow.Latest {
 		alias = ""
 	}
-	return wanted != "" && name == o.name && alias == o.alias
+	return triggerName != "" && name == o.name && alias == o.alias
 }
 
 // fire fires the schedules that match a trigger. cause is the run that produced it, or nil. A schedule in the chain
@@ -125,11 +125,11 @@ func (o trigger) matches(start *weirv1.Start) bool {
 func (c change) fire(o trigger, cause *weirv1.Run) {
 	for _, s := range c.state.Schedules {
 		inChain := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
-		if !stopped(s) && !inChain && slices.ContainsFunc(s.Starts, o.matches) && c.isTriggerVisible(o, cause, s) {
+		if !isScheduleStopped(s) && !inChain && slices.ContainsFunc(s.Starts, o.matches) && c.isTriggerVisible(o, cause, s) {
 			firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name)}
 			if o.kind != kindRun {
-				written := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
-				firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: written}
+				ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
+				firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}
 			}
 			c.addFiring(s, firing)
 		}
@@ -140,8 +140,8 @@ func (c change) fire(o trigger, cause *weirv1.Run) {
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
 	firing.Number = s.Firings
-	c.lookup.fired = true
-	if s.Overlap == workflow.OverlapSkip && c.busy(s) {
+	c.lookup.scheduleFired = true
+	if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
 		s.Dropped++
 		return
 	}
@@ -152,8 +152,10 @@ func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	c.dropFirings(s, max(len(s.Waiting)-maxWaiting, 0))
 }
 
-// busy reports whether a schedule has an active run or a pending firing.
-func (m *Machine) busy(s *weirv1.Schedule) bool { return len(s.Waiting) > 0 || m.hasActiveRun(s) }
+// isScheduleBusy reports whether a schedule has an active run or a pending firing.
+func (m *Machine) isScheduleBusy(s *weirv1.Schedule) bool {
+	return len(s.Waiting) > 0 || m.hasActiveRun(s)
+}
 
 // dropFirings drops the oldest count pending firings.
 func (c change) dropFirings(s *weirv1.Schedule, count int) {
@@ -168,7 +170,7 @@ func (m *Machine) hasActiveRun(s *weirv1.Schedule) bool {
 
 // consumeFiring removes the pending firing for which run is submitted. number is the run's number.
 func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
-	s, err := c.firing(run.Schedule, run.Firing)
+	s, err := c.scheduleForFiring(run.Schedule, run.Firing)
 	if err != nil {
 		return err
 	}
@@ -181,8 +183,8 @@ func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
 	return nil
 }
 
-// firing returns the named schedule, or ErrStale unless its oldest pending firing has the given number.
-func (c change) firing(name string, number uint64) (*weirv1.Schedule, error) {
+// scheduleForFiring returns the named schedule, or ErrStale unless its oldest pending firing has the given number.
+func (c change) scheduleForFiring(name string, number uint64) (*weirv1.Schedule, error) {
 	s := c.schedule(name)
 	if len(s.GetWaiting()) == 0 || s.Waiting[0].Number != number {
 		return nil, fmt.Errorf("%w: firing %d of schedule %q", ErrStale, number, name)
@@ -192,7 +194,7 @@ func (c change) firing(name string, number uint64) (*weirv1.Schedule, error) {
 
 // failFiring drops a firing for which no run can be submitted, and records the problem.
 func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
-	s, err := c.firing(failure.GetSchedule(), failure.GetFiring())
+	s, err := c.scheduleForFiring(failure.GetSchedule(), failure.GetFiring())
 	if err != nil {
 		return err
 	}
@@ -203,13 +205,13 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 
 // ActiveSchedules returns the schedules that are neither paused nor suspended. Only Name, Starts, Decided and CreatedAt
 // are set. The caller must not modify them.
-func (m *Machine) ActiveSchedules() (clocks []*weirv1.Schedule) {
+func (m *Machine) ActiveSchedules() (schedules []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
-		if !stopped(s) && m.isScheduleVisible(s) {
-			clocks = append(clocks, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, Decided: s.Decided, CreatedAt: s.CreatedAt})
+		if !isScheduleStopped(s) && m.isScheduleVisible(s) {
+			schedules = append(schedules, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, Decided: s.Decided, CreatedAt: s.CreatedAt})
 		}
 	}
-	return clocks
+	return schedules
 }
 
 // Due is a firing whose run can be submitted now, or for which the previous run must be canceled first.
@@ -239,10 +241,10 @@ func (m *Machine) Due() (due []Due) {
 		case !m.hasActiveRun(s):
 			due = append(due, Due{
 				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: m.unmigrated(s), Names: cloneAll(s.Names),
+				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names),
 			})
 		case s.Overlap == workflow.OverlapReplace && !workflow.RunEnded(run.State) && !run.Cancelling:
-			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.unmigrated(s)})
+			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.isUnmigrated(s)})
 		}
 	}
 	return due

@@ -23,7 +23,7 @@ func changeSchedule(name string, action weirv1.ScheduleAction) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ChangeSchedule{ChangeSchedule: &weirv1.ChangeScheduleRequest{Name: name, Action: action}}}
 }
 
-func instant(name string, at time.Time, missed uint64) *weirv1.Entry {
+func instantEntry(name string, at time.Time, missed uint64) *weirv1.Entry {
 	return &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: &weirv1.ScheduleInstant{
 		Schedule: name, Instant: timestamppb.New(at), Missed: missed,
 	}}}
@@ -34,13 +34,13 @@ func (l *log) submitDue(t testing.TB) (causes []string) {
 	t.Helper()
 	for _, due := range l.Due() {
 		if due.Replaces != "" {
-			l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
+			l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 			continue
 		}
 		entry := submit(fmt.Sprintf("%s-%d", due.Schedule, due.Firing.Number), commandStep("x"))
 		run := entry.GetSubmit()
 		run.Workflow, run.Schedule, run.Firing, run.Chain = due.Schedule, due.Schedule, due.Firing.Number, due.Firing.Chain
-		l.must(t, entry)
+		l.mustApply(t, entry)
 		causes = append(causes, strings.TrimSpace(due.Schedule+" "+due.Firing.Cause))
 	}
 	return causes
@@ -50,7 +50,7 @@ func (l *log) submitDue(t testing.TB) (causes []string) {
 func (l *log) finish(t testing.TB, runID string) {
 	t.Helper()
 	l.start(t)
-	l.must(t, taskStatus(runID+"/x/1/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+	l.mustApply(t, taskStatus(runID+"/x/1/command/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 }
 
 func wantCauses(t *testing.T, got []string, want ...string) {
@@ -62,18 +62,18 @@ func wantCauses(t *testing.T, got []string, want ...string) {
 
 func TestScheduledTimesFireOnceAndInOrder(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
-	three := l.now.Add(time.Hour)
-	l.must(t, instant("nightly", three, 0))
-	for _, again := range []time.Time{three, three.Add(-time.Minute)} {
-		if result := l.apply(instant("nightly", again, 0)); result.Err == nil {
-			t.Errorf("%v was accepted after %v", again, three)
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
+	fireTime := l.now.Add(time.Hour)
+	l.mustApply(t, instantEntry("nightly", fireTime, 0))
+	for _, repeated := range []time.Time{fireTime, fireTime.Add(-time.Minute)} {
+		if result := l.apply(instantEntry("nightly", repeated, 0)); result.Err == nil {
+			t.Errorf("%v was accepted after %v", repeated, fireTime)
 		}
 	}
 	wantCauses(t, l.submitDue(t), "nightly")
 	wantCauses(t, l.submitDue(t))
-	l.must(t, instant("nightly", three.Add(72*time.Hour), 2))
+	l.mustApply(t, instantEntry("nightly", fireTime.Add(72*time.Hour), 2))
 	wantCauses(t, l.submitDue(t)) // The first run is still active.
 	l.finish(t, "nightly-1")
 	wantCauses(t, l.submitDue(t), "nightly")
@@ -84,17 +84,17 @@ func TestScheduledTimesFireOnceAndInOrder(t *testing.T) {
 
 func TestLastPrefersUserSubmittedRuns(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"}))
 	fire := func() {
-		l.must(t, instant("nightly", l.now.Add(time.Hour), 0))
+		l.mustApply(t, instantEntry("nightly", l.now.Add(time.Hour), 0))
 		l.submitDue(t)
 	}
 	fire()
 	if ids, number := l.MatchRuns("last", ""); !slices.Equal(ids, []string{"nightly-1"}) || number != 0 {
 		t.Errorf("with only scheduled runs, the last one is %v, %d", ids, number)
 	}
-	l.must(t, submit("mine", commandStep("x")))
+	l.mustApply(t, submit("mine", commandStep("x")))
 	l.finish(t, "nightly-1")
 	fire()
 	if ids, number := l.MatchRuns("last", ""); !slices.Equal(ids, []string{"mine"}) || number != 2 {
@@ -106,12 +106,12 @@ func TestOverlapPolicies(t *testing.T) {
 	for overlap, want := range map[string]string{"queue": "1 2 3", "skip": "1", "replace": "1 3"} {
 		t.Run(overlap, func(t *testing.T) {
 			l := newLog()
-			l.must(t, nodeJoined("n1"))
-			l.must(t, putSchedule("s", overlap, &weirv1.Start{Data: "clicks"}))
-			l.must(t, addVersion("data", "clicks", "1"))
+			l.mustApply(t, nodeJoined("n1"))
+			l.mustApply(t, putSchedule("s", overlap, &weirv1.Start{Data: "clicks"}))
+			l.mustApply(t, addVersion("data", "clicks", "1"))
 			l.submitDue(t)
-			l.must(t, addVersion("data", "clicks", "2"))
-			l.must(t, addVersion("data", "clicks", "3"))
+			l.mustApply(t, addVersion("data", "clicks", "2"))
+			l.mustApply(t, addVersion("data", "clicks", "3"))
 			for range 3 {
 				l.submitDue(t)
 				for _, run := range l.Runs(10) {
@@ -136,15 +136,15 @@ func TestOverlapPolicies(t *testing.T) {
 
 func TestTriggersFireMatchingSchedules(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, putSchedule("any-model", "queue", &weirv1.Start{Model: "m"}))
-	l.must(t, putSchedule("champions", "queue", &weirv1.Start{Model: "m@champion"}))
-	l.must(t, putSchedule("after-any", "queue", &weirv1.Start{Run: "any-model"}))
-	l.must(t, putSchedule("data", "queue", &weirv1.Start{Data: "m"}))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, putSchedule("any-model", "queue", &weirv1.Start{Model: "m"}))
+	l.mustApply(t, putSchedule("champions", "queue", &weirv1.Start{Model: "m@champion"}))
+	l.mustApply(t, putSchedule("after-any", "queue", &weirv1.Start{Run: "any-model"}))
+	l.mustApply(t, putSchedule("data", "queue", &weirv1.Start{Data: "m"}))
 	l.exportAs(t, "A", "")
 	wantCauses(t, l.submitDue(t), "any-model model m@1")
-	l.must(t, setAlias("model", "m", "champion", 1))
-	l.must(t, setAlias("model", "m", "champion", 1)) // changes nothing
+	l.mustApply(t, setAlias("model", "m", "champion", 1))
+	l.mustApply(t, setAlias("model", "m", "champion", 1)) // changes nothing
 	wantCauses(t, l.submitDue(t), "champions model m@champion, which is version 1 now")
 	l.finish(t, "any-model-1")
 	wantCauses(t, l.submitDue(t), "after-any run 2 of any-model")
@@ -152,10 +152,10 @@ func TestTriggersFireMatchingSchedules(t *testing.T) {
 
 func TestSchedulesCannotTriggerInCycles(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, putSchedule("a", "queue", &weirv1.Start{Run: "b"}, &weirv1.Start{Run: "a"}))
-	l.must(t, putSchedule("b", "queue", &weirv1.Start{Run: "a"}))
-	l.must(t, changeSchedule("a", weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, putSchedule("a", "queue", &weirv1.Start{Run: "b"}, &weirv1.Start{Run: "a"}))
+	l.mustApply(t, putSchedule("b", "queue", &weirv1.Start{Run: "a"}))
+	l.mustApply(t, changeSchedule("a", weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER))
 	wantCauses(t, l.submitDue(t), "a a person")
 	l.finish(t, "a-1")
 	wantCauses(t, l.submitDue(t), "b run 1 of a")
@@ -165,26 +165,26 @@ func TestSchedulesCannotTriggerInCycles(t *testing.T) {
 
 func TestPausedSchedulesIgnoreTriggers(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}, &weirv1.Start{Cron: "* * * * *"}))
-	l.must(t, addVersion("data", "clicks", "1"))
-	l.must(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE))
-	l.must(t, addVersion("data", "clicks", "2"))
-	if result := l.apply(instant("s", l.now.Add(time.Minute), 0)); result.Err == nil {
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}, &weirv1.Start{Cron: "* * * * *"}))
+	l.mustApply(t, addVersion("data", "clicks", "1"))
+	l.mustApply(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE))
+	l.mustApply(t, addVersion("data", "clicks", "2"))
+	if result := l.apply(instantEntry("s", l.now.Add(time.Minute), 0)); result.Err == nil {
 		t.Error("a paused schedule fired")
 	}
-	l.must(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME))
+	l.mustApply(t, changeSchedule("s", weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME))
 	wantCauses(t, l.submitDue(t))
-	l.must(t, addVersion("data", "clicks", "3"))
+	l.mustApply(t, addVersion("data", "clicks", "3"))
 	wantCauses(t, l.submitDue(t), "s data set clicks@3")
 }
 
 func TestFailedFiringRecordsProblem(t *testing.T) {
 	l := newLog()
-	l.must(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}))
-	l.must(t, addVersion("data", "clicks", "1"))
+	l.mustApply(t, putSchedule("s", "queue", &weirv1.Start{Data: "clicks"}))
+	l.mustApply(t, addVersion("data", "clicks", "1"))
 	failure := &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: &weirv1.ScheduleFailure{Schedule: "s", Firing: 1, Problem: "no such column"}}}
-	l.must(t, failure)
+	l.mustApply(t, failure)
 	if result := l.apply(failure); result.Err == nil {
 		t.Error("a firing failed twice")
 	}
@@ -210,7 +210,7 @@ func randomNamed(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	case 4:
 		return changeSchedule(name, weirv1.ScheduleAction(number))
 	case 5:
-		return instant(name, l.now.Add(time.Duration(number)*time.Second), number)
+		return instantEntry(name, l.now.Add(time.Duration(number)*time.Second), number)
 	case 6:
 		return &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: &weirv1.ScheduleFailure{Schedule: name, Firing: number}}}
 	}

@@ -13,21 +13,21 @@ import (
 // also suspends the schedule. The suspension is stored rather than derived, so it outlasts the return of that user name,
 // which may belong to a different person by then.
 
-// stopped reports whether a schedule ignores its triggers.
-func stopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
+// isScheduleStopped reports whether a schedule ignores its triggers.
+func isScheduleStopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
 
 // MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
 func (m *Machine) MissingRole(user, team string, role rbac.Role) string {
 	team = teamName(team)
-	switch has := m.Person(user).RoleIn(team); {
-	case has >= role:
+	switch actual := m.Person(user).RoleIn(team); {
+	case actual >= role:
 		return ""
 	case !m.HasUser(user):
 		return fmt.Sprintf("its owner %s was removed from the cluster", user)
-	case has == rbac.None:
+	case actual == rbac.None:
 		return fmt.Sprintf("its owner %s is no longer in team %s", user, team)
 	default:
-		return fmt.Sprintf("it needs the role %s in team %s, and its owner %s has %s", role, team, user, has)
+		return fmt.Sprintf("it needs the role %s in team %s, and its owner %s has %s", role, team, user, actual)
 	}
 }
 
@@ -53,7 +53,7 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 	}
 	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
 		c.dropFirings(s, len(s.Waiting))
-		c.lookup.fired = true
+		c.lookup.scheduleFired = true
 	}
 }
 
@@ -72,7 +72,7 @@ func (c change) setScheduleOwner(owner *weirv1.ScheduleOwner) error {
 		s.Suspended, s.Decided = "", c.timestamp() // Times that passed during the suspension are skipped.
 	}
 	s.User, s.Request.User, s.Authority = owner.User, owner.User, owner.Authority
-	c.lookup.fired = true
+	c.lookup.scheduleFired = true
 	c.checkScheduleOwner(s)
 	return nil
 }
@@ -82,10 +82,10 @@ func (m *Machine) Schedule(name string) *weirv1.Schedule { return proto.CloneOf(
 
 // UnmigratedSchedules returns copies of the schedules that have no authority yet, once the format supports one.
 func (m *Machine) UnmigratedSchedules() []*weirv1.Schedule {
-	return cloneMatching(m.state.Schedules, m.unmigrated)
+	return cloneMatching(m.state.Schedules, m.isUnmigrated)
 }
 
-func (m *Machine) unmigrated(s *weirv1.Schedule) bool {
+func (m *Machine) isUnmigrated(s *weirv1.Schedule) bool {
 	return m.Has(RuleScheduleOwners) && s.Authority == nil && m.isScheduleVisible(s)
 }
 

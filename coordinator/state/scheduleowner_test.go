@@ -39,9 +39,9 @@ func oidcSignIn(token, issuer string, claims ...string) *weirv1.Entry {
 func visionTeam(t *testing.T, format uint32) *log {
 	l := newLog()
 	l.format = format
-	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, addUser("lea", "vision", rbac.Operator))
-	l.must(t, addUser("max", "vision", rbac.Operator))
+	l.mustApply(t, teamChanged("vision", "", 0))
+	l.mustApply(t, addUser("lea", "vision", rbac.Operator))
+	l.mustApply(t, addUser("max", "vision", rbac.Operator))
 	return l
 }
 
@@ -62,9 +62,9 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := visionTeam(t, state.Format)
-			l.must(t, ownedSchedule("lea", c.authority))
-			l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
-			l.must(t, c.change)
+			l.mustApply(t, ownedSchedule("lea", c.authority))
+			l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
+			l.mustApply(t, c.change)
 			if got := l.Schedule("nightly").Suspended; got != c.reason {
 				t.Fatalf("suspended because %q, want %q", got, c.reason)
 			}
@@ -77,13 +77,13 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 
 func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
-	l.must(t, userRemoved("lea"))
-	l.must(t, addUser("lea", "vision", rbac.Operator)) // Possibly a different person.
+	l.mustApply(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
+	l.mustApply(t, userRemoved("lea"))
+	l.mustApply(t, addUser("lea", "vision", rbac.Operator)) // Possibly a different person.
 
 	missed := l.now
-	wantRejected(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
+	wantRejected(t, l, instantEntry("nightly", missed, 0), state.ErrStale, "nightly")
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	for _, action := range []weirv1.ScheduleAction{weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME} {
 		wantRejected(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
 	}
@@ -94,9 +94,9 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 		t.Errorf("another team sees %v", seen)
 	}
 
-	l.must(t, l.ownerChange("max", rbac.Submitter))
-	wantRejected(t, l, instant("nightly", missed, 0), state.ErrStale, "nightly")
-	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
+	l.mustApply(t, l.ownerChange("max", rbac.Submitter))
+	wantRejected(t, l, instantEntry("nightly", missed, 0), state.ErrStale, "nightly")
+	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
 	if due := l.Due(); len(due) != 1 || due[0].User != "max" {
 		t.Errorf("after the takeover: %v", due)
 	}
@@ -104,13 +104,13 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 
 func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 	l := visionTeam(t, state.Format)
-	l.must(t, userRemoved("lea"))
-	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
+	l.mustApply(t, userRemoved("lea"))
+	l.mustApply(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	if l.Schedule("nightly").Suspended == "" {
 		t.Error("a schedule whose addition raced with the removal of its owner is active")
 	}
 	stale := l.ownerChange("max", rbac.Submitter)
-	l.must(t, ownedSchedule("max", needsRole(rbac.Operator)))
+	l.mustApply(t, ownedSchedule("max", needsRole(rbac.Operator)))
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Errorf("a replaced schedule is suspended: %s", reason)
 	}
@@ -119,14 +119,14 @@ func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 
 func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
 	l := newLog()
-	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, teamChanged("vision", "groups=ml", rbac.Submitter))
-	l.must(t, oidcSignIn("first", "idp", "groups=ml"))
-	l.must(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
+	l.mustApply(t, teamChanged("vision", "", 0))
+	l.mustApply(t, teamChanged("vision", "groups=ml", rbac.Submitter))
+	l.mustApply(t, oidcSignIn("first", "idp", "groups=ml"))
+	l.mustApply(t, ownedSchedule("lea", needsRole(rbac.Submitter)))
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Fatal(reason)
 	}
-	l.must(t, oidcSignIn("second", "idp"))
+	l.mustApply(t, oidcSignIn("second", "idp"))
 	if l.Schedule("nightly").Suspended == "" {
 		t.Error("the schedule is still active")
 	}
@@ -134,25 +134,25 @@ func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
 
 func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	l := visionTeam(t, 5)
-	l.must(t, ownedSchedule("lea", nil))
-	l.must(t, userRemoved("lea"))
-	l.must(t, instant("nightly", l.now.Add(time.Minute), 0))
+	l.mustApply(t, ownedSchedule("lea", nil))
+	l.mustApply(t, userRemoved("lea"))
+	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
 	wantRejected(t, l, l.ownerChange("max", rbac.Submitter), state.ErrInvalid, "unknown command")
 	if due := l.Due(); len(due) != 1 || due[0].Unmigrated || len(l.UnmigratedSchedules()) > 0 {
 		t.Fatalf("format 5 behaves differently: %v", due)
 	}
 
 	l.format = state.Format
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	if due := l.Due(); !l.Changes().Schedules || !due[0].Unmigrated || len(l.UnmigratedSchedules()) != 1 {
 		t.Fatalf("after the upgrade: %v", due)
 	}
 	migration := l.ownerChange("lea", rbac.Submitter)
 	migration.GetScheduleOwner().Migration = true
-	l.must(t, migration)
+	l.mustApply(t, migration)
 	if reason := l.Schedule("nightly").Suspended; !strings.Contains(reason, "lea was removed") || len(l.Due()) > 0 {
 		t.Fatalf("suspended because %q, due %v", reason, l.Due())
 	}
-	l.must(t, l.ownerChange("max", rbac.Submitter))
+	l.mustApply(t, l.ownerChange("max", rbac.Submitter))
 	wantRejected(t, l, migration, state.ErrStale, "changed concurrently")
 }

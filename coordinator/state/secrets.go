@@ -67,22 +67,22 @@ func (c change) changeSecrets(request *weirv1.SecretsChange) error {
 		c.state.Access = new(weirv1.Access)
 	}
 	for i, s := range request.Set {
-		at, found := c.secretIndex(s.Team, s.Name)
+		pos, found := c.secretIndex(s.Team, s.Name)
 		switch {
-		case resealing && (!found || !bytes.Equal(c.state.Access.Secrets[at].Sealed, request.Resealed[i])): // The secret was changed concurrently.
+		case resealing && (!found || !bytes.Equal(c.state.Access.Secrets[pos].Sealed, request.Resealed[i])): // The secret was changed concurrently.
 		case resealing:
-			c.state.Access.Secrets[at].Sealed, c.state.Access.Secrets[at].Lost = s.Sealed, s.Lost
+			c.state.Access.Secrets[pos].Sealed, c.state.Access.Secrets[pos].Lost = s.Sealed, s.Lost
 		case found:
 			s.ChangedAt = c.timestamp()
-			c.state.Access.Secrets[at] = s
+			c.state.Access.Secrets[pos] = s
 		default:
 			s.ChangedAt = c.timestamp()
-			c.state.Access.Secrets = slices.Insert(c.state.Access.Secrets, at, s)
+			c.state.Access.Secrets = slices.Insert(c.state.Access.Secrets, pos, s)
 		}
 	}
 	for _, s := range request.Removed {
-		if at, found := c.secretIndex(s.Team, s.Name); found {
-			c.state.Access.Secrets = slices.Delete(c.state.Access.Secrets, at, at+1)
+		if i, found := c.secretIndex(s.Team, s.Name); found {
+			c.state.Access.Secrets = slices.Delete(c.state.Access.Secrets, i, i+1)
 		}
 	}
 	return nil

@@ -18,29 +18,29 @@ func secret(team, name, sealed string) *weirv1.Secret {
 
 func TestSecretsBelongToTeams(t *testing.T) {
 	l := newLog()
-	l.must(t, secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{secret("b", "TOKEN", "1"), secret("a", "TOKEN", "2"), secret("a", "KEY", "3")}}))
-	l.must(t, secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{secret("a", "TOKEN", "4")}}))
-	if of, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(of.Sealed) != "4" || string(other.Sealed) != "1" || len(l.Secrets("a")) != 2 {
-		t.Errorf("the teams have %v and %v", of, other)
+	l.mustApply(t, secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{secret("b", "TOKEN", "1"), secret("a", "TOKEN", "2"), secret("a", "KEY", "3")}}))
+	l.mustApply(t, secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{secret("a", "TOKEN", "4")}}))
+	if own, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(own.Sealed) != "4" || string(other.Sealed) != "1" || len(l.Secrets("a")) != 2 {
+		t.Errorf("the teams have %v and %v", own, other)
 	}
 	// Reencryption replaces only the ciphertext that it was computed from, never a newer one.
-	l.must(t, secretsChange(&weirv1.SecretsChange{
+	l.mustApply(t, secretsChange(&weirv1.SecretsChange{
 		Set: []*weirv1.Secret{secret("a", "TOKEN", "old anew"), secret("b", "TOKEN", "anew")}, Resealed: [][]byte{[]byte("2"), []byte("1")},
 	}))
-	if of, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(of.Sealed) != "4" || string(other.Sealed) != "anew" {
-		t.Errorf("after reencryption: %v and %v", of, other)
+	if own, other := l.Secret("a", "TOKEN"), l.Secret("b", "TOKEN"); string(own.Sealed) != "4" || string(other.Sealed) != "anew" {
+		t.Errorf("after reencryption: %v and %v", own, other)
 	}
 	removal := &weirv1.SecretsChange{Removed: []*weirv1.Secret{{Team: "a", Name: "TOKEN"}}}
-	l.must(t, secretsChange(removal))
+	l.mustApply(t, secretsChange(removal))
 	if l.Secret("a", "TOKEN") != nil || l.Secret("b", "TOKEN") == nil {
 		t.Error("another secret was removed")
 	}
 	if err := l.apply(secretsChange(removal)).Err; !errors.Is(err, state.ErrNotFound) {
 		t.Errorf("removing a removed secret: got %v, want ErrNotFound", err)
 	}
-	for _, wrong := range []*weirv1.Secret{secret("", "A", "1"), secret("a", "A-B", "1"), secret("a", "A", ""), secret("a", "1A", "1")} {
-		if err := l.apply(secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{wrong}})).Err; !errors.Is(err, state.ErrInvalid) {
-			t.Errorf("%v is accepted: %v", wrong, err)
+	for _, invalid := range []*weirv1.Secret{secret("", "A", "1"), secret("a", "A-B", "1"), secret("a", "A", ""), secret("a", "1A", "1")} {
+		if err := l.apply(secretsChange(&weirv1.SecretsChange{Set: []*weirv1.Secret{invalid}})).Err; !errors.Is(err, state.ErrInvalid) {
+			t.Errorf("%v is accepted: %v", invalid, err)
 		}
 	}
 }

@@ -110,7 +110,7 @@ func isLoading(d *weirv1.Deployment) bool {
 // Loading returns the sorted names of the deployments that are waiting for processes to load a version.
 func (m *Machine) Loading() []string {
 	var names []string
-	for o := range m.fresh().loading {
+	for o := range m.currentIndex().loading {
 		if o.visibleTo(m) {
 			names = append(names, o.deployment.Name)
 		}
@@ -135,7 +135,7 @@ func (m *Machine) ServedModel(name string) *weirv1.ServedModel {
 	if len(versions) == 0 {
 		return nil
 	}
-	base := m.base(KindModel, name)
+	base := m.nameRecord(KindModel, name)
 	served := &weirv1.ServedModel{Name: name, Aliases: maps.Clone(base.GetAliases())}
 	served.Teams = append([]string{teamName(base.GetTeam())}, base.GetSharedWith()...)
 	for _, v := range versions[max(0, len(versions)-maxRoutedVersions):] {
@@ -192,22 +192,22 @@ func (m *Machine) Pool(name string) *ServingPool {
 }
 
 // Without returns the task ids of the processes that are in p but not in other. Either may be nil.
-func (p *ServingPool) Without(other *ServingPool) (gone []string) {
+func (p *ServingPool) Without(other *ServingPool) (removed []string) {
 	if p == nil {
 		return nil
 	}
 	for _, process := range p.Processes {
 		if other == nil || !slices.ContainsFunc(other.Processes, func(o *weirv1.ServingProcess) bool { return o.TaskId == process.TaskId }) {
-			gone = append(gone, process.TaskId)
+			removed = append(removed, process.TaskId)
 		}
 	}
-	return gone
+	return removed
 }
 
 // PoolNames returns the sorted names of all pools.
 func (m *Machine) PoolNames() []string {
 	var names []string
-	for _, o := range m.fresh().servers {
+	for _, o := range m.currentIndex().servers {
 		names = append(names, nameOfPool(o.deployment))
 	}
 	slices.Sort(names)
@@ -223,11 +223,11 @@ func nameOfPool(d *weirv1.Deployment) string {
 
 // MinSharedPoolSize returns the most processes that any deployment needs from the shared pool, or 0 if none uses it.
 func (m *Machine) MinSharedPoolSize() int {
-	most := uint32(0)
-	for processes := range m.fresh().needs {
-		most = max(most, processes)
+	size := uint32(0)
+	for processes := range m.currentIndex().sharedPoolDemand {
+		size = max(size, processes)
 	}
-	return int(most)
+	return int(size)
 }
 
 // DesiredVersion returns the version that a deployment's processes should load: the pending one, or else the current
@@ -260,19 +260,19 @@ func (c change) scaleDeployments(scales []*weirv1.DeploymentScale) error {
 			}
 			continue
 		}
-		least, most := d.LeastReplicas, d.MostReplicas
+		lo, hi := d.LeastReplicas, d.MostReplicas
 		if scale.Range != nil {
-			least, most = scale.Range.Least, scale.Range.Most
+			lo, hi = scale.Range.Least, scale.Range.Most
 		}
-		if least > most || max(scale.Replicas, most) > maxReplicas {
-			return fmt.Errorf("%w: deployment %s cannot have %d replicas, from %d to %d", ErrInvalid, d.Name, scale.Replicas, least, most)
+		if lo > hi || max(scale.Replicas, hi) > maxReplicas {
+			return fmt.Errorf("%w: deployment %s cannot have %d replicas, from %d to %d", ErrInvalid, d.Name, scale.Replicas, lo, hi)
 		}
-		d.Replicas, d.LeastReplicas, d.MostReplicas = scale.Replicas, least, most
-		if most > 0 {
-			d.Replicas = min(max(d.Replicas, least), most)
+		d.Replicas, d.LeastReplicas, d.MostReplicas = scale.Replicas, lo, hi
+		if hi > 0 {
+			d.Replicas = min(max(d.Replicas, lo), hi)
 		}
 		if d.Next != nil {
-			d.Next.Replicas, d.Next.LeastReplicas, d.Next.MostReplicas = d.Replicas, least, most
+			d.Next.Replicas, d.Next.LeastReplicas, d.Next.MostReplicas = d.Replicas, lo, hi
 		}
 		d.UpdatedAt = timestamppb.New(c.now)
 		setReplicas(d, d.Tasks)
@@ -291,9 +291,9 @@ func (m *Machine) ServingTask(id string) *weirv1.Task {
 // ServingSizes returns the resources of the serving tasks on a node, by task id.
 func (m *Machine) ServingSizes(node string) map[string]*weirv1.Resources {
 	sizes := make(map[string]*weirv1.Resources)
-	_, deployments := m.fresh().ownersOn(node)
+	_, deployments := m.currentIndex().ownersOn(node)
 	for _, o := range deployments {
-		for _, task := range o.held[node].tasks {
+		for _, task := range o.usageByNode[node].tasks {
 			sizes[task.Id] = task.Resources
 		}
 	}

@@ -40,7 +40,7 @@ func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse)
 
 // reportsNewSoftware reports whether the software of a task changes what its step has recorded.
 func (m *Machine) reportsNewSoftware(o taskRef, reported *weirv1.Software) bool {
-	if reported == nil || o.step == nil || !m.Has(RuleFlow) || !o.current() {
+	if reported == nil || o.step == nil || !m.Has(RuleFlow) || !o.isCurrent() {
 		return false
 	}
 	known := o.step.Software

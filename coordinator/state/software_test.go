@@ -14,15 +14,15 @@ func cachedGang(t *testing.T) (*log, []string) {
 	l := newLog()
 	node := nodeJoined("a")
 	node.GetNodeJoined().Edition = uint32(edition.Third)
-	l.must(t, node)
+	l.mustApply(t, node)
 	entry := reusable("one")
 	run := entry.GetSubmit()
 	run.LogFormat, run.Edition, run.OwnFolders, run.Packs = 6, uint32(edition.Third), true, true
 	step := run.Steps[0]
 	step.Operator, step.Config, step.Gang = "command", `{"command":["python3"]}`, new(weirv1.CommandGang)
 	step.Groups[0].Role, step.Groups[0].Count = weirv1.Role_ROLE_COMMAND, 2
-	l.must(t, entry)
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: []*weirv1.Reuse{
+	l.mustApply(t, entry)
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: []*weirv1.Reuse{
 		{RunId: "one", Step: "check", Attempt: 1, From: "7/check", Software: "old", Outputs: map[string]string{"value": "7"}},
 	}}}})
 	l.place(t)
@@ -36,7 +36,7 @@ func TestCacheHitRequiresSameSoftware(t *testing.T) {
 		if !hit {
 			status.Pid = 1
 		}
-		l.must(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
+		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: status}})
 	}
 
 	l, tasks := cachedGang(t)
@@ -54,9 +54,9 @@ func TestCacheHitRequiresSameSoftware(t *testing.T) {
 		l, tasks := cachedGang(t)
 		end(l, tasks[0], test.first, false)
 		end(l, tasks[1], test.second, false)
-		made, ok := l.CacheableResult("one", "check")
-		if run := l.run(t, "one"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "" || ok != (test.cachedFor != "") || made.Software != test.cachedFor {
-			t.Errorf("%v: cached %v, %v; %v", test, made, ok, run)
+		result, ok := l.CacheableResult("one", "check")
+		if run := l.run(t, "one"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "" || ok != (test.cachedFor != "") || result.Software != test.cachedFor {
+			t.Errorf("%v: cached %v, %v; %v", test, result, ok, run)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func isElastic(step *weirv1.Step) bool {
 // slotHolders returns the live tasks that hold the slots of a role.
 func slotHolders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 	for _, task := range step.Tasks {
-		if task.Role == role && live(task) && !isDeparting(step, task) {
+		if task.Role == role && isLive(task) && !isDeparting(step, task) {
 			tasks = append(tasks, task)
 		}
 	}
@@ -43,7 +43,7 @@ func slotHolders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 
 // spares returns the workers above the minimum. Late workers are chosen first, then the most recently placed.
 func spares(step *weirv1.Step) []*weirv1.Task {
-	if !isElastic(step) || !active(step) {
+	if !isElastic(step) || !isActive(step) {
 		return nil
 	}
 	workers := slotHolders(step, weirv1.Role_ROLE_WORKER)
@@ -83,7 +83,7 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 // They need no replacement, so the drain does not wait for capacity.
 func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
 	for _, step := range run.Steps {
-		if !isElastic(step) || !active(step) {
+		if !isElastic(step) || !isActive(step) {
 			continue
 		}
 		var drained []*weirv1.TaskStatus

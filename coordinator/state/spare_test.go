@@ -37,15 +37,15 @@ func TestSparesJoinAndLeaveIndividually(t *testing.T) {
 	l.wantShares(t, 6, 6)
 	l.wantWaiting(t, "Spare worker/2/1", "Spare worker/3/1")
 	l.place(t)
-	l.must(t, taskJoined("A/train/1/worker/3/1", "host:3"))
+	l.mustApply(t, taskJoined("A/train/1/worker/3/1", "host:3"))
 	l.wantShares(t, 4, 4, 4) // without waiting for the other one
-	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.mustApply(t, taskJoined("A/train/1/worker/2/1", "host:2"))
 	l.wantShares(t, 3, 3, 3, 3)
 
-	l.must(t, preempt("train", "A/train/1/worker/0/1")) // not a spare
-	l.must(t, preempt("train", "A/train/1/ps/0/1"))
+	l.mustApply(t, preempt("train", "A/train/1/worker/0/1")) // not a spare
+	l.mustApply(t, preempt("train", "A/train/1/ps/0/1"))
 	l.wantShares(t, 3, 3, 3, 3)
-	l.must(t, preempt("train", "A/train/1/worker/2/1"))
+	l.mustApply(t, preempt("train", "A/train/1/worker/2/1"))
 	l.wantShares(t, 4, 4, 4)
 	l.wantWaiting(t)
 	l.endPreempted(t)
@@ -59,15 +59,15 @@ func TestSparesJoinAndLeaveIndividually(t *testing.T) {
 func TestSpareStandsInForALostWorker(t *testing.T) {
 	l := elasticJob(t)
 	l.start(t)
-	l.must(t, kill("A/train/1/worker/0/1"))
+	l.mustApply(t, kill("A/train/1/worker/0/1"))
 	l.wantWaiting(t, "Spare worker/0/2")
-	l.must(t, preemption(
+	l.mustApply(t, preemption(
 		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/3/1"},
 		&weirv1.Preemption{RunId: "A", Step: "train", Attempt: 1, TaskId: "A/train/1/worker/2/1"}, // no longer a spare
 	))
 	l.wantShares(t, 6, 6)
 	l.endPreempted(t)
-	l.must(t, kill("A/train/1/worker/1/1"))
+	l.mustApply(t, kill("A/train/1/worker/1/1"))
 	l.wantWaiting(t, "Repair worker/0/2")
 }
 
@@ -75,16 +75,16 @@ func TestSpareStandsInForALostWorker(t *testing.T) {
 func TestSpareOfEarlierReleaseForcesRollback(t *testing.T) {
 	l := elasticJob(t)
 	l.place(t)
-	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.mustApply(t, taskJoined("A/train/1/worker/2/1", "host:2"))
 	l.copies = false
-	l.must(t, taskJoined("A/train/1/worker/3/1", "host:3"))
+	l.mustApply(t, taskJoined("A/train/1/worker/3/1", "host:3"))
 	if a := l.step(t).Assignment; len(a.Copies) > 0 || a.Lineage != 2 || a.Restore.GetVersion() != 50 {
 		t.Fatalf("assignment: %v", a)
 	}
-	l.must(t, preempt("train", "A/train/1/worker/3/1"))
+	l.mustApply(t, preempt("train", "A/train/1/worker/3/1"))
 	l.endPreempted(t)
 	l.wantShares(t, 4, 4, 4)
-	l.must(t, preempt("train", ""))
+	l.mustApply(t, preempt("train", ""))
 	if l.step(t).Yield == nil {
 		t.Error("the job does not yield after the old worker has left")
 	}
@@ -92,10 +92,10 @@ func TestSpareOfEarlierReleaseForcesRollback(t *testing.T) {
 
 func TestSparesLeaveADrainedNodeWithoutSuccessors(t *testing.T) {
 	l := elasticJob(t)
-	l.must(t, nodeJoined("extra"))
-	l.must(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/2/1", Node: "extra"}))
-	l.must(t, taskJoined("A/train/1/worker/2/1", "host:2"))
-	l.must(t, drained("extra", time.Time{}))
+	l.mustApply(t, nodeJoined("extra"))
+	l.mustApply(t, placements(&weirv1.Placement{TaskId: "A/train/1/worker/2/1", Node: "extra"}))
+	l.mustApply(t, taskJoined("A/train/1/worker/2/1", "host:2"))
+	l.mustApply(t, drainEntry("extra", time.Time{}))
 	if lost, _ := l.Stranded(l.now); len(lost) != 1 || lost[0].TaskId != "A/train/1/worker/2/1" {
 		t.Errorf("stranded tasks: %v", lost)
 	}
@@ -104,21 +104,21 @@ func TestSparesLeaveADrainedNodeWithoutSuccessors(t *testing.T) {
 func TestScaleSetsAndClearsWorkerRange(t *testing.T) {
 	l := elasticJob(t)
 	l.start(t)
-	toRange := func(least, most uint32) *weirv1.Entry {
-		entry := scale("A", least, 0)
-		entry.GetScale().MostWorkers = most
+	toRange := func(minWorkers, maxWorkers uint32) *weirv1.Entry {
+		entry := scale("A", minWorkers, 0)
+		entry.GetScale().MostWorkers = maxWorkers
 		return entry
 	}
-	for _, wrong := range [][2]uint32{{0, 3}, {4, 3}, {2, 13}} {
-		if err := l.apply(toRange(wrong[0], wrong[1])).Err; !errors.Is(err, state.ErrInvalid) {
-			t.Errorf("%d..%d workers: %v", wrong[0], wrong[1], err)
+	for _, invalid := range [][2]uint32{{0, 3}, {4, 3}, {2, 13}} {
+		if err := l.apply(toRange(invalid[0], invalid[1])).Err; !errors.Is(err, state.ErrInvalid) {
+			t.Errorf("%d..%d workers: %v", invalid[0], invalid[1], err)
 		}
 	}
-	l.must(t, scale("A", 0, 2))
+	l.mustApply(t, scale("A", 0, 2))
 	l.wantShares(t, 3, 3, 3, 3)
-	l.must(t, toRange(1, 5))
+	l.mustApply(t, toRange(1, 5))
 	l.wantWaiting(t, "Spare worker/4/1")
-	l.must(t, scale("A", 3, 0))
+	l.mustApply(t, scale("A", 3, 0))
 	l.wantShares(t, 4, 4, 4)
 	l.wantWaiting(t)
 }

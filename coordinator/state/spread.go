@@ -23,9 +23,9 @@ const (
 // crowding describes a training job with too many servers on one node to keep its copies apart.
 type crowding struct {
 	step string
-	// surplus lists the slots that should move, and full lists the nodes that must not receive them.
-	surplus []schedule.Task
-	full    []string
+	// surplus lists the slots that should move, and fullNodes lists the nodes that must not receive them.
+	surplus   []schedule.Task
+	fullNodes []string
 }
 
 // crowdingsOf returns the training jobs of a run whose servers are crowded.
@@ -52,13 +52,13 @@ func crowdingOf(step *weirv1.Step) crowding {
 		return c
 	}
 	copies := max(int(config.Copies), 2)
-	most := (len(servers) + copies - 1) / copies
+	maxPerNode := (len(servers) + copies - 1) / copies
 	onNode := make(map[string]int)
 	for _, task := range servers {
 		id, err := ParseTaskID(task.Id)
-		if onNode[task.Node]++; onNode[task.Node] == most {
-			c.full = append(c.full, task.Node)
-		} else if onNode[task.Node] > most && err == nil {
+		if onNode[task.Node]++; onNode[task.Node] == maxPerNode {
+			c.fullNodes = append(c.fullNodes, task.Node)
+		} else if onNode[task.Node] > maxPerNode && err == nil {
 			id.Incarnation++
 			c.surplus = append(c.surplus, schedule.Task{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(groupOf(step, task.Role).GetResources())})
 		}
@@ -70,13 +70,13 @@ func crowdingOf(step *weirv1.Step) crowding {
 // leaving.
 func isSteady(step *weirv1.Step) bool {
 	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && allMembersLive(step) && rosterOf(step).complete &&
-		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Role == weirv1.Role_ROLE_PS && live(t) && isDeparting(step, t) }) &&
+		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Role == weirv1.Role_ROLE_PS && isLive(t) && isDeparting(step, t) }) &&
 		!slices.ContainsFunc(step.Assignment.Copies, func(c *weirv1.Copies) bool { return c.Joining != nil })
 }
 
-// crowded returns the runs with crowded servers, by number.
-func (m *Machine) crowded() []*owner {
-	runs, _ := sortOwners(maps.Keys(m.fresh().crowded))
+// crowdedRuns returns the runs with crowded servers, by number.
+func (m *Machine) crowdedRuns() []*owner {
+	runs, _ := sortOwners(maps.Keys(m.currentIndex().crowded))
 	return runs
 }
 
@@ -85,23 +85,23 @@ func (m *Machine) crowded() []*owner {
 func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
 	for _, c := range o.crowdings {
 		step := findStep(o.run, c.step)
-		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return live(t) && isEvacuating(m.node(t.Node)) }) {
+		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return isLive(t) && isEvacuating(m.node(t.Node)) }) {
 			continue // Evacuations come first.
 		}
-		if slices.ContainsFunc(c.full, func(node string) bool { return m.node(node).GetEngine() != "" }) {
+		if slices.ContainsFunc(c.fullNodes, func(node string) bool { return m.node(node).GetEngine() != "" }) {
 			continue // An engine node represents many machines.
 		}
-		barred, open := slices.Clone(c.full), false
+		excluded, open := slices.Clone(c.fullNodes), false
 		for _, node := range m.state.Nodes {
-			if isEvacuating(node) || slices.Contains(c.full, node.Name) {
+			if isEvacuating(node) || slices.Contains(c.fullNodes, node.Name) {
 				continue
 			}
-			switch settled := node.ConnectedAt.AsTime().Add(settleTime); {
+			switch settledAt := node.ConnectedAt.AsTime().Add(settleTime); {
 			case node.Engine != "": // Its capacity may only be a position in the engine's queue.
-				barred = append(barred, node.Name)
-			case settled.After(now):
-				barred = append(barred, node.Name)
-				recheckAt(settled)
+				excluded = append(excluded, node.Name)
+			case settledAt.After(now):
+				excluded = append(excluded, node.Name)
+				recheckAt(settledAt)
 			default:
 				open = true
 			}
@@ -114,7 +114,7 @@ func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Ti
 			demands[i] = demand{schedule.Spare, c.surplus[i : i+1]}
 		}
 		for _, gang := range gangsFor(o.run, step, o.run.Id+"/"+step.Name+spreadSuffix, demands) {
-			gang.Where = append(slices.Clip(gang.Where), schedule.NotOn(barred))
+			gang.Where = append(slices.Clip(gang.Where), schedule.NotOn(excluded))
 			gangs = append(gangs, gang)
 		}
 	}

@@ -38,12 +38,12 @@ func (l *log) spread(t *testing.T) map[string]int {
 			t.Fatalf("servers keep moving: %v", successors)
 		}
 		for _, id := range successors {
-			l.must(t, taskJoined(id, "host:"+id))
+			l.mustApply(t, taskJoined(id, "host:"+id))
 		}
 		l.joinCopies(t)
 		for _, server := range before {
 			if _, err := l.Task(server.TaskId); err != nil {
-				l.must(t, taskStatus(server.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+				l.mustApply(t, taskStatus(server.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func TestCrowdedServersSpread(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := crowdedJob(t, c.servers, c.copies)
 			for n := 1; n < c.nodes; n++ {
-				l.must(t, nodeJoined(fmt.Sprint("n", n)))
+				l.mustApply(t, nodeJoined(fmt.Sprint("n", n)))
 			}
 			l.now = l.now.Add(time.Minute)
 			if got := l.spread(t); !maps.Equal(got, c.want) {
@@ -88,19 +88,19 @@ func TestCrowdedServersSpread(t *testing.T) {
 
 func TestServersSpreadOnlyToIdleSettledNodes(t *testing.T) {
 	l := crowdedJob(t, 2, 2)
-	l.must(t, nodeJoined("n1"))
-	gangs, later := l.Evacuations(l.now, func(string) bool { return true })
-	if len(gangs) > 0 || later.IsZero() {
-		t.Fatalf("%v move to a node that has just joined; recheck at %v", gangs, later)
+	l.mustApply(t, nodeJoined("n1"))
+	gangs, nextCheck := l.Evacuations(l.now, func(string) bool { return true })
+	if len(gangs) > 0 || nextCheck.IsZero() {
+		t.Fatalf("%v move to a node that has just joined; recheck at %v", gangs, nextCheck)
 	}
-	l.now = later
+	l.now = nextCheck
 	if gangs, _ = l.Evacuations(l.now, func(string) bool { return true }); len(gangs) != 1 || gangs[0].Kind != schedule.Spare {
 		t.Fatalf("gangs %v, want a spare one", gangs)
 	}
 	if result := l.apply(placements(&weirv1.Placement{TaskId: gangs[0].Tasks[0].TaskID, Node: "n0"})); result.Err == nil {
 		t.Error("a server moves to the node that it is on")
 	}
-	l.must(t, drained("n1", time.Time{}))
+	l.mustApply(t, drainEntry("n1", time.Time{}))
 	if moved := l.replace(t); len(moved) > 0 {
 		t.Errorf("%v move to a drained node", moved)
 	}

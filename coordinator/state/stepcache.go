@@ -34,7 +34,7 @@ func (m *Machine) CacheCandidates(gangs []schedule.Gang, known map[string]bool) 
 	for _, gang := range gangs {
 		run, name, _ := strings.Cut(gang.Key, "/")
 		step := m.step(run, name)
-		if step == nil || !step.Reuse || step.State != weirv1.StepState_STEP_STATE_QUEUED || !untouched(step) {
+		if step == nil || !step.Reuse || step.State != weirv1.StepState_STEP_STATE_QUEUED || !isUntouched(step) {
 			continue
 		}
 		id := fmt.Sprintf("%s/%d", gang.Key, step.Attempt)
@@ -51,8 +51,8 @@ func (m *Machine) CacheCandidates(gangs []schedule.Gang, known map[string]bool) 
 	return ids, results
 }
 
-// untouched reports whether a step has never had a process or a checkpoint.
-func untouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Checkpoint == nil }
+// isUntouched reports whether a step has never had a process or a checkpoint.
+func isUntouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Checkpoint == nil }
 
 // CacheableResult returns the result of a step for the step cache, if the step succeeded without a cache hit and is
 // cacheable.
@@ -99,15 +99,15 @@ func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
 	return nil
 }
 
-// reuse finishes queued steps with cached outputs. A step that has started in the meantime continues.
-func (c change) reuse(steps []*weirv1.Reuse) error {
+// reuseCached finishes queued steps with cached outputs. A step that has started in the meantime continues.
+func (c change) reuseCached(steps []*weirv1.Reuse) error {
 	for _, r := range steps {
 		run := c.run(r.GetRunId())
 		if run == nil {
 			continue
 		}
 		for _, step := range run.Steps {
-			if step.Name != r.Step || step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !untouched(step) {
+			if step.Name != r.Step || step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !isUntouched(step) {
 				continue
 			}
 			if r.Software != "" && c.Has(RuleFlow) {

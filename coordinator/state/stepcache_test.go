@@ -28,8 +28,8 @@ func (l *log) cacheCandidates(known map[string]bool) (map[string]bool, []state.S
 
 func TestStepReusesCachedOutputs(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("a"))
-	l.must(t, reusable("one"))
+	l.mustApply(t, nodeJoined("a"))
+	l.mustApply(t, reusable("one"))
 	ids, wanted := l.cacheCandidates(nil)
 	if len(wanted) != 1 || !slices.Equal(slices.Collect(maps.Keys(ids)), []string{"one/check/1"}) {
 		t.Fatalf("candidates %v, lookups %v", ids, wanted)
@@ -42,28 +42,28 @@ func TestStepReusesCachedOutputs(t *testing.T) {
 		t.Errorf("%v are still candidates after they were placed", ids)
 	}
 	task := l.run(t, "one").Steps[0].Tasks[0].Id
-	l.must(t, &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: map[string]string{"passed": "true"}}},
 	}}})
-	made, ok := l.CacheableResult("one", "check")
-	if !ok || made.Key != wanted[0].Key || made.Outputs["passed"] != "true" {
-		t.Fatalf("result %v, %v; lookups %v", made, ok, wanted)
+	result, ok := l.CacheableResult("one", "check")
+	if !ok || result.Key != wanted[0].Key || result.Outputs["passed"] != "true" {
+		t.Fatalf("result %v, %v; lookups %v", result, ok, wanted)
 	}
 
-	l.must(t, reusable("two"))
-	reuse := &weirv1.Reuse{RunId: "two", Step: "check", Attempt: 7, Outputs: made.Outputs, From: "1/check"}
+	l.mustApply(t, reusable("two"))
+	reuse := &weirv1.Reuse{RunId: "two", Step: "check", Attempt: 7, Outputs: result.Outputs, From: "1/check"}
 	entry := &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: []*weirv1.Reuse{reuse, {RunId: "gone", Step: "check"}}}}}
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	if step := l.run(t, "two").Steps[0]; step.State != weirv1.StepState_STEP_STATE_QUEUED {
 		t.Errorf("outputs for another attempt made the step %v", step.State)
 	}
 	reuse.Attempt = 1
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	run := l.run(t, "two")
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "1/check" || run.Steps[0].Outputs["passed"] != "true" {
 		t.Errorf("run with a cache hit: %v", run)
 	}
-	if made, ok := l.CacheableResult("two", "check"); ok {
-		t.Errorf("a step with a cache hit has the cacheable result %v", made)
+	if result, ok := l.CacheableResult("two", "check"); ok {
+		t.Errorf("a step with a cache hit has the cacheable result %v", result)
 	}
 }

@@ -88,19 +88,19 @@ func (m *Machine) ChildRuns() map[string][]string {
 }
 
 func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
-	gone := make(map[string]bool)
+	removed := make(map[string]bool)
 	for _, run := range removal.GetRuns() {
 		if run.GetId() == "" || strings.Contains(run.Id, "/") || run.Number == 0 {
 			return fmt.Errorf("%w: cannot remove run %q with number %d", ErrInvalid, run.GetId(), run.GetNumber())
 		}
-		gone[run.Id] = true
+		removed[run.Id] = true
 	}
 	// The leader has checked all of this, so a failure here means that the state has changed since.
 	if last, _ := c.Archive(); removal.GetBatch() != last+1 || removal.Digest == "" {
 		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", ErrStale, removal.GetBatch(), last)
 	}
 	for _, run := range c.state.Runs {
-		if parent, _, _ := strings.Cut(run.Parent, "/"); gone[parent] && !gone[run.Id] {
+		if parent, _, _ := strings.Cut(run.Parent, "/"); removed[parent] && !removed[run.Id] {
 			return fmt.Errorf("%w: cannot remove the runs: one of them has a new child run", ErrStale)
 		}
 	}
@@ -109,11 +109,11 @@ func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
 	}
 	archive, store := c.archive(), c.storeState()
 	archive.Batches, archive.Digest = removal.Batch, removal.Digest
-	archive.Spared = slices.DeleteFunc(archive.Spared, func(id string) bool { return gone[id] })
+	archive.Spared = slices.DeleteFunc(archive.Spared, func(id string) bool { return removed[id] })
 	for _, run := range removal.Runs {
 		store.Removed = append(store.Removed, &weirv1.RemovedRun{Id: run.Id, Number: run.Number, RemovedAt: c.timestamp()})
 	}
-	c.dropRuns(gone)
+	c.dropRuns(removed)
 	return nil
 }
 
@@ -211,7 +211,7 @@ func (m *Machine) InputUsers() (users []InputUser) {
 // names, numbers, prefixes and runtimes are set.
 func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion) {
 	for _, v := range m.state.Models {
-		if !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime()) && teamName(m.base(KindModel, v.Model).GetTeam()) == teamName(run.Team) {
+		if !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime()) && teamName(m.nameRecord(KindModel, v.Model).GetTeam()) == teamName(run.Team) {
 			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime})
 		}
 	}

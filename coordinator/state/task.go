@@ -11,13 +11,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// live reports whether the task has, or is about to have, a process.
-func live(task *weirv1.Task) bool {
+// isLive reports whether the task has, or is about to have, a process.
+func isLive(task *weirv1.Task) bool {
 	return task.State == weirv1.TaskState_TASK_STATE_PLACED || task.State == weirv1.TaskState_TASK_STATE_RUNNING
 }
 
 func hasLiveTasks(run *weirv1.Run) bool {
-	return slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return slices.ContainsFunc(step.Tasks, live) })
+	return slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return slices.ContainsFunc(step.Tasks, isLive) })
 }
 
 // taskRef is a task together with the run and step, or the deployment, that owns it.
@@ -29,16 +29,16 @@ type taskRef struct {
 	deployment *weirv1.Deployment
 }
 
-// current reports whether the task is still desired: its process should run, and its results count.
-func (o taskRef) current() bool {
-	if !live(o.task) {
+// isCurrent reports whether the task is still desired: its process should run, and its results count.
+func (o taskRef) isCurrent() bool {
+	if !isLive(o.task) {
 		return false
 	}
-	return o.deployment != nil || active(o.step) && (holdsSlot(o.step, o.task, o.id) || isNeeded(o.step, o.task, o.id))
+	return o.deployment != nil || isActive(o.step) && (holdsSlot(o.step, o.task, o.id) || isNeeded(o.step, o.task, o.id))
 }
 
-// active reports whether a step may have processes.
-func active(step *weirv1.Step) bool {
+// isActive reports whether a step may have processes.
+func isActive(step *weirv1.Step) bool {
 	return step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING
 }
 
@@ -125,7 +125,7 @@ func isComplete(step *weirv1.Step) bool {
 
 // observeEnd records the exit of a process, and applies the consequences to its step or deployment.
 func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
-	if !live(o.task) {
+	if !isLive(o.task) {
 		return nil
 	}
 	if status.Pid != 0 {
@@ -134,12 +134,12 @@ func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
 			return err
 		}
 	}
-	wanted := o.current()
+	desired := o.isCurrent()
 	exit := mergeExits(o.task.Exit, status.Exit)
 	o.task.State = weirv1.TaskState_TASK_STATE_ENDED
 	o.task.Exit = exit
 	o.task.EndedAt = c.timestamp()
-	if !wanted {
+	if !desired {
 		if o.run != nil {
 			c.touch(o.run)
 		}
@@ -188,7 +188,7 @@ func (c change) loseTask(o taskRef) error {
 	if c.Has(RuleWear) {
 		err := c.applyRestartPolicy(o, event)
 		c.abortRound(o.step, o.id)
-		if len(o.step.Assignment.GetCopies()) > 0 && active(o.step) {
+		if len(o.step.Assignment.GetCopies()) > 0 && isActive(o.step) {
 			err = errors.Join(err, c.assign(o.run, o.step))
 			c.backOffCrashLoop(o)
 		}
@@ -217,7 +217,7 @@ func lostEvent(o taskRef) *weirv1.Event {
 func (c change) releasePlaced(step *weirv1.Step) {
 	for _, task := range step.Tasks {
 		id, err := ParseTaskID(task.Id)
-		outdated := err != nil || !active(step) || !isCurrentSlot(step, id) || task.Preempted
+		outdated := err != nil || !isActive(step) || !isCurrentSlot(step, id) || task.Preempted
 		if outdated && task.State == weirv1.TaskState_TASK_STATE_PLACED {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
@@ -234,7 +234,7 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 	if err != nil {
 		return err
 	}
-	if !o.current() {
+	if !o.isCurrent() {
 		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, hello.TaskId)
 	}
 	if o.id.Role == weirv1.Role_ROLE_PS && hello.Address == "" {
@@ -259,7 +259,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	if err != nil {
 		return err
 	}
-	if !o.current() {
+	if !o.isCurrent() {
 		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, delivery.TaskId)
 	}
 	switch reported := delivery.Delivery.(type) {
@@ -287,7 +287,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 // succeed finishes a step with its outputs, and registers the model of an export step.
 func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	if workflow.TraitsOf(step.Operator).Exports {
-		if err := c.register(run, step, outputs); err != nil {
+		if err := c.registerModel(run, step, outputs); err != nil {
 			return workflow.FailStep(run, step.Name, &weirv1.Failure{
 				Step: step.Name, Attempt: step.Attempt, Message: err.Error(),
 			}, c.now)
@@ -300,21 +300,21 @@ func describeSlot(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Ro
 
 // DescribeExit describes how a process exited, as a phrase that follows the name of the process.
 func DescribeExit(exit *weirv1.Exit) string {
-	var how string
+	var description string
 	switch {
 	case exit.GetOutOfMemory():
-		how = "ran out of memory"
+		description = "ran out of memory"
 	case exit.GetSignal() != "":
-		how = "was killed by " + exit.GetSignal()
+		description = "was killed by " + exit.GetSignal()
 	case exit.GetCode() != 0:
-		how = fmt.Sprintf("exited with code %d", exit.GetCode())
+		description = fmt.Sprintf("exited with code %d", exit.GetCode())
 	case exit.GetMessage() != "":
 		return exit.GetMessage()
 	default:
-		how = "ended"
+		description = "ended"
 	}
 	if exit.GetMessage() != "" {
-		return how + ": " + exit.GetMessage()
+		return description + ": " + exit.GetMessage()
 	}
-	return how
+	return description
 }

@@ -106,32 +106,32 @@ type Owner struct {
 }
 
 // Owner returns the owner of an object. It also finds an archived run that entry restores. entry may be nil.
-func (m *Machine) Owner(of Object, entry *weirv1.Entry) Owner {
-	switch of.Kind {
+func (m *Machine) Owner(object Object, entry *weirv1.Entry) Owner {
+	switch object.Kind {
 	case KindRun:
 		var run *weirv1.Run
-		if o := m.lookup.runs[of.Name]; o != nil {
+		if o := m.lookup.runs[object.Name]; o != nil {
 			run = o.run
 		}
 		for _, returning := range entry.GetReturning() {
-			if back := returning.GetRecord().GetRun(); run == nil && back.GetId() == of.Name {
-				run = back
+			if restored := returning.GetRecord().GetRun(); run == nil && restored.GetId() == object.Name {
+				run = restored
 			}
 		}
 		if run != nil {
 			return Owner{teamName(run.Team), run.User}
 		}
 	case KindDeployment:
-		if o := m.lookup.deployments[of.Name]; o != nil {
+		if o := m.lookup.deployments[object.Name]; o != nil {
 			return Owner{Team: teamName(o.deployment.Team)}
 		}
 	case KindSchedule:
-		if s := m.schedule(of.Name); s != nil {
+		if s := m.schedule(object.Name); s != nil {
 			return Owner{teamName(s.Team), s.User}
 		}
 	default:
-		base := m.base(of.Kind, of.Name)
-		if base != nil || of.Kind == KindModel && len(m.lookup.models[of.Name]) > 0 {
+		base := m.nameRecord(object.Kind, object.Name)
+		if base != nil || object.Kind == KindModel && len(m.lookup.models[object.Name]) > 0 {
 			return Owner{Team: teamName(base.GetTeam())}
 		}
 	}
@@ -166,26 +166,26 @@ func CrossTeamError(object Object) error {
 	case object.Create:
 		return fmt.Errorf("%w: %s", ErrInvalid, NameTaken(object))
 	case object.Version > 0:
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, nouns[object.Kind], object.Name, object.Version)
-	case nouns[object.Kind] != "":
-		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[object.Kind], object.Name)
+		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[object.Kind], object.Name, object.Version)
+	case kindNouns[object.Kind] != "":
+		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, kindNouns[object.Kind], object.Name)
 	}
 	return fmt.Errorf("%w: %s %q", ErrNotFound, object.Kind, object.Name)
 }
 
 // NameTaken returns the message for a name that belongs to another team.
 func NameTaken(object Object) string {
-	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(nouns[object.Kind], object.Kind))
+	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(kindNouns[object.Kind], object.Kind))
 }
 
 // shareName shares a name with another team, or revokes the share.
 func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	kind, name := request.GetKind(), request.GetName()
-	if nouns[kind] == "" || request.GetTeam() == "" {
+	if kindNouns[kind] == "" || request.GetTeam() == "" {
 		return fmt.Errorf("%w: cannot share %q with team %q", ErrInvalid, kind, request.GetTeam())
 	}
 	if c.Owner(Object{Kind: kind, Name: name}, nil).Team == "" {
-		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, nouns[kind], name)
+		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, kindNouns[kind], name)
 	}
 	base := c.ensureBase(kind, name)
 	i, found := slices.BinarySearch(base.SharedWith, request.Team)
@@ -199,9 +199,9 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	return nil
 }
 
-// claim returns the team that will own a new object: that of run, or that of the entry if run is nil. It fails if
-// another team owns the name.
-func (c change) claim(kind, name string, run *weirv1.Run) (team string, err error) {
+// teamForNewObject returns the team that will own a new object: that of run, or that of the entry if run is nil. It
+// fails if another team owns the name.
+func (c change) teamForNewObject(kind, name string, run *weirv1.Run) (team string, err error) {
 	if !c.Has(RuleTeams) {
 		return "", nil
 	}

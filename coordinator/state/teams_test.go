@@ -22,13 +22,13 @@ func shareName(kind, name, team string) *weirv1.Entry {
 
 func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, forTeam("vision", submit("A", commandStep("x"))))
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
-	l.must(t, forTeam("vision", putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"})))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, forTeam("vision", submit("A", commandStep("x"))))
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
+	l.mustApply(t, forTeam("vision", putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 3 * * *"})))
 	for name, c := range map[string]struct {
 		entry   *weirv1.Entry
-		is      error
+		wantErr error
 		message string
 	}{
 		"a run":        {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, state.ErrNotFound, "run"},
@@ -39,7 +39,7 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 		"its name":     {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), state.ErrInvalid, "another team has a schedule"},
 		"a share":      {shareName("data", "clicks", "speech"), state.ErrNotFound, "there is no data set"},
 	} {
-		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.is) || !strings.Contains(result.Err.Error(), c.message) {
+		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.wantErr) || !strings.Contains(result.Err.Error(), c.message) {
 			t.Errorf("%s: %v, want %q", name, result.Err, c.message)
 		}
 	}
@@ -54,13 +54,13 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 
 func TestSchedulesFireOnlyForVisibleNames(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "monday")))
-	l.must(t, forTeam("speech", putSchedule("daily", "queue", &weirv1.Start{Data: "clicks"})))
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "tuesday")))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
+	l.mustApply(t, forTeam("speech", putSchedule("daily", "queue", &weirv1.Start{Data: "clicks"})))
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "tuesday")))
 	wantCauses(t, l.submitDue(t))
-	l.must(t, forTeam("vision", shareName("data", "clicks", "speech")))
-	l.must(t, forTeam("vision", addVersion("data", "clicks", "wednesday")))
+	l.mustApply(t, forTeam("vision", shareName("data", "clicks", "speech")))
+	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "wednesday")))
 	wantCauses(t, l.submitDue(t), "daily data set clicks@3")
 	if run := l.run(t, "daily-1"); run.Team != "speech" {
 		t.Errorf("the run belongs to %q", run.Team)
@@ -69,7 +69,7 @@ func TestSchedulesFireOnlyForVisibleNames(t *testing.T) {
 
 func TestAModelKeepsItsTeam(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.exportAs(t, "A", "") // in the default team
 	step := exportStep()
 	step.Config = `{"name": "m"}`
@@ -79,9 +79,9 @@ func TestAModelKeepsItsTeam(t *testing.T) {
 	if err := l.CheckClaims([]*weirv1.Step{before}, "speech"); err == nil || !strings.Contains(err.Error(), "step export: the name m is taken") {
 		t.Errorf("a run that would take the name: %v", err)
 	}
-	l.must(t, entry)
+	l.mustApply(t, entry)
 	l.start(t)
-	l.must(t, outputs("B/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/B", "digest": "B"}`}))
+	l.mustApply(t, outputs("B/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/B", "digest": "B"}`}))
 	if run := l.run(t, "B"); !strings.Contains(run.Failure.GetMessage(), "the name m is taken") || len(l.Models("m")) != 1 {
 		t.Errorf("%v, %d versions", run.Failure, len(l.Models("m")))
 	}

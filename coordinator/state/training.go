@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// training returns the run and step of a training job id, "<run>/<step>".
-func (m *Machine) training(id string) (*weirv1.Run, *weirv1.Step, error) {
+// findTraining returns the run and step of a training job id, "<run>/<step>".
+func (m *Machine) findTraining(id string) (*weirv1.Run, *weirv1.Step, error) {
 	runID, stepName, _ := strings.Cut(id, "/")
 	run := m.run(runID)
 	step := findStep(run, stepName)
@@ -25,7 +25,7 @@ func (m *Machine) training(id string) (*weirv1.Run, *weirv1.Step, error) {
 // Training returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
 // first assignment, and the numerics class.
 func (m *Machine) Training(id string) (partitions uint32, numerics string) {
-	run, step, err := m.training(id)
+	run, step, err := m.findTraining(id)
 	if err != nil {
 		return 0, ""
 	}
@@ -34,9 +34,9 @@ func (m *Machine) Training(id string) (partitions uint32, numerics string) {
 
 // CheckpointSettled reports whether a checkpoint no longer needs to be committed: it or a newer one is committed, the
 // job has rolled back to a new lineage, or the job is no longer active.
-func (m *Machine) CheckpointSettled(training string, lineage uint32, version uint64) bool {
-	_, step, err := m.training(training)
-	if err != nil || !active(step) || step.Assignment.GetLineage() > lineage {
+func (m *Machine) CheckpointSettled(trainingID string, lineage uint32, version uint64) bool {
+	_, step, err := m.findTraining(trainingID)
+	if err != nil || !isActive(step) || step.Assignment.GetLineage() > lineage {
 		return true
 	}
 	return step.Checkpoint != nil && step.Checkpoint.Version >= version
@@ -46,7 +46,7 @@ func (m *Machine) CheckpointSettled(training string, lineage uint32, version uin
 // ignores a checkpoint that is not the newest: that comes from a deposed leader, and the chunks that it shares with
 // others may already be deleted.
 func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
-	run, step, err := c.training(checkpoint.GetTraining())
+	run, step, err := c.findTraining(checkpoint.GetTraining())
 	if err != nil {
 		return err
 	}
@@ -59,13 +59,13 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	checkpoint.CommittedAt = c.timestamp()
 	checkpoint.Best = checkpoint.Best && c.Has(RuleBest)
 	if checkpoint.Best {
-		for _, earlier := range c.state.Checkpoints {
-			earlier.Best = earlier.Best && earlier.Training != checkpoint.Training
+		for _, existing := range c.state.Checkpoints {
+			existing.Best = existing.Best && existing.Training != checkpoint.Training
 		}
 	}
 	c.state.Checkpoints = append(c.state.Checkpoints, checkpoint)
 	c.dropCheckpoints(step, checkpoint.Training)
-	c.state.Checkpoints = bounded(c.state.Checkpoints, maxCheckpoints)
+	c.state.Checkpoints = keepLast(c.state.Checkpoints, maxCheckpoints)
 	return c.update(run, func() error {
 		step.Checkpoint = proto.CloneOf(checkpoint)
 		c.emit(run, &weirv1.Event{
@@ -82,18 +82,18 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 // dropDamaged permanently discards a corrupt checkpoint in favor of the previous one. A job that was restoring the
 // corrupt checkpoint rolls back immediately.
 func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
-	run, step, err := c.training(damage.GetTraining())
+	run, step, err := c.findTraining(damage.GetTraining())
 	if err != nil {
 		return err
 	}
-	damaged := func(c *weirv1.Checkpoint) bool { return c.GetManifest() == damage.Manifest }
-	at := slices.IndexFunc(c.state.Checkpoints, damaged)
-	if damage.Manifest == "" || at < 0 {
+	isDamaged := func(c *weirv1.Checkpoint) bool { return c.GetManifest() == damage.Manifest }
+	i := slices.IndexFunc(c.state.Checkpoints, isDamaged)
+	if damage.Manifest == "" || i < 0 {
 		return nil // Another server has already reported it.
 	}
-	version := c.state.Checkpoints[at].Version
-	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, at, at+1)
-	if damaged(step.Checkpoint) {
+	version := c.state.Checkpoints[i].Version
+	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, i, i+1)
+	if isDamaged(step.Checkpoint) {
 		step.Checkpoint = nil
 		if intact := cloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(intact) > 0 {
 			step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
@@ -104,7 +104,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: step.Checkpoint.GetVersion(),
 			Message: fmt.Sprintf("the checkpoint of version %d is damaged, %s has that of version %d: %s", version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
 		})
-		if active(step) && damaged(step.Assignment.GetRestore()) {
+		if isActive(step) && isDamaged(step.Assignment.GetRestore()) {
 			return c.rollBack(run, step)
 		}
 		return nil
@@ -113,16 +113,16 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 
 // dropCheckpoints removes the checkpoints of a training job that are beyond its retention, except the best one and
 // those that deployments need. The leader deletes their files later.
-func (c change) dropCheckpoints(step *weirv1.Step, training string) {
+func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	var config struct {
 		Keep int `json:"checkpoint_keep"`
 	}
 	if err := json.Unmarshal([]byte(step.Config), &config); err != nil || config.Keep <= 0 {
 		return
 	}
-	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == training }
+	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }
 	kept := KeepCheckpoints(cloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
-	served := c.servedCheckpoints(training)
+	served := c.servedCheckpoints(trainingID)
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		return ofTraining(c) && c.Version < kept[0].Version && !c.Best && !served[c.Version]
 	})
@@ -142,7 +142,7 @@ func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Check
 
 // failTraining permanently fails a training job whose results cannot be trusted.
 func (c change) failTraining(failure *weirv1.TrainingFailure) error {
-	run, step, err := c.training(failure.GetTraining())
+	run, step, err := c.findTraining(failure.GetTraining())
 	if err != nil {
 		return err
 	}

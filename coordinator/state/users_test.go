@@ -52,8 +52,8 @@ func (l *log) authenticate(id string) (rbac.Caller, bool) { return l.Caller(id, 
 
 func TestTokenAuthentication(t *testing.T) {
 	l := newLog()
-	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, addUser("anna", "vision", rbac.Operator))
+	l.mustApply(t, teamChanged("vision", "", 0))
+	l.mustApply(t, addUser("anna", "vision", rbac.Operator))
 	if anna, ok := l.authenticate("anna1"); !ok || anna.RoleIn("vision") != rbac.Operator || anna.CanView(rbac.DefaultTeam) || anna.ClusterRole != rbac.None {
 		t.Errorf("anna authenticates as %+v, %v", anna, ok)
 	}
@@ -68,7 +68,7 @@ func TestTokenAuthentication(t *testing.T) {
 	if l.HasUser("bob") {
 		t.Error("a rejected entry created a user")
 	}
-	l.must(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
+	l.mustApply(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
 	if small, ok := l.authenticate("small"); !ok || small.RoleIn("vision") != rbac.Viewer {
 		t.Errorf("a viewer token authenticates as %+v, %v", small, ok)
 	}
@@ -77,7 +77,7 @@ func TestTokenAuthentication(t *testing.T) {
 		t.Error("an expired token was accepted")
 	}
 	wantRejected(t, l, tokenFor(&weirv1.PersonToken{Id: "x", Hash: []byte("x"), Person: "eve"}), state.ErrNotFound, `"eve"`)
-	l.must(t, accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: "anna1"}}))
+	l.mustApply(t, accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: "anna1"}}))
 	if _, ok := l.authenticate("anna1"); ok {
 		t.Error("a revoked token was accepted")
 	}
@@ -85,14 +85,14 @@ func TestTokenAuthentication(t *testing.T) {
 
 func TestLastAdminCannotBeRemoved(t *testing.T) {
 	l := newLog()
-	l.must(t, addUser("anna", rbac.Cluster, rbac.Admin))
+	l.mustApply(t, addUser("anna", rbac.Cluster, rbac.Admin))
 	wantRejected(t, l, userRemoved("anna"), state.ErrInvalid, "last admin")
 	wantRejected(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), state.ErrInvalid, "last admin")
 	wantRejected(t, l, memberRemoved(rbac.Cluster, "anna"), state.ErrInvalid, "last admin")
-	l.must(t, addUser("bob", "", 0))
-	l.must(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
-	l.must(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
-	l.must(t, userRemoved("anna"))
+	l.mustApply(t, addUser("bob", "", 0))
+	l.mustApply(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
+	l.mustApply(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
+	l.mustApply(t, userRemoved("anna"))
 	if _, ok := l.authenticate("anna1"); ok || l.HasUser("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
 		t.Errorf("after her removal anna is still in %v", l.Teams())
 	}
@@ -100,23 +100,23 @@ func TestLastAdminCannotBeRemoved(t *testing.T) {
 
 func TestClaimsGrantTeamRoles(t *testing.T) {
 	l := newLog()
-	l.must(t, teamChanged("vision", "", 0))
-	l.must(t, teamChanged("vision", "groups=ml", rbac.Submitter))
-	l.must(t, teamChanged(rbac.Cluster, "groups=it", rbac.Operator))
+	l.mustApply(t, teamChanged("vision", "", 0))
+	l.mustApply(t, teamChanged("vision", "groups=ml", rbac.Submitter))
+	l.mustApply(t, teamChanged(rbac.Cluster, "groups=it", rbac.Operator))
 	signIn := func(id, subject string, claims ...string) *weirv1.Entry {
 		return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 			Token:  &weirv1.PersonToken{Id: id, Person: "anna@example.com"},
 			Person: &weirv1.Person{Name: "anna@example.com", Issuer: "https://example.com", Subject: subject, Claims: l.KnownClaims(claims)},
 		}}})
 	}
-	l.must(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
+	l.mustApply(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
 	if anna := l.Person("anna@example.com"); anna.RoleIn("vision") != rbac.Operator || anna.Roles["vision"] != rbac.Submitter || !anna.HasClusterRole(rbac.Operator) {
 		t.Errorf("with both groups: %+v", anna)
 	}
 	if _, ok := l.Caller("first", nil, l.now); ok {
 		t.Error("a token without a secret was accepted outside a browser session")
 	}
-	l.must(t, signIn("second", "7", "groups=ml"))
+	l.mustApply(t, signIn("second", "7", "groups=ml"))
 	if anna := l.Person("anna@example.com"); anna.HasClusterRole(rbac.Viewer) || !anna.HasRole(rbac.Submitter, "vision") {
 		t.Errorf("without the second group: %+v", anna)
 	}

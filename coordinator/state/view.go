@@ -69,14 +69,14 @@ func (m *Machine) Runs(limit int) []*weirv1.Run {
 
 // summaryOf returns a copy of a run without its spec and events, which are large.
 func summaryOf(run *weirv1.Run) *weirv1.Run {
-	short := new(weirv1.Run)
+	summary := new(weirv1.Run)
 	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
 		if name := field.Name(); name != "spec" && name != "events" {
-			short.ProtoReflect().Set(field, value)
+			summary.ProtoReflect().Set(field, value)
 		}
 		return true
 	})
-	return proto.CloneOf(short)
+	return proto.CloneOf(summary)
 }
 
 // TopRuns returns up to limit of the runs with the given ids, without specs and events: top-level runs first, and
@@ -133,9 +133,9 @@ func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found
 			all = []*weirv1.Deployment{o.deployment}
 		}
 	}
-	most := maxListed
+	pageSize := maxListed
 	if limit := int(request.GetLimit()); limit > 0 {
-		most = min(most, limit)
+		pageSize = min(pageSize, limit)
 	}
 	for _, d := range all {
 		if request.GetChange() != 0 && !slices.ContainsFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
@@ -143,7 +143,7 @@ func (m *Machine) ListDeployments(request *weirv1.ListDeploymentsRequest) (found
 		}) {
 			continue
 		}
-		if total++; d.Name > request.GetAfter() && len(found) < most {
+		if total++; d.Name > request.GetAfter() && len(found) < pageSize {
 			found = append(found, proto.CloneOf(d))
 		}
 	}
@@ -176,11 +176,11 @@ func (m *Machine) Checkpoints(runID string) []*weirv1.Checkpoint {
 	})
 }
 
-// cloneMatching returns copies of the elements of list for which wanted returns true.
-func cloneMatching[M proto.Message](list []M, wanted func(M) bool) []M {
+// cloneMatching returns copies of the elements of list for which match returns true.
+func cloneMatching[M proto.Message](list []M, match func(M) bool) []M {
 	var found []M
 	for _, element := range list {
-		if wanted(element) {
+		if match(element) {
 			found = append(found, proto.CloneOf(element))
 		}
 	}
@@ -190,14 +190,14 @@ func cloneMatching[M proto.Message](list []M, wanted func(M) bool) []M {
 // Desired returns the specs of all processes that should be running. The specs do not include tokens.
 func (m *Machine) Desired() []*weirv1.TaskSpec {
 	var specs []*weirv1.TaskSpec
-	for _, o := range m.fresh().unfinished {
+	for _, o := range m.currentIndex().unfinished {
 		for task := range o.desired(o.run.Steps) {
 			specs = append(specs, task.spec())
 		}
 	}
-	for _, o := range m.fresh().servers {
+	for _, o := range m.currentIndex().servers {
 		for _, task := range o.deployment.Tasks {
-			if live(task) {
+			if isLive(task) {
 				specs = append(specs, taskRef{task: task, deployment: o.deployment}.spec())
 			}
 		}
@@ -211,7 +211,7 @@ func (o *owner) desired(steps []*weirv1.Step) iter.Seq[taskRef] {
 		for _, step := range steps {
 			for _, task := range step.Tasks {
 				id, err := ParseTaskID(task.Id)
-				if t := (taskRef{id: id, task: task, run: o.run, step: step}); err == nil && t.current() && !yield(t) {
+				if t := (taskRef{id: id, task: task, run: o.run, step: step}); err == nil && t.isCurrent() && !yield(t) {
 					return
 				}
 			}
@@ -221,10 +221,10 @@ func (o *owner) desired(steps []*weirv1.Step) iter.Seq[taskRef] {
 
 // DesiredTaskIDs returns the ids of the tasks that should be running on a node, in a deterministic order.
 func (m *Machine) DesiredTaskIDs(node string) (ids []string) {
-	runs, deployments := m.fresh().ownersOn(node)
+	runs, deployments := m.currentIndex().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
-		for _, task := range o.held[node].tasks {
-			if t, err := m.findTask(task.Id); err == nil && t.current() && (o.run == nil || o.unfinished) {
+		for _, task := range o.usageByNode[node].tasks {
+			if t, err := m.findTask(task.Id); err == nil && t.isCurrent() && (o.run == nil || o.unfinished) {
 				ids = append(ids, task.Id)
 			}
 		}
@@ -294,7 +294,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	if err != nil {
 		return Task{}, err
 	}
-	if !o.current() {
+	if !o.isCurrent() {
 		return Task{}, fmt.Errorf("%w: task %s is no longer needed", ErrStale, taskID)
 	}
 	task := Task{Spec: o.spec()}
@@ -340,8 +340,8 @@ func (m *Machine) Task(taskID string) (Task, error) {
 }
 
 func isMember(assignment *weirv1.Assignment, taskID string) bool {
-	named := func(m *weirv1.Member) bool { return m.TaskId == taskID }
-	return slices.ContainsFunc(assignment.Workers, named) || slices.ContainsFunc(assignment.Servers, named)
+	isTask := func(m *weirv1.Member) bool { return m.TaskId == taskID }
+	return slices.ContainsFunc(assignment.Workers, isTask) || slices.ContainsFunc(assignment.Servers, isTask)
 }
 
 // Joined reports whether the state already records the contents of a task's hello.
@@ -358,16 +358,16 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	if err != nil {
 		return errors.Is(err, ErrStale)
 	}
-	return !live(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !isNewReport(o, status.Job) &&
+	return !isLive(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !isNewReport(o, status.Job) &&
 		!(isNewCheckpoint(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software)
 }
 
 // Running returns the ids of the tasks that were last reported as running on a node.
 func (m *Machine) Running(node string) []string {
 	var ids []string
-	runs, deployments := m.fresh().ownersOn(node)
+	runs, deployments := m.currentIndex().ownersOn(node)
 	for _, o := range append(runs, deployments...) {
-		for _, task := range o.held[node].tasks {
+		for _, task := range o.usageByNode[node].tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 				ids = append(ids, task.Id)
 			}
@@ -395,15 +395,15 @@ type SessionTask struct {
 // SessionTasks returns all running, desired tasks except commands, by id.
 func (m *Machine) SessionTasks() map[string]SessionTask {
 	tasks := make(map[string]SessionTask)
-	for _, o := range m.fresh().servers {
+	for _, o := range m.currentIndex().servers {
 		for _, task := range o.deployment.Tasks {
 			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 				tasks[task.Id] = SessionTask{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
 			}
 		}
 	}
-	for _, o := range m.fresh().unfinished {
-		if len(o.held) == 0 {
+	for _, o := range m.currentIndex().unfinished {
+		if len(o.usageByNode) == 0 {
 			continue
 		}
 		for t := range o.desired(o.run.Steps) {

@@ -102,9 +102,9 @@ func filterVisible[T any](m *Machine, list []T, visible func(T) bool) []T {
 		return list
 	}
 	var seen []T
-	for _, one := range list {
-		if visible(one) {
-			seen = append(seen, one)
+	for _, item := range list {
+		if visible(item) {
+			seen = append(seen, item)
 		}
 	}
 	return seen

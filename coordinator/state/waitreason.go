@@ -26,11 +26,11 @@ func (m *Machine) Explain(run *weirv1.Run, o WaitReasons) {
 		return
 	}
 	for _, step := range run.Steps {
-		if _, sentence := withheldReason(run); sentence != "" && !hasLiveTasks(run) && !workflow.StepEnded(step.State) {
-			step.Reason = sentence
+		if _, message := withheldReason(run); message != "" && !hasLiveTasks(run) && !workflow.StepEnded(step.State) {
+			step.Reason = message
 			continue
 		}
-		if !active(step) {
+		if !isActive(step) {
 			continue
 		}
 		if step.Children != nil {
@@ -38,14 +38,14 @@ func (m *Machine) Explain(run *weirv1.Run, o WaitReasons) {
 			continue
 		}
 		gang := run.Id + "/" + step.Name
-		if config, err := deployConfig(step); deploys(step) && err == nil {
+		if config, err := deployConfig(step); isDeploy(step) && err == nil {
 			gang = servingGang(config.Name, m.deployment(config.Name))
 		}
 		step.Reason = cmp.Or(o.capacityReason(gang), firstReason(o.Tasks, run.Id+"/"+step.Name), firstReason(o.Tasks, gang), step.Reason)
 		if step.Yield != nil {
 			step.Reason = cmp.Or(o.Store, "committing a checkpoint before preemption")
 		}
-		if trains(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING {
+		if isTraining(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING {
 			step.Reason = cmp.Or(step.Reason, o.Store)
 		}
 	}
@@ -90,8 +90,8 @@ func (m *Machine) childrenReason(children *weirv1.Children, o WaitReasons) strin
 			if reason != "" {
 				continue
 			}
-			if why := o.capacityReason(child.RunId + "/" + step.Name); why != "" {
-				reason = fmt.Sprintf("run %d: %s", child.Number, why)
+			if childReason := o.capacityReason(child.RunId + "/" + step.Name); childReason != "" {
+				reason = fmt.Sprintf("run %d: %s", child.Number, childReason)
 			}
 		}
 	}

@@ -12,11 +12,11 @@ import (
 // the reason of its deployment.
 func TestExplainSetsWaitReasons(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(5)))
-	l.must(t, submit("B", trainStep(5)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(5)))
+	l.mustApply(t, submit("B", trainStep(5)))
 	l.start(t) // A and B have two cores each
-	l.must(t, submit("C", commandStep("x")))
+	l.mustApply(t, submit("C", commandStep("x")))
 	reason := func(o state.WaitReasons, run string) string {
 		_, o.Capacity = l.plan(l.now.Add(time.Minute)) // after any backoff
 		shown := l.run(t, run)
@@ -33,9 +33,9 @@ func TestExplainSetsWaitReasons(t *testing.T) {
 
 	deploying := newLog()
 	l = deploying
-	l.must(t, nodeJoined("n1"))
+	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "D")
-	l.must(t, nodeLost("n1"))
+	l.mustApply(t, nodeLost("n1"))
 	if got := reason(state.WaitReasons{}, "D"); got != "no node is connected, or all are drained" {
 		t.Errorf("a deployment without a node: %q", got)
 	}

@@ -14,14 +14,14 @@ import (
 
 // Work returns the resources that each step and deployment holds on a node, largest first.
 func (m *Machine) Work(node string) (work []*weirv1.WorkShare) {
-	runs, deployments := m.fresh().ownersOn(node)
+	runs, deployments := m.currentIndex().ownersOn(node)
 	var others *weirv1.WorkShare // the total of all hidden teams
 	for _, o := range append(runs, deployments...) {
 		byName := make(map[string]*weirv1.WorkShare)
 		if !o.visibleTo(m) {
 			byName[schedule.OthersWork] = others
 		}
-		for _, task := range o.held[node].tasks {
+		for _, task := range o.usageByNode[node].tasks {
 			share := o.share(task)
 			if !o.visibleTo(m) {
 				share = &weirv1.WorkShare{Name: schedule.OthersWork}

@@ -9,11 +9,11 @@ import (
 
 func TestWorkAndQueueListings(t *testing.T) {
 	l := newLog()
-	l.must(t, nodeJoined("n1"))
-	l.must(t, submit("A", trainStep(5)))
-	l.must(t, submit("B", trainStep(5)))
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", trainStep(5)))
+	l.mustApply(t, submit("B", trainStep(5)))
 	l.start(t) // A and B have two cores each
-	l.must(t, submit("C", commandStep("x")))
+	l.mustApply(t, submit("C", commandStep("x")))
 	var names []string
 	for _, w := range l.Work("n1") {
 		names = append(names, w.Name)

@@ -20,7 +20,7 @@ type workload struct {
 	rand     *rand.Rand
 	runs     int
 	version  uint64 // of the newest checkpoint
-	past     []*weirv1.Entry
+	history  []*weirv1.Entry
 	archived []*weirv1.RunRecord // archived runs
 }
 
@@ -32,29 +32,29 @@ func newWorkload(seed uint64) *workload {
 
 // next returns the next entry without applying it.
 func (l *workload) next() *weirv1.Entry {
-	entry := l.draw()
-	l.past = append(l.past, proto.CloneOf(entry))
+	entry := l.nextEntry()
+	l.history = append(l.history, proto.CloneOf(entry))
 	return entry
 }
 
-func (l *workload) draw() *weirv1.Entry {
-	if len(l.past) < 3 {
-		return nodeJoined(fmt.Sprint("n", len(l.past)))
+func (l *workload) nextEntry() *weirv1.Entry {
+	if len(l.history) < 3 {
+		return nodeJoined(fmt.Sprint("n", len(l.history)))
 	}
-	switch chance := l.rand.IntN(100); {
-	case chance < 3:
-		return proto.CloneOf(l.past[l.rand.IntN(len(l.past))])
-	case chance < 6:
+	switch roll := l.rand.IntN(100); {
+	case roll < 3:
+		return proto.CloneOf(l.history[l.rand.IntN(len(l.history))])
+	case roll < 6:
 		return l.userRequest()
-	case chance < 8:
+	case roll < 8:
 		return nodeLost(fmt.Sprint("n", l.rand.IntN(3)))
-	case chance < 12:
+	case roll < 12:
 		return nodeJoined(fmt.Sprint("n", l.rand.IntN(3)))
-	case chance < 15 && l.Has(state.RuleArchive):
+	case roll < 15 && l.Has(state.RuleArchive):
 		return l.archive()
-	case chance < 18 && len(l.archived) > 0:
+	case roll < 18 && len(l.archived) > 0:
 		return l.retryArchived()
-	case chance >= 94 && l.Has(state.RulePreempt) && len(l.Desired()) > 0:
+	case roll >= 94 && l.Has(state.RulePreempt) && len(l.Desired()) > 0:
 		return l.preempt()
 	}
 	active := 0
@@ -211,23 +211,23 @@ func (l *workload) userRequest() *weirv1.Entry {
 // taskEvent returns a random report or failure of a task.
 func (l *workload) taskEvent(spec *weirv1.TaskSpec) *weirv1.Entry {
 	task, err := l.Task(spec.TaskId)
-	switch chance := l.rand.IntN(100); {
+	switch roll := l.rand.IntN(100); {
 	case err != nil:
 		return l.userRequest()
-	case task.Yield != nil && chance%2 == 0:
-		return yielded(spec.TaskId, task.Checkpoint.GetVersion()+uint64(l.rand.IntN(4)/3))
-	case len(task.Assignment.GetCopies()) > 0 && chance >= 20 && chance < 70:
+	case task.Yield != nil && roll%2 == 0:
+		return yieldEntry(spec.TaskId, task.Checkpoint.GetVersion()+uint64(l.rand.IntN(4)/3))
+	case len(task.Assignment.GetCopies()) > 0 && roll >= 20 && roll < 70:
 		return l.randomCopyReport(task.Assignment)
-	case chance < 8:
+	case roll < 8:
 		return taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
-	case chance < 10:
-		failure := &weirv1.TaskFailure{Message: "bad", Permanent: chance == 9}
-		return delivery(&weirv1.TaskDelivery{TaskId: spec.TaskId, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}})
-	case task.Deployment != nil && chance < 14:
-		return serving(spec.TaskId, 0, "broken")
+	case roll < 10:
+		failure := &weirv1.TaskFailure{Message: "bad", Permanent: roll == 9}
+		return deliveryEntry(&weirv1.TaskDelivery{TaskId: spec.TaskId, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}})
+	case task.Deployment != nil && roll < 14:
+		return servingEntry(spec.TaskId, 0, "broken")
 	case task.Deployment != nil:
-		return serving(spec.TaskId, task.Deployment.Version, "")
-	case task.Assignment != nil && chance < 80:
+		return servingEntry(spec.TaskId, task.Deployment.Version, "")
+	case task.Assignment != nil && roll < 80:
 		l.version += uint64(l.rand.IntN(10))
 		return &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 			Training: task.Assignment.GetTraining(), Lineage: task.Assignment.GetLineage(), Version: l.version, Manifest: fmt.Sprint("m", l.version), Base: l.version / 20 * 20,
@@ -256,7 +256,7 @@ func (l *workload) randomCopyReport(a *weirv1.Assignment) *weirv1.Entry {
 func (l *workload) settle(t testing.TB) {
 	t.Helper()
 	for i := range 3 {
-		l.must(t, nodeJoined(fmt.Sprint("n", i)))
+		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
 	}
 	for idle, round := 0, 0; idle < 3 && round < 1000; idle, round = idle+1, round+1 { // A replica joins in one round and serves in the next.
 		l.now = l.now.Add(time.Minute)
@@ -264,7 +264,7 @@ func (l *workload) settle(t testing.TB) {
 			for _, step := range run.Steps {
 				for _, task := range step.Tasks {
 					if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-						l.must(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
+						l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 					}
 				}
 			}
@@ -280,16 +280,16 @@ func (l *workload) settle(t testing.TB) {
 			}
 			switch hello := taskJoined(spec.TaskId, "host:"+spec.TaskId); {
 			case spec.Role == weirv1.Role_ROLE_COMMAND:
-				l.must(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
+				l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
 			case !l.Joined(hello.GetTaskJoined()):
-				l.must(t, hello)
+				l.mustApply(t, hello)
 			case task.Deployment != nil:
-				l.must(t, serving(spec.TaskId, task.Deployment.Version, ""))
+				l.mustApply(t, servingEntry(spec.TaskId, task.Deployment.Version, ""))
 			case spec.Operator != "train" || task.Assignment != nil:
-				l.must(t, outputs(spec.TaskId, map[string]string{"model": fmt.Sprintf(`{"name": "m", "prefix": "models/%d", "digest": "%d"}`, l.index, l.index)}))
+				l.mustApply(t, outputs(spec.TaskId, map[string]string{"model": fmt.Sprintf(`{"name": "m", "prefix": "models/%d", "digest": "%d"}`, l.index, l.index)}))
 			}
 		}
-		if gangs, later := l.Waiting(l.now); len(gangs) > 0 || !later.IsZero() {
+		if gangs, nextCheck := l.Waiting(l.now); len(gangs) > 0 || !nextCheck.IsZero() {
 			idle = 0
 		}
 	}

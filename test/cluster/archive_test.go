@@ -96,9 +96,9 @@ func TestArchivedRunsRemainAccessible(t *testing.T) {
 		}
 
 		c.stop(c.leader()) // The next leader has a separate index.
-		again, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(outputCommandSpec, "other")})
-		if err != nil || again.Run.Id != second.Id {
-			t.Errorf("a late retry of the request returned run %v, %v", again.GetRun().GetNumber(), err)
+		repeated, err := control.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: request, SpecName: "test.yaml", Spec: fmt.Sprintf(outputCommandSpec, "other")})
+		if err != nil || repeated.Run.Id != second.Id {
+			t.Errorf("a late retry of the request returned run %v, %v", repeated.GetRun().GetNumber(), err)
 		}
 		for _, name := range []string{"2", second.Id, strings.ToLower(second.Id[:len(second.Id)-1])} {
 			if response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: name}); err != nil || response.Run.Id != second.Id || response.Run.Spec == "" {
@@ -148,9 +148,9 @@ func TestOldCheckpointsExpire(t *testing.T) {
 		c.launch(c.peers[0], coordinator.Config{Peers: c.peers, Keep: 5 * time.Minute})
 		c.startNode("n1")
 		client := c.client(secret)
-		gone := c.watch(client, c.submit(client, trainingSpec, digitsInputs(t)).Id, nil)
+		expired := c.watch(client, c.submit(client, trainingSpec, digitsInputs(t)).Id, nil)
 		export := "  export: {operator: export, with: {model: \"${steps.train.model}\", name: digits}}\n"
-		served := c.watch(client, c.submit(client, trainingSpec+export, digitsInputs(t)).Id, nil)
+		exported := c.watch(client, c.submit(client, trainingSpec+export, digitsInputs(t)).Id, nil)
 		checkpoints := func(run *weirv1.Run) int {
 			t.Helper()
 			response, err := client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id})
@@ -164,18 +164,18 @@ func TestOldCheckpointsExpire(t *testing.T) {
 			}
 			return len(stored)
 		}
-		if checkpoints(gone) == 0 || checkpoints(served) == 0 {
+		if checkpoints(expired) == 0 || checkpoints(exported) == 0 {
 			t.Fatal("no checkpoints before the expiry")
 		}
 		time.Sleep(8 * time.Minute)
-		if checkpoints(gone) > 0 || checkpoints(served) == 0 {
+		if checkpoints(expired) > 0 || checkpoints(exported) == 0 {
 			t.Error("want only the checkpoints of the latest model version")
 		}
-		if _, err := client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: gone.Id, Step: "train"}); err != nil {
+		if _, err := client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: expired.Id, Step: "train"}); err != nil {
 			t.Fatal(err)
 		}
-		if again := c.watch(client, gone.Id, nil); again.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
-			t.Error(describe(again))
+		if repeated := c.watch(client, expired.Id, nil); repeated.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+			t.Error(describe(repeated))
 		}
 	})
 }
@@ -211,8 +211,8 @@ steps:
 		if _, err := control.RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: "1"}); err != nil {
 			t.Fatal(err)
 		}
-		again := c.watch(client, "1", nil)
-		for i, child := range again.Steps[0].Children.List {
+		repeated := c.watch(client, "1", nil)
+		for i, child := range repeated.Steps[0].Children.List {
 			if child.RunId != loop.Steps[0].Children.List[i].RunId {
 				t.Errorf("trial %d was replaced by a new run", i)
 			}

@@ -23,7 +23,7 @@ var withValidation = strings.NewReplacer(
 // metrics. The best checkpoint must be intact after all others of its age are deleted.
 func TestBestCheckpointSurvivesFaults(t *testing.T) {
 	t.Parallel()
-	follow := func(withFaults bool) (outputs map[string]string, points string) {
+	runTraining := func(withFaults bool) (outputs map[string]string, metrics string) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			c.network.SetLatency(5 * time.Millisecond)
@@ -53,17 +53,17 @@ func TestBestCheckpointSurvivesFaults(t *testing.T) {
 					outputs = step.Outputs
 				}
 			}
-			points = readMetrics(t, client, run.Id)
+			metrics = readMetrics(t, client, run.Id)
 			time.Sleep(130 * time.Second) // See TestOldCheckpointsAreDeleted.
 			best := checkpointOf(t, c, run.Id, outputs["best"])
 			if err := best.Verify(t.Context(), c.blobs); err != nil || fmt.Sprintf("%q", best.ModelDigest) != outputs["digest"] {
 				t.Errorf("the best version has the digest %s, want %s: %v", best.ModelDigest, outputs["digest"], err)
 			}
 		})
-		return outputs, points
+		return outputs, metrics
 	}
-	baseline, want := follow(false)
-	faulted, got := follow(true)
+	baseline, want := runTraining(false)
+	faulted, got := runTraining(true)
 	if baseline["best"] == baseline["versions"] {
 		t.Errorf("the last version is the best one, so the test is vacuous")
 	}

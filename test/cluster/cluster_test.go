@@ -111,15 +111,15 @@ func (c *cluster) launch(peer coordinator.Peer, cfg coordinator.Config) {
 		c.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() { // stop waits for this goroutine.
-		defer close(ended)
+		defer close(done)
 		if err := node.Run(ctx); err != nil {
 			c.t.Errorf("coordinator %s: %v", peer.ID, err)
 		}
 	}()
-	c.exited[peer.ID] = ended
-	c.stops[peer.ID] = func() { cancel(); <-ended }
+	c.exited[peer.ID] = done
+	c.stops[peer.ID] = func() { cancel(); <-done }
 }
 
 func (c *cluster) stop(id string) {
@@ -372,8 +372,8 @@ func (c *cluster) awaitSchedulable(client *control.Client, nodes int) {
 	c.t.Helper()
 	for range 1000 {
 		response, err := client.Control().ListNodes(c.t.Context(), &weirv1.ListNodesRequest{})
-		away := func(n *weirv1.Node) bool { return !n.Connected }
-		if err == nil && len(response.Nodes) >= nodes && !slices.ContainsFunc(response.Nodes, away) {
+		isDisconnected := func(n *weirv1.Node) bool { return !n.Connected }
+		if err == nil && len(response.Nodes) >= nodes && !slices.ContainsFunc(response.Nodes, isDisconnected) {
 			time.Sleep(time.Second) // A new cluster has its agents reconnect once, and does not schedule on them meanwhile.
 			return
 		}

@@ -53,18 +53,18 @@ func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 		return largestObject(t, c.blobs, dir+newest.Training+"/chunks/"+version+"/")
 	}
 	for name, test := range map[string]struct {
-		damage func(t *testing.T, c *cluster, newest *weirv1.Checkpoint)
-		fresh  bool // No intact checkpoint remains.
+		corrupt     func(t *testing.T, c *cluster, newest *weirv1.Checkpoint)
+		fromScratch bool // No intact checkpoint remains.
 	}{
-		"bit flip in a chunk": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { flipBit(t, c.blobs, chunks(t, c, newest)) }},
-		"a missing chunk": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+		"bit flip in a chunk": {corrupt: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { flipBit(t, c.blobs, chunks(t, c, newest)) }},
+		"a missing chunk": {corrupt: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
 			deleteObject(t, c.blobs, chunks(t, c, newest))
 		}},
-		"bit flip in the manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+		"bit flip in the manifest": {corrupt: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
 			flipBit(t, c.blobs, newest.Manifest)
 		}},
-		"no manifest": {damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { deleteObject(t, c.blobs, newest.Manifest) }},
-		"no intact checkpoint": {fresh: true, damage: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
+		"no manifest": {corrupt: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) { deleteObject(t, c.blobs, newest.Manifest) }},
+		"no intact checkpoint": {fromScratch: true, corrupt: func(t *testing.T, c *cluster, newest *weirv1.Checkpoint) {
 			objects, err := c.blobs.List(t.Context(), "checkpoints/"+newest.Training+"/chunks/")
 			if err != nil {
 				t.Fatal(err)
@@ -98,7 +98,7 @@ func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 				if run.State != weirv1.RunState_RUN_STATE_CANCELLED || newest == nil {
 					t.Fatal(describe(run))
 				}
-				test.damage(t, c, newest)
+				test.corrupt(t, c, newest)
 				if _, err := client.Control().RetryRun(ctx, &weirv1.RetryRunRequest{RequestId: rand.Text(), Run: run.Id}); err != nil {
 					t.Fatal(err)
 				}
@@ -108,7 +108,7 @@ func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 					t.Fatalf("digest %s, undisturbed %s\n%s", step.Outputs["digest"], digest, describe(run))
 				}
 				restored := step.Assignment.GetRestore().GetVersion()
-				if restored >= newest.Version || (restored == 0) != test.fresh || step.Restarts > 0 {
+				if restored >= newest.Version || (restored == 0) != test.fromScratch || step.Restarts > 0 {
 					t.Errorf("version %d was damaged, and the job resumed from version %d after %d restarts", newest.Version, restored, step.Restarts)
 				}
 				if !slices.ContainsFunc(run.Events, func(e *weirv1.Event) bool { return strings.Contains(e.Message, "is corrupt, so") }) {

@@ -14,7 +14,7 @@ import (
 // restarts or attempts.
 func TestTrainingContinuesWhileNodesAreDrained(t *testing.T) {
 	t.Parallel()
-	const wanted = 2
+	const wantDrains = 2
 	digest := referenceDigest(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -27,7 +27,7 @@ func TestTrainingContinuesWhileNodesAreDrained(t *testing.T) {
 		drains, fence := 0, uint64(0)
 		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
 			step := update.Run.Steps[1]
-			if drains == wanted || step.Assignment.GetFence().GetIndex() <= fence || step.Checkpoint.GetVersion() == 0 {
+			if drains == wantDrains || step.Assignment.GetFence().GetIndex() <= fence || step.Checkpoint.GetVersion() == 0 {
 				return
 			}
 			fence = step.Assignment.Fence.Index
@@ -44,7 +44,7 @@ func TestTrainingContinuesWhileNodesAreDrained(t *testing.T) {
 			}
 		})
 		step := run.Steps[1]
-		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || drains != wanted || step.Restarts != 0 || step.Attempt != 1 {
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || drains != wantDrains || step.Restarts != 0 || step.Attempt != 1 {
 			t.Fatalf("after %d drains, with %d restarts: %s", drains, step.Restarts, describe(run))
 		}
 		if got := step.Outputs["digest"]; got != digest {
@@ -79,7 +79,7 @@ func minCopySpread(step *weirv1.Step) int {
 func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
 	t.Parallel()
 	spec := strings.Replace(withCopies, "epochs: 3", "epochs: 40", 1)
-	drain := func(c *cluster, n *launcher) (back func()) {
+	drain := func(c *cluster, n *launcher) (restore func()) {
 		nodes := c.client(secret).Control()
 		if _, err := nodes.DrainNode(c.t.Context(), &weirv1.DrainNodeRequest{Node: n.node}); err != nil {
 			c.t.Error(err)
@@ -90,9 +90,9 @@ func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
 			}
 		}
 	}
-	isolate := func(_ *cluster, n *launcher) (back func()) { n.isolate(); return n.rejoin }
+	isolate := func(_ *cluster, n *launcher) (restore func()) { n.isolate(); return n.rejoin }
 	digests := map[string]bool{}
-	for name, leave := range map[string]func(*cluster, *launcher) (back func()){"undisturbed": nil, "drained": drain, "partitioned": isolate} {
+	for name, leave := range map[string]func(*cluster, *launcher) (restore func()){"undisturbed": nil, "drained": drain, "partitioned": isolate} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
@@ -100,17 +100,17 @@ func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
 				first, second := c.startNode("n1"), c.startNode("n2")
 				client := c.client(secret)
 				c.awaitSchedulable(client, 2)
-				var back func()
+				var restore func()
 				stages := []struct {
-					nodes int
-					then  func()
-				}{{2, func() { back = leave(c, second) }}, {1, func() { back() }}, {2, first.isolate}}
+					nodes  int
+					action func()
+				}{{2, func() { restore = leave(c, second) }}, {1, func() { restore() }}, {2, first.isolate}}
 				if leave == nil {
 					stages = nil
 				}
 				run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 					if step := update.Run.Steps[1]; len(stages) > 0 && step.Checkpoint != nil && minCopySpread(step) == stages[0].nodes {
-						stages[0].then()
+						stages[0].action()
 						stages = stages[1:]
 					}
 				})

@@ -53,8 +53,8 @@ type prediction struct {
 // predict requests a prediction for a blank image, dialing from the endpoint's host.
 func (c *cluster) predict(endpoint, model string) prediction {
 	c.t.Helper()
-	_, at, _ := strings.Cut(endpoint, "://")
-	host, _, _ := strings.Cut(at, ":")
+	_, address, _ := strings.Cut(endpoint, "://")
+	host, _, _ := strings.Cut(address, ":")
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return c.network.Host(host).Dial(ctx, address)
 	}}
@@ -66,7 +66,7 @@ func (c *cluster) predict(endpoint, model string) prediction {
 		c.t.Fatal(err)
 	}
 	client := http.Client{Transport: transport, Timeout: time.Minute}
-	response, err := client.Post("http://"+at+"/v2/models/"+model+"/infer", "application/json", bytes.NewReader(body))
+	response, err := client.Post("http://"+address+"/v2/models/"+model+"/infer", "application/json", bytes.NewReader(body))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -49,13 +49,13 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 
 		_, err := api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: run.Id})
 		wantRefused(t, err, codes.InvalidArgument, "never started")
-		explained, explainErr := api.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.Id})
-		if explainErr != nil || len(explained.Advice) != 1 || !strings.Contains(err.Error(), "'"+explained.Advice[0].Command+"'") {
-			t.Fatalf("%v, %v; retry: %v", explained, explainErr, err)
+		explanation, explainErr := api.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.Id})
+		if explainErr != nil || len(explanation.Advice) != 1 || !strings.Contains(err.Error(), "'"+explanation.Advice[0].Command+"'") {
+			t.Fatalf("%v, %v; retry: %v", explanation, explainErr, err)
 		}
-		advice := regexp.MustCompile(`^weir schedule trigger (\S+)$`).FindStringSubmatch(explained.Advice[0].Command)
-		if again := lastRun(advice[1]); again.Number != 2 {
-			t.Errorf("the suggested command started run %d, want 2", again.Number)
+		advice := regexp.MustCompile(`^weir schedule trigger (\S+)$`).FindStringSubmatch(explanation.Advice[0].Command)
+		if repeated := lastRun(advice[1]); repeated.Number != 2 {
+			t.Errorf("the suggested command started run %d, want 2", repeated.Number)
 		}
 	})
 }
@@ -83,13 +83,13 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 		}
 		unverified := map[string]string{"data": `"s3://closed/a.csv"`}
 		first := local()
-		var like *weirv1.Run
+		var baseRun *weirv1.Run
 		for range 2 {
-			if like = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded); reused(like) != "false true" {
-				t.Errorf("--like with another input: reused %s", reused(like))
+			if baseRun = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded); reused(baseRun) != "false true" {
+				t.Errorf("--like with another input: reused %s", reused(baseRun))
 			}
 		}
-		if run := c.runToEnd(client, &weirv1.SubmitRunRequest{Like: like.Id}, succeeded); reused(run) != "false true" {
+		if run := c.runToEnd(client, &weirv1.SubmitRunRequest{Like: baseRun.Id}, succeeded); reused(run) != "false true" {
 			t.Errorf("--like with the same input: reused %s", reused(run))
 		}
 		for range 2 {

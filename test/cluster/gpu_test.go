@@ -24,32 +24,32 @@ type gpuTracker struct {
 }
 
 // taskStarted records the GPUs of a starting task. The returned function releases them.
-func (l *gpuTracker) taskStarted(launch agent.Launch) (end func()) {
+func (tracker *gpuTracker) taskStarted(launch agent.Launch) (end func()) {
 	i := slices.IndexFunc(launch.Environment, func(variable string) bool { return strings.HasPrefix(variable, "CUDA_VISIBLE_DEVICES=") })
 	if i < 0 {
-		l.t.Errorf("%s has no CUDA_VISIBLE_DEVICES", launch.Spec.TaskId)
+		tracker.t.Errorf("%s has no CUDA_VISIBLE_DEVICES", launch.Spec.TaskId)
 		return func() {}
 	}
 	id := strings.Split(launch.Spec.TaskId, "/") // run, step, attempt, role, index, incarnation
 	holder := strings.Join(slices.Delete(id, 4, 5), "/")
 	gpus := strings.FieldsFunc(launch.Environment[i][len("CUDA_VISIBLE_DEVICES="):], func(r rune) bool { return r == ',' })
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	tracker.mu.Lock()
+	defer tracker.mu.Unlock()
 	for _, gpu := range gpus {
 		key := launch.Spec.Node + " " + gpu
-		if others := l.holders[key]; len(others) > 0 && others[0] != holder {
-			l.t.Errorf("GPU %s is visible to both %s and %s", key, others[0], holder)
+		if others := tracker.holders[key]; len(others) > 0 && others[0] != holder {
+			tracker.t.Errorf("GPU %s is visible to both %s and %s", key, others[0], holder)
 		}
-		l.holders[key] = append(l.holders[key], holder)
+		tracker.holders[key] = append(tracker.holders[key], holder)
 	}
-	l.peak = max(l.peak, len(l.holders))
+	tracker.peak = max(tracker.peak, len(tracker.holders))
 	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
+		tracker.mu.Lock()
+		defer tracker.mu.Unlock()
 		for _, gpu := range gpus {
 			key := launch.Spec.Node + " " + gpu
-			if l.holders[key] = l.holders[key][1:]; len(l.holders[key]) == 0 {
-				delete(l.holders, key)
+			if tracker.holders[key] = tracker.holders[key][1:]; len(tracker.holders[key]) == 0 {
+				delete(tracker.holders, key)
 			}
 		}
 	}

@@ -12,12 +12,12 @@ import (
 // schedule that spans the whole job and with best-checkpoint selection.
 func TestHalvingMatchesUninterruptedTraining(t *testing.T) {
 	t.Parallel()
-	whole := strings.NewReplacer(
+	fullSpec := strings.NewReplacer(
 		"[8, 16, 32, 64]", "[8, 16, 32]", "[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.001, 0.01, 0.1]",
 		`rate: "${each.rate}"}`, `rate: "${each.rate}", schedule: {name: cosine}}, validation: "${steps.split.validation}", validate_every: 7`,
-	).Replace(trials)
-	halving := strings.Replace(whole, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n", 1)
-	all, _ := runSweep(t, whole, false)
+	).Replace(sweepSpec)
+	halving := strings.Replace(fullSpec, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n", 1)
+	all, _ := runSweep(t, fullSpec, false)
 	baseline, _ := runSweep(t, halving, false)
 	faulted, killed := runSweep(t, halving, true)
 	if killed != 6 { // Half of the 13 attempts: nine, then three, then one.
@@ -27,10 +27,10 @@ func TestHalvingMatchesUninterruptedTraining(t *testing.T) {
 		t.Errorf("with faults:\n%s\nwithout:\n%s", got, want)
 	}
 	children := faulted.Steps[1].Children
-	early := 0
+	stoppedEarly := 0
 	for i, child := range children.List {
 		if child.Reason != "" {
-			early++
+			stoppedEarly++
 			continue
 		}
 		for _, output := range []string{"train.digest", "evaluate.accuracy"} {
@@ -39,7 +39,7 @@ func TestHalvingMatchesUninterruptedTraining(t *testing.T) {
 			}
 		}
 	}
-	if best := workflow.BestChild(children); early != 8 || best < 0 || children.List[best].Reason != "" {
-		t.Errorf("%d of 9 runs ended early, and %d is the best: %v", early, best, children)
+	if best := workflow.BestChild(children); stoppedEarly != 8 || best < 0 || children.List[best].Reason != "" {
+		t.Errorf("%d of 9 runs ended early, and %d is the best: %v", stoppedEarly, best, children)
 	}
 }

@@ -47,8 +47,8 @@ func TestRestartedAgentReusesLegacyPorts(t *testing.T) {
 		for range addresses {
 			select {
 			case spec := <-successors:
-				if was := addresses[strings.Split(spec.TaskId, "/")[1]]; !strings.HasSuffix(was, fmt.Sprint(":", spec.LegacyPort)) {
-					t.Errorf("%s gets port %d, its predecessor served at %s", spec.TaskId, spec.LegacyPort, was)
+				if oldAddress := addresses[strings.Split(spec.TaskId, "/")[1]]; !strings.HasSuffix(oldAddress, fmt.Sprint(":", spec.LegacyPort)) {
+					t.Errorf("%s gets port %d, its predecessor served at %s", spec.TaskId, spec.LegacyPort, oldAddress)
 				}
 			case <-time.After(5 * time.Minute):
 				t.Fatal("a replica has no successor")

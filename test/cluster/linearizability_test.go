@@ -13,9 +13,9 @@ import (
 
 // operation is a submission as observed by its client.
 type operation struct {
-	begun, ended time.Time
-	number       uint64
-	id           string
+	start, end time.Time
+	number     uint64
+	id         string
 }
 
 // While leaders are partitioned and restarted, submissions must be linearizable: each takes effect exactly once however
@@ -39,9 +39,9 @@ func TestHistoryIsLinearizable(t *testing.T) {
 			wg.Go(func() {
 				for range submissions {
 					request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: "x.yaml", Spec: spec}
-					op := operation{begun: time.Now()}
+					op := operation{start: time.Now()}
 					first, err := client.SubmitRun(ctx, request)
-					op.ended = time.Now()
+					op.end = time.Now()
 					if err != nil {
 						t.Error(err)
 						return
@@ -72,8 +72,8 @@ func TestHistoryIsLinearizable(t *testing.T) {
 			}
 			numbers[a.number] = true
 			for _, b := range history {
-				if a.ended.Before(b.begun) && a.number > b.number {
-					t.Errorf("run %d was acknowledged at %v, before run %d was submitted at %v", a.number, a.ended, b.number, b.begun)
+				if a.end.Before(b.start) && a.number > b.number {
+					t.Errorf("run %d was acknowledged at %v, before run %d was submitted at %v", a.number, a.end, b.number, b.start)
 				}
 			}
 		}

@@ -36,11 +36,11 @@ func (c *cluster) remove(client *control.Client, id string) error {
 // awaitExit fails the test unless a coordinator exits within five seconds.
 func (c *cluster) awaitExit(id string) {
 	c.t.Helper()
-	const soon = 5 * time.Second
+	const timeout = 5 * time.Second
 	select {
 	case <-c.exited[id]:
-	case <-time.After(soon):
-		c.t.Fatalf("coordinator %s still runs %v after it was removed", id, soon)
+	case <-time.After(timeout):
+		c.t.Fatalf("coordinator %s still runs %v after it was removed", id, timeout)
 	}
 }
 
@@ -185,14 +185,14 @@ func TestUnsafeMembershipChangesAreRejected(t *testing.T) {
 		// A member that lost its log must not rejoin under the same id.
 		peer := coordinator.Peer{ID: others[0], Address: "new:1", RaftAddress: "new:2"}
 		listener, raftListener := c.listen(peer.Address), c.listen(peer.RaftAddress)
-		again, err := coordinator.New(
+		repeated, err := coordinator.New(
 			coordinator.Config{ID: peer.ID, Peers: []coordinator.Peer{peer}, Join: c.addresses(), Token: secret},
 			coordinator.Network{Listener: listener, RaftListener: raftListener, Dial: c.network.Host("new").Dial},
 			coordinator.NewMemoryStorage(), c.blobs, c.logger)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := again.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "weir coordinator remove "+peer.ID) {
+		if err := repeated.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "weir coordinator remove "+peer.ID) {
 			t.Errorf("joining as a member that lost its log: %v", err)
 		}
 	})

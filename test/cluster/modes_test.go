@@ -19,17 +19,17 @@ func TestHungWorkerIsDetectedInAsyncMode(t *testing.T) {
 		c.network.SetLatency(20 * time.Millisecond)
 		n1 := c.startNode("n1")
 		client := c.client(secret)
-		var stalled time.Time
+		var stalledAt time.Time
 		spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 12\n      mode: async", 1)
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
-			if stalled.IsZero() && len(update.Progress) > 0 {
-				stalled = time.Now()
+			if stalledAt.IsZero() && len(update.Progress) > 0 {
+				stalledAt = time.Now()
 				n1.freeze("/train/1/worker/1/")
 			}
 		})
 		i := slices.IndexFunc(run.Events, func(e *weirv1.Event) bool { return e.Kind == weirv1.EventKind_EVENT_KIND_TASK_LATE })
-		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || i < 0 || run.Events[i].Time.AsTime().Sub(stalled) > 2*time.Second {
-			t.Errorf("want a late-task event within 2s of the hang of worker 1 at %s\n%s", stalled.UTC().Format("15:04:05.000"), describe(run))
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || i < 0 || run.Events[i].Time.AsTime().Sub(stalledAt) > 2*time.Second {
+			t.Errorf("want a late-task event within 2s of the hang of worker 1 at %s\n%s", stalledAt.UTC().Format("15:04:05.000"), describe(run))
 		}
 	})
 }

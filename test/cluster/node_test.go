@@ -101,9 +101,9 @@ func (l *launcher) Start(launch agent.Launch) (agent.Process, error) {
 		cancel: cancel, exit: make(chan *weirv1.Exit, 1),
 	}
 	l.running[launch.Spec.TaskId] = p
-	ended := func() {}
+	onExit := func() {}
 	if l.cluster.onTaskStart != nil {
-		ended = l.cluster.onTaskStart(launch)
+		onExit = l.cluster.onTaskStart(launch)
 	}
 	go func() { // Wait returns the exit status of this goroutine.
 		err := l.runTask(ctx, p, launch)
@@ -119,7 +119,7 @@ func (l *launcher) Start(launch agent.Launch) (agent.Process, error) {
 		l.mu.Lock()
 		delete(l.running, launch.Spec.TaskId)
 		l.mu.Unlock()
-		ended()
+		onExit()
 		p.exit <- exit
 	}()
 	return p, nil
@@ -236,12 +236,12 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 	}
 	defer client.Close()
 	session := client.Join(hello)
-	joined, leave := context.WithCancel(ctx)
+	taskCtx, cancelTask := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	defer leave()
+	defer cancelTask()
 	wg.Go(func() {
-		if err := session.Run(joined); err != nil {
+		if err := session.Run(taskCtx); err != nil {
 			l.cluster.t.Errorf("task %s: %v", spec.TaskId, err)
 		}
 	})

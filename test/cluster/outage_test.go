@@ -204,17 +204,17 @@ func TestTrainingDoesNotWaitForADeadNode(t *testing.T) {
 	digest := referenceDigest(t)
 	for name, fail := range map[string]func(*launcher){"connections close": (*launcher).isolate, "node hangs": (*launcher).hang} {
 		t.Run(name, func(t *testing.T) {
-			var died time.Time
+			var diedAt time.Time
 			run := train(t, func(_ *cluster, nodes []*launcher, step *weirv1.Step) {
 				worker := slices.IndexFunc(step.Tasks, func(task *weirv1.Task) bool { return task.Role == weirv1.Role_ROLE_WORKER })
-				died = time.Now()
+				diedAt = time.Now()
 				fail(nodes[slices.IndexFunc(nodes, func(l *launcher) bool { return l.node == step.Tasks[worker].Node })])
 			})
-			if elapsed := run.Steps[1].EndedAt.AsTime().Sub(died); elapsed > 4*time.Second || run.Steps[1].Outputs["digest"] != digest {
+			if elapsed := run.Steps[1].EndedAt.AsTime().Sub(diedAt); elapsed > 4*time.Second || run.Steps[1].Outputs["digest"] != digest {
 				t.Errorf("the training ended %v later, with the digest %s, want %s", elapsed, run.Steps[1].Outputs["digest"], digest)
 			}
 			for _, event := range run.Events {
-				if elapsed := event.Time.AsTime().Sub(died); strings.Contains(event.Message, "has been unreachable") && elapsed > 1100*time.Millisecond {
+				if elapsed := event.Time.AsTime().Sub(diedAt); strings.Contains(event.Message, "has been unreachable") && elapsed > 1100*time.Millisecond {
 					t.Errorf("detected only after %v: %s", elapsed, event.Message)
 				}
 			}
@@ -277,9 +277,9 @@ func TestGradientIsRecomputedAfterWorkerAndPrimaryFail(t *testing.T) {
 		nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 		client := c.client(secret)
 		c.awaitSchedulable(client, len(nodes))
-		all := func(do func(l *launcher)) {
+		all := func(f func(l *launcher)) {
 			for _, l := range nodes {
-				do(l)
+				f(l)
 			}
 		}
 		var wg sync.WaitGroup

@@ -27,8 +27,8 @@ func oneCPUTraining(epochs int, settings ...string) string {
 	return strings.Replace(spec, "epochs: 3", fmt.Sprint("epochs: ", epochs), 1)
 }
 
-// competitor returns a workflow with a short command that requests the given number of CPUs.
-func competitor(priority string, cpus int) string {
+// competingSpec returns a workflow with a short command that requests the given number of CPUs.
+func competingSpec(priority string, cpus int) string {
 	return fmt.Sprintf(`{apiVersion: weir/v1, kind: Workflow, name: intruder, priority: %s,
   steps: {work: {operator: command, resources: {cpu: %d}, with: {command: [sleep, 100ms]}}}}`, priority, cpus)
 }
@@ -79,21 +79,21 @@ func reportedStep(update *weirv1.WatchRunResponse) uint64 {
 func (c *cluster) preemptRepeatedly(client *control.Client, spec string, times uint32, whileYielding func()) *weirv1.Run {
 	c.t.Helper()
 	var requested, handled uint32
-	var furthest uint64
+	var maxVersion uint64
 	run := c.watch(client, c.submit(client, spec, digitsInputs(c.t)).Id, func(update *weirv1.WatchRunResponse) {
 		step := update.Run.Steps[1]
-		furthest = max(furthest, reportedStep(update))
+		maxVersion = max(maxVersion, reportedStep(update))
 		switch {
 		case step.Yield != nil && handled < requested:
 			handled = requested
 			whileYielding()
 		case step.State == weirv1.StepState_STEP_STATE_QUEUED && step.Preemptions > 0:
-			if saved := step.Checkpoint.GetVersion(); saved < furthest || strings.Contains(step.Reason, "before it could commit") {
-				c.t.Errorf("preemption %d: the job reached version %d but saved %d: %s", step.Preemptions, furthest, saved, step.Reason)
+			if saved := step.Checkpoint.GetVersion(); saved < maxVersion || strings.Contains(step.Reason, "before it could commit") {
+				c.t.Errorf("preemption %d: the job reached version %d but saved %d: %s", step.Preemptions, maxVersion, saved, step.Reason)
 			}
 		case step.Preemptions == requested && requested < times && reportedStep(update) > step.Assignment.GetRestore().GetVersion() && len(step.Assignment.GetWorkers()) > 0:
 			requested++
-			c.submit(client, competitor("high", 4), nil)
+			c.submit(client, competingSpec("high", 4), nil)
 		}
 	})
 	step := run.Steps[1]
@@ -114,11 +114,11 @@ func TestPreemptionKeepsDigestAndRepeatsNoStep(t *testing.T) {
 	withCluster(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
 		run := c.preemptRepeatedly(client, spec, times, func() {})
 		wantDigest(c.t, run, digest)
-		shown, err := client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
+		response, err := client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		l := shown.Run.Steps[1].Ledger
+		l := response.Run.Steps[1].Ledger
 		if l.GetRepeatedSeconds()+l.GetRecoverySeconds() > 0 || len(l.GetCauses()) == 0 || l.Causes[0].Part != "waiting" || l.Causes[0].Times != times {
 			t.Errorf("the ledger is %v", l)
 		}
@@ -178,7 +178,7 @@ func TestElasticJobUsesAndReleasesIdleCapacity(t *testing.T) {
 				return
 			}
 			if sizes = sizes[1:]; other == nil {
-				other = c.submit(client, competitor("normal", 6), nil)
+				other = c.submit(client, competingSpec("normal", 6), nil)
 			}
 		})
 		wantDigest(c.t, run, digest)
@@ -217,7 +217,7 @@ func TestRandomPreemptionsAndKillsDoNotChangeDigest(t *testing.T) {
 				for range 16 {
 					time.Sleep(time.Duration(random.IntN(250)) * time.Millisecond)
 					if random.IntN(3) > 0 {
-						c.submit(client, competitor([]string{"high", "normal"}[random.IntN(2)], 1+random.IntN(3)), nil)
+						c.submit(client, competingSpec([]string{"high", "normal"}[random.IntN(2)], 1+random.IntN(3)), nil)
 						time.Sleep(time.Duration(random.IntN(40)) * time.Millisecond)
 					}
 					if random.IntN(3) == 0 {

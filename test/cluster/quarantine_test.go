@@ -32,14 +32,14 @@ func TestTrainingAndServingAvoidANodeThatHasJustBroken(t *testing.T) {
 	for _, spec := range []string{trainingSpec, withCopies} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 1)
-			breaks := make(map[string]func())
+			breakDisk := make(map[string]func())
 			for _, name := range []string{"n1", "n2", "n3"} {
-				breaks[name], _ = c.startBreakableNode(name)
+				breakDisk[name], _ = c.startBreakableNode(name)
 			}
 			client := c.client(secret)
 			c.awaitSchedulable(client, 3)
-			breaks["n1"]()
-			breaks["n2"]()
+			breakDisk["n1"]()
+			breakDisk["n2"]()
 			run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, nil)
 			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[1].Outputs["digest"] != digest || !strings.Contains(describe(run), "it is requeued") {
 				t.Fatal(describe(run))
@@ -73,19 +73,19 @@ func TestRunOnTheOnlyNodeWaitsForItsRepairAcrossAFailover(t *testing.T) {
 		if reason := got.Run.Steps[0].Reason; !strings.HasPrefix(reason, "node n1 is quarantined: cannot write to ") {
 			t.Errorf("the step waits because %q\n%s", reason, describe(got.Run))
 		}
-		shown, err := client.Control().ShowCluster(t.Context(), &weirv1.ShowClusterRequest{})
+		response, err := client.Control().ShowCluster(t.Context(), &weirv1.ShowClusterRequest{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if node := shown.Nodes[0]; node.State != "quarantined" || !strings.Contains(node.Text, "cannot write to") || !strings.Contains(shown.Summary, "repaired") {
-			t.Errorf("the console shows %v", shown)
+		if node := response.Nodes[0]; node.State != "quarantined" || !strings.Contains(node.Text, "cannot write to") || !strings.Contains(response.Summary, "repaired") {
+			t.Errorf("the console shows %v", response)
 		}
 
 		repair()
-		repaired := time.Now()
+		repairedAt := time.Now()
 		run = c.watch(client, run.Id, nil)
-		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].Attempt != 1 || time.Since(repaired) > 30*time.Second {
-			t.Errorf("%v after the repair: %s", time.Since(repaired), describe(run))
+		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].Attempt != 1 || time.Since(repairedAt) > 30*time.Second {
+			t.Errorf("%v after the repair: %s", time.Since(repairedAt), describe(run))
 		}
 	})
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 )
 
-// sleeper returns a workflow of independent steps that each hold CPUs for a duration. more lists additional step
+// sleepSpec returns a workflow of independent steps that each hold CPUs for a duration. extra lists additional step
 // fields.
-func sleeper(steps int, cpus float64, duration time.Duration, more ...string) string {
+func sleepSpec(steps int, cpus float64, duration time.Duration, extra ...string) string {
 	spec := "apiVersion: weir/v1\nkind: Workflow\nname: sleeper\nsteps:\n"
 	for i := range steps {
-		fields := append([]string{"operator: command", fmt.Sprintf("resources: {cpu: %g}", cpus), fmt.Sprintf("with: {command: [sleep, %v]}", duration)}, more...)
+		fields := append([]string{"operator: command", fmt.Sprintf("resources: {cpu: %g}", cpus), fmt.Sprintf("with: {command: [sleep, %v]}", duration)}, extra...)
 		spec += fmt.Sprintf("  s%d: {%s}\n", i, strings.Join(fields, ", "))
 	}
 	return spec
@@ -53,11 +53,11 @@ func (c *cluster) queue(client *control.Client, run string) []*weirv1.QueuedGang
 func TestSmallRunsDoNotStarveALargeRun(t *testing.T) {
 	t.Parallel()
 	withCluster(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
-		c.submitAs(client, "ann", sleeper(1, 0.25, 4*time.Second))
-		large := c.submitAs(client, "ann", sleeper(1, 2, time.Second))
+		c.submitAs(client, "ann", sleepSpec(1, 0.25, 4*time.Second))
+		large := c.submitAs(client, "ann", sleepSpec(1, 2, time.Second))
 		for i := range 10 {
 			time.Sleep(2 * time.Second)
-			c.submitAs(client, fmt.Sprint("newcomer", i), sleeper(1, 0.25, 4*time.Second))
+			c.submitAs(client, fmt.Sprint("newcomer", i), sleepSpec(1, 0.25, 4*time.Second))
 		}
 		if waited := c.queueTime(client, large); waited > 5*time.Second {
 			t.Errorf("the large run waited %v behind a 4s run", waited)
@@ -69,8 +69,8 @@ func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
 	t.Parallel()
 	for _, user := range []string{"bob", "ann"} {
 		withCluster(t, 1, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
-			c.submitAs(client, "ann", sleeper(20, 2, 10*time.Second))
-			if waited := c.queueTime(client, c.submitAs(client, user, sleeper(1, 2, time.Second))); waited > 11*time.Second {
+			c.submitAs(client, "ann", sleepSpec(20, 2, 10*time.Second))
+			if waited := c.queueTime(client, c.submitAs(client, user, sleepSpec(1, 2, time.Second))); waited > 11*time.Second {
 				t.Errorf("the run of %s waited %v, want at most the 10s of one trial", user, waited)
 			}
 		})
@@ -80,10 +80,10 @@ func TestAShortJobDoesNotWaitForAllTrialsOfASweep(t *testing.T) {
 func TestQueueReportsOrderReasonsAndStartTimes(t *testing.T) {
 	t.Parallel()
 	withCluster(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
-		c.submitAs(client, "ann", sleeper(1, 3, 55*time.Second, "timeout: 1m"))
-		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second, "timeout: 10s"))
-		later := c.submitAs(client, "ann", sleeper(1, 1, time.Second))
-		if waited := c.queueTime(client, c.submitAs(client, "ann", sleeper(1, 1, time.Second, "timeout: 30s"))); waited > time.Second {
+		c.submitAs(client, "ann", sleepSpec(1, 3, 55*time.Second, "timeout: 1m"))
+		head := c.submitAs(client, "ann", sleepSpec(1, 4, time.Second, "timeout: 10s"))
+		later := c.submitAs(client, "ann", sleepSpec(1, 1, time.Second))
+		if waited := c.queueTime(client, c.submitAs(client, "ann", sleepSpec(1, 1, time.Second, "timeout: 30s"))); waited > time.Second {
 			t.Errorf("a command that can be backfilled waited %v", waited)
 		}
 		queue := c.queue(client, "")
@@ -95,8 +95,8 @@ func TestQueueReportsOrderReasonsAndStartTimes(t *testing.T) {
 				t.Errorf("%s is expected after %v, want %v", queue[i].Name, got, want)
 			}
 		}
-		if why := c.queue(client, later.Id); len(why) != 1 || why[0].Position != 2 || !strings.Contains(why[0].Reason, "reserved for run 2 s0") || len(why[0].Advice) == 0 {
-			t.Errorf("the queue entry of the later run is %v", why)
+		if gangs := c.queue(client, later.Id); len(gangs) != 1 || gangs[0].Position != 2 || !strings.Contains(gangs[0].Reason, "reserved for run 2 s0") || len(gangs[0].Advice) == 0 {
+			t.Errorf("the queue entry of the later run is %v", gangs)
 		}
 
 		request := &weirv1.SetPriorityRequest{Run: later.Id, Priority: weirv1.Priority_PRIORITY_HIGH}
@@ -116,12 +116,12 @@ func TestQueueStateSurvivesLeaderFailover(t *testing.T) {
 		if _, err := client.Control().SetQueueSettings(c.t.Context(), &weirv1.SetQueueSettingsRequest{Settings: settings}); err != nil {
 			t.Fatal(err)
 		}
-		c.submitAs(client, "ann", sleeper(1, 3, 150*time.Second))
-		head := c.submitAs(client, "ann", sleeper(1, 4, time.Second))
+		c.submitAs(client, "ann", sleepSpec(1, 3, 150*time.Second))
+		head := c.submitAs(client, "ann", sleepSpec(1, 4, time.Second))
 		c.queue(client, "") // Capacity is now reserved for the head.
-		c.submitAs(client, "kim", sleeper(1, 1, time.Hour, "preemptible: true"))
-		limited := c.submitAs(client, "eve", sleeper(1, 1, time.Second))
-		c.submitAs(client, "newcomer", sleeper(1, 4, time.Hour))
+		c.submitAs(client, "kim", sleepSpec(1, 1, time.Hour, "preemptible: true"))
+		limited := c.submitAs(client, "eve", sleepSpec(1, 1, time.Second))
+		c.submitAs(client, "newcomer", sleepSpec(1, 4, time.Hour))
 		time.Sleep(130 * time.Second)
 		c.stop(c.leader())
 		if waited := c.queueTime(client, head); waited > 152*time.Second {

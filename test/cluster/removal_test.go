@@ -90,18 +90,18 @@ func TestRemovingARunDeletesItsFiles(t *testing.T) {
 		}
 		// A new run of the same workflow gets a new number, and does not reuse the removed run's outputs from the step
 		// cache.
-		again, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)})
+		repeated, err := api.SubmitRun(ctx, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := c.watch(client, again.Run.Id, nil)
+		next := c.watch(client, repeated.Run.Id, nil)
 		if next.Number != 2 || slices.ContainsFunc(next.Steps, func(s *weirv1.Step) bool { return s.ReusedFrom != "" }) {
 			t.Errorf("the next run has the number %d, or reuses a step: %s", next.Number, describe(next))
 		}
 		c.stop(c.leader()) // The next leader finishes the deletion.
 		time.Sleep(130 * time.Second)
-		if left := c.keysOfRun(run); len(left) > 0 || len(c.keysOfRun(next)) == 0 {
-			t.Errorf("left of the removed run: %v; the other one has %d keys", left, len(c.keysOfRun(next)))
+		if remaining := c.keysOfRun(run); len(remaining) > 0 || len(c.keysOfRun(next)) == 0 {
+			t.Errorf("left of the removed run: %v; the other one has %d keys", remaining, len(c.keysOfRun(next)))
 		}
 		audit, err := api.ReadAudit(ctx, &weirv1.ReadAuditRequest{})
 		if err != nil || !slices.ContainsFunc(audit.Records, func(r *weirv1.AuditRecord) bool {
@@ -175,8 +175,8 @@ func TestRemovalAndQuotasNeedPermissions(t *testing.T) {
 			c.watch(owner, c.submit(owner, fmt.Sprintf(outputCommandSpec, "own"), nil).Id, nil)
 		}
 		time.Sleep(time.Second)
-		for _, refused := range []*control.Client{colleague, viewer} {
-			_, err := c.removeRun(refused, "1")
+		for _, denied := range []*control.Client{colleague, viewer} {
+			_, err := c.removeRun(denied, "1")
 			wantRefused(t, err, codes.PermissionDenied, "")
 		}
 		for name, allowed := range map[string]*control.Client{"1": owner, "2": operator} {
@@ -232,9 +232,9 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 		}
 		_, err = api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: "1", Step: "train"})
 		wantRefused(t, err, codes.ResourceExhausted, "quota")
-		shown, err := api.ShowStore(ctx, &weirv1.ShowStoreRequest{})
-		if err != nil || len(shown.Teams) != 1 || shown.Teams[0].QuotaBytes != quota || shown.Teams[0].Bytes <= quota {
-			t.Errorf("usage: %v, %v", shown.GetTeams(), err)
+		response, err := api.ShowStore(ctx, &weirv1.ShowStoreRequest{})
+		if err != nil || len(response.Teams) != 1 || response.Teams[0].QuotaBytes != quota || response.Teams[0].Bytes <= quota {
+			t.Errorf("usage: %v, %v", response.GetTeams(), err)
 		}
 		if _, err := c.removeRun(client, "1"); err != nil {
 			t.Fatal(err)
@@ -245,20 +245,20 @@ func TestFullQuotaRefusesOnlyNewWork(t *testing.T) {
 	})
 }
 
-// noLogArchive rejects writes to the log archive while down is set.
-type noLogArchive struct {
+// archiveFailingStore rejects writes to the log archive while down is set.
+type archiveFailingStore struct {
 	blob.Store
 	down *atomic.Bool
 }
 
-func (s noLogArchive) Create(ctx context.Context, key string, content []byte) (bool, error) {
+func (s archiveFailingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
 	if s.down.Load() && strings.HasPrefix(key, "raft/") {
 		return false, errors.New("injected")
 	}
 	return s.Store.Create(ctx, key, content)
 }
 
-func (s noLogArchive) Put(ctx context.Context, key string, content []byte) error {
+func (s archiveFailingStore) Put(ctx context.Context, key string, content []byte) error {
 	if s.down.Load() && strings.HasPrefix(key, "raft/") {
 		return errors.New("injected")
 	}
@@ -272,7 +272,7 @@ func TestFilesStayUntilTheRemovalIsArchived(t *testing.T) {
 		c := newCluster(t, 1)
 		c.stop("c1")
 		var down atomic.Bool
-		c.blobs = noLogArchive{c.blobs, &down}
+		c.blobs = archiveFailingStore{c.blobs, &down}
 		c.start(c.peers[0])
 		client := c.client(secret)
 		run := c.submit(client, fmt.Sprintf(outputCommandSpec, "w"), nil)

@@ -265,7 +265,7 @@ func TestRestoreFromABackupHonorsTheAuditLog(t *testing.T) {
 		setRole := func(user string, right weirv1.Right) {
 			orFatal(api.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "default", Member: user, Right: right}))(t)
 		}
-		kept, revoked, left, demoted := d.createToken("kept"), d.createToken("revoked"), d.createToken("left"), d.createToken("demoted")
+		kept, revoked, departed, demoted := d.createToken("kept"), d.createToken("revoked"), d.createToken("left"), d.createToken("demoted")
 		orFatal(api.SetSecret(ctx, &weirv1.SetSecretRequest{Name: "LEAKED", Value: []byte("value")}))(t)
 		removedBefore, removedAfter := d.joinNode("removed-before"), d.joinNode("removed-after")
 		d.removeNode("removed-before")
@@ -293,7 +293,7 @@ func TestRestoreFromABackupHonorsTheAuditLog(t *testing.T) {
 		if run := d.submitOne(); run.Number <= 20000 {
 			t.Errorf("the next run has number %d", run.Number)
 		}
-		if d.acceptsToken(revoked.Token) || d.acceptsToken(left.Token) {
+		if d.acceptsToken(revoked.Token) || d.acceptsToken(departed.Token) {
 			t.Error("a revoked token works again")
 		}
 		for token, want := range map[string]weirv1.Right{kept.Token: weirv1.Right_RIGHT_SUBMITTER, demoted.Token: weirv1.Right_RIGHT_VIEWER} {
@@ -327,8 +327,8 @@ func TestRestoreFromABackupHonorsTheAuditLog(t *testing.T) {
 		used := d.submitOne().Number
 		time.Sleep(2 * time.Second)
 		d.destroy()
-		if again := d.restore(file); again.NextRun <= used || !again.ArchiveIsNewer {
-			t.Errorf("after run %d: %+v", used, again)
+		if repeated := d.restore(file); repeated.NextRun <= used || !repeated.ArchiveIsNewer {
+			t.Errorf("after run %d: %+v", used, repeated)
 		}
 	})
 }
@@ -367,8 +367,8 @@ func TestLogArchiveIdlesAndReportsItsLag(t *testing.T) {
 		time.Sleep(time.Minute)
 		writes := d.store.archiveWrites.Load()
 		time.Sleep(10 * time.Minute)
-		if more := d.store.archiveWrites.Load() - writes; more > 0 || d.storeStatus().LogArchiveLagSeconds > 0 {
-			t.Errorf("an idle cluster wrote %d objects: %v", more, d.storeStatus())
+		if extraWrites := d.store.archiveWrites.Load() - writes; extraWrites > 0 || d.storeStatus().LogArchiveLagSeconds > 0 {
+			t.Errorf("an idle cluster wrote %d objects: %v", extraWrites, d.storeStatus())
 		}
 		d.store.down.Store(true)
 		run := d.submitOne()

@@ -49,7 +49,7 @@ func TestSchedulesFireExactlyOnce(t *testing.T) {
 		c.schedule(ctx, client, "by-the-minute", `{cron: "* * * * *"}`)
 		c.schedule(ctx, client, "by-data", `{data: clicks}`)
 		c.schedule(ctx, client, "by-run", `{run: by-data}`)
-		begin := time.Now().Truncate(time.Minute)
+		start := time.Now().Truncate(time.Minute)
 
 		kills := 8
 		if os.Getenv("WEIR_SOAK") != "" {
@@ -95,7 +95,7 @@ func TestSchedulesFireExactlyOnce(t *testing.T) {
 				t.Errorf("%d runs for %s", runs[started], started)
 			}
 		}
-		for minute := begin.Add(time.Minute); minute.Before(time.Now().Add(-time.Minute)); minute = minute.Add(time.Minute) {
+		for minute := start.Add(time.Minute); minute.Before(time.Now().Add(-time.Minute)); minute = minute.Add(time.Minute) {
 			if runs["by-the-minute "+minute.UTC().Format("15:04")] == 0 {
 				t.Errorf("no run at %v", minute)
 			}

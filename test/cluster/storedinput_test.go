@@ -16,11 +16,11 @@ func TestCheckpointInAStoredInputBlocksRemoval(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
 		client := c.client(secret)
-		const head = "apiVersion: weir/v1\nkind: Workflow\nname: a\n"
+		const header = "apiVersion: weir/v1\nkind: Workflow\nname: a\n"
 		const succeeded = weirv1.RunState_RUN_STATE_SUCCEEDED
 		first := c.runToEnd(client, &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t)}, succeeded)
 		// No single member is large, so the whole value is stored as one object.
-		second := c.runToEnd(client, &weirv1.SubmitRunRequest{OwnFolders: true, Spec: head + fmt.Sprintf(
+		second := c.runToEnd(client, &weirv1.SubmitRunRequest{OwnFolders: true, Spec: header + fmt.Sprintf(
 			`steps: {a: {operator: command, with: {code: none, command: [output, '{"value": {"checkpoint": "checkpoints/%s/train/1.json", "a": "%03000d", "b": "%03000[2]d"}}']}}}`,
 			first.Id, 0)}, succeeded)
 		stored := second.Steps[0].Outputs["value"]
@@ -28,7 +28,7 @@ func TestCheckpointInAStoredInputBlocksRemoval(t *testing.T) {
 			t.Fatalf("the value is not stored: %.200s", stored)
 		}
 		if _, err := client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{
-			Spec:   head + "inputs: {model: {type: string}}\nsteps: {a: {operator: command, with: {command: [sleep, 1m]}}}",
+			Spec:   header + "inputs: {model: {type: string}}\nsteps: {a: {operator: command, with: {command: [sleep, 1m]}}}",
 			Inputs: map[string]string{"model": stored},
 		}); err != nil {
 			t.Fatal(err)

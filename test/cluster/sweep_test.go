@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// trials is a sweep that trains 20 models and selects the best by validation accuracy.
-const trials = `
+// sweepSpec is a sweep that trains 20 models and selects the best by validation accuracy.
+const sweepSpec = `
 apiVersion: weir/v1
 kind: Workflow
 name: trials
@@ -45,8 +45,8 @@ steps:
 // TestFaultsDoNotChangeSweepResult kills a process in half of 20 trials. All scores and the winner must be unchanged.
 func TestFaultsDoNotChangeSweepResult(t *testing.T) {
 	t.Parallel()
-	baseline, _ := runSweep(t, trials, false)
-	faulted, killed := runSweep(t, trials, true)
+	baseline, _ := runSweep(t, sweepSpec, false)
+	faulted, killed := runSweep(t, sweepSpec, true)
 	if killed != 10 {
 		t.Errorf("%d of 10 processes were killed", killed)
 	}

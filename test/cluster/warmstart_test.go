@@ -87,10 +87,10 @@ func TestWarmStartFromVersionOfExpiredRun(t *testing.T) {
 		if _, err := client.Control().PruneStore(t.Context(), &weirv1.PruneStoreRequest{}); err != nil {
 			t.Fatal(err)
 		}
-		left, err := checkpoint.List(t.Context(), c.blobs, "checkpoints/"+first.Id+"/")
-		if keys := c.keysOfRun(first); err != nil || len(left) != 1 ||
+		remaining, err := checkpoint.List(t.Context(), c.blobs, "checkpoints/"+first.Id+"/")
+		if keys := c.keysOfRun(first); err != nil || len(remaining) != 1 ||
 			slices.ContainsFunc(keys, func(key string) bool { return strings.HasPrefix(key, "trainings/") }) {
-			t.Errorf("the expired run has %d checkpoints, want 1: %q, %v", len(left), keys, err)
+			t.Errorf("the expired run has %d checkpoints, want 1: %q, %v", len(remaining), keys, err)
 		}
 		if _, got := runNightly("clicks@1"); got["digest"] != want["digest"] {
 			t.Errorf("digest %s after the expiry, %s before", got["digest"], want["digest"])

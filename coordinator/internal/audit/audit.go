@@ -34,8 +34,8 @@ const (
 	batchDelay = 750 * time.Millisecond
 	// writeTimeout bounds a write, including the final one of a term.
 	writeTimeout = 5 * time.Second
-	// maxWaiting limits the number of records that wait to be stored. Further records are dropped and counted.
-	maxWaiting = 100_000
+	// maxQueued limits the number of records that wait to be stored. Further records are dropped and counted.
+	maxQueued = 100_000
 	// maxBatch limits the records in one object. maxBytes is the read limit, which exceeds the size of a full batch.
 	maxBatch = 10_000
 	maxBytes = 64 << 20
@@ -45,26 +45,26 @@ const (
 type Log struct {
 	store  blob.Store
 	logger *slog.Logger
-	// mark commits the end of the log to the replicated state.
-	mark func(context.Context, *weirv1.AuditMark) error
+	// commitEnd commits the end of the log to the replicated state.
+	commitEnd func(context.Context, *weirv1.AuditMark) error
 
 	// commit merges an update into the replicated backlog; nil without Replicate.
 	commit func(context.Context, *weirv1.AuditBacklog) error
 
-	wakeWriter, wakeReplicator chan struct{} // wake the writer and replicateLate, respectively
+	wakeWriter, wakeReplicator chan struct{} // wake the writer and replicateOverdue, respectively
 
-	mu        sync.Mutex // guards the fields below
-	waiting   []pending  // ordered by sequence; removed once stored
-	lost      int        // dropped records that are not reported yet
-	lostSince time.Time  // when the first unreplicated one was dropped
+	mu           sync.Mutex      // guards the fields below
+	queue        []pendingRecord // ordered by sequence; removed once stored
+	dropped      int             // dropped records that are not reported yet
+	droppedSince time.Time       // when the first unreplicated one was dropped
 	// Sequence numbers: the last one assigned, in the store, proposed to the log, and committed to it.
-	sequence, stored, offered, replicated uint64
+	lastSeq, storedSeq, proposedSeq, replicatedSeq uint64
 
-	writing  chan struct{} // mutex that is held for a whole write and guards the fields below
-	end      *weirv1.AuditMark
-	found    bool   // end was checked against the store
-	unmarked bool   // the replicated state lacks end
-	released uint64 // the backlog has no record up to this sequence number
+	writeLock      chan struct{} // mutex that is held for a whole write and guards the fields below
+	end            *weirv1.AuditMark
+	found          bool   // end was checked against the store
+	endUncommitted bool   // the replicated state lacks end
+	releasedSeq    uint64 // the backlog has no record up to this sequence number
 }
 
 // New returns a log that continues after end, or after any batches that an earlier leader has written since.
@@ -73,8 +73,8 @@ func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *we
 		end = new(weirv1.AuditMark)
 	}
 	return &Log{
-		store: store, logger: logger, mark: mark, end: end,
-		wakeWriter: make(chan struct{}, 1), wakeReplicator: make(chan struct{}, 1), writing: make(chan struct{}, 1),
+		store: store, logger: logger, commitEnd: mark, end: end,
+		wakeWriter: make(chan struct{}, 1), wakeReplicator: make(chan struct{}, 1), writeLock: make(chan struct{}, 1),
 	}
 }
 
@@ -82,12 +82,12 @@ func New(store blob.Store, end *weirv1.AuditMark, mark func(context.Context, *we
 func (l *Log) Add(record *weirv1.AuditRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.sequence++; len(l.waiting) >= maxWaiting || l.lost > 0 {
-		if l.lost++; l.replicated == l.sequence-1 {
-			l.lostSince = time.Now()
+	if l.lastSeq++; len(l.queue) >= maxQueued || l.dropped > 0 {
+		if l.dropped++; l.replicatedSeq == l.lastSeq-1 {
+			l.droppedSince = time.Now()
 		}
 	} else {
-		l.waiting = append(l.waiting, pending{record, l.sequence, time.Now()})
+		l.queue = append(l.queue, pendingRecord{record, l.lastSeq, time.Now()})
 	}
 	wait.Notify(l.wakeWriter)
 	wait.Notify(l.wakeReplicator)
@@ -95,10 +95,10 @@ func (l *Log) Add(record *weirv1.AuditRecord) {
 
 // Run writes queued records until ctx is canceled, and then makes a final attempt to write the rest.
 func (l *Log) Run(ctx context.Context) {
-	var replicating sync.WaitGroup
-	defer replicating.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	if l.commit != nil {
-		replicating.Go(func() { l.replicateLate(ctx) })
+		wg.Go(func() { l.replicateOverdue(ctx) })
 	}
 	for ctx.Err() == nil {
 		select {
@@ -122,55 +122,55 @@ func (l *Log) Write(ctx context.Context) error {
 	}
 	defer l.unlock()
 	for len(l.next()) > 0 {
-		l.unmarked = true
+		l.endUncommitted = true
 		if err := l.append(ctx); err != nil {
 			return err
 		}
 	}
-	if !l.unmarked {
+	if !l.endUncommitted {
 		return nil
 	}
 	// These steps may fail: the next mark, or the next leader, finds the end anyway. Release the backlog first, because
 	// the next leader recognizes only the records after the mark as stored.
 	err := l.release(ctx)
 	if err == nil {
-		err = l.mark(ctx, l.end)
+		err = l.commitEnd(ctx, l.end)
 	}
 	if err != nil && ctx.Err() == nil {
 		l.logger.Debug("cannot mark the end of the audit log", "error", err)
 	}
-	l.unmarked = false
+	l.endUncommitted = false
 	return nil
 }
 
 func (l *Log) lock(ctx context.Context) error {
 	select {
-	case l.writing <- struct{}{}:
+	case l.writeLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("audit: wait for another write to the blob store to finish: %w", context.Cause(ctx))
 	}
 }
 
-func (l *Log) unlock() { <-l.writing }
+func (l *Log) unlock() { <-l.writeLock }
 
 // next returns the records of the next batch. They stay pending.
-func (l *Log) next() []pending {
+func (l *Log) next() []pendingRecord {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lost > 0 && len(l.waiting) < maxWaiting {
-		report := gap(fmt.Sprintf("%d audit records were dropped here because the blob store was not writable", l.lost))
-		l.waiting, l.lost = append(l.waiting, pending{report, l.sequence, time.Now()}), 0
+	if l.dropped > 0 && len(l.queue) < maxQueued {
+		report := gapRecord(fmt.Sprintf("%d audit records were dropped here because the blob store was not writable", l.dropped))
+		l.queue, l.dropped = append(l.queue, pendingRecord{report, l.lastSeq, time.Now()}), 0
 	}
-	return l.waiting[:min(len(l.waiting), maxBatch)]
+	return l.queue[:min(len(l.queue), maxBatch)]
 }
 
 // updateStored advances stored to just before the first pending record. The caller holds mu.
 func (l *Log) updateStored() {
-	if len(l.waiting) > 0 {
-		l.stored = l.waiting[0].sequence - 1
+	if len(l.queue) > 0 {
+		l.storedSeq = l.queue[0].sequence - 1
 	} else {
-		l.stored = l.sequence - uint64(l.lost)
+		l.storedSeq = l.lastSeq - uint64(l.dropped)
 	}
 }
 
@@ -208,7 +208,7 @@ func (l *Log) append(ctx context.Context) error {
 	l.end = next
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waiting = l.waiting[len(batch):]
+	l.queue = l.queue[len(batch):]
 	l.updateStored()
 	return nil
 }
@@ -230,16 +230,16 @@ func (l *Log) findEnd(ctx context.Context) error {
 	return nil
 }
 
-var errDamaged = errors.New("damaged")
+var errCorrupt = errors.New("damaged")
 
-// stored is a record with the digest of its line.
-type stored struct {
+// storedRecord is a record with the digest of its line.
+type storedRecord struct {
 	record *weirv1.AuditRecord
 	digest string
 }
 
 // read returns the records of a batch, of which there is at least one, and the digest of the last.
-func (l *Log) read(ctx context.Context, batch uint64) (records []stored, last string, err error) {
+func (l *Log) read(ctx context.Context, batch uint64) (records []storedRecord, last string, err error) {
 	content, err := l.store.Get(ctx, key(batch), maxBytes)
 	if err != nil {
 		return nil, "", err
@@ -248,13 +248,13 @@ func (l *Log) read(ctx context.Context, batch uint64) (records []stored, last st
 		line = bytes.TrimSuffix(line, []byte("\n"))
 		record := new(weirv1.AuditRecord)
 		if err := apijson.Read(line, record); err != nil {
-			return nil, "", fmt.Errorf("audit: %s is %w: %w", key(batch), errDamaged, err)
+			return nil, "", fmt.Errorf("audit: %s is %w: %w", key(batch), errCorrupt, err)
 		}
 		last = digest(line)
-		records = append(records, stored{record, last})
+		records = append(records, storedRecord{record, last})
 	}
 	if len(records) == 0 {
-		return nil, "", fmt.Errorf("audit: %s is %w: it is empty", key(batch), errDamaged)
+		return nil, "", fmt.Errorf("audit: %s is %w: it is empty", key(batch), errCorrupt)
 	}
 	return records, last, nil
 }

@@ -44,13 +44,13 @@ func addRecords(log *audit.Log, subjects ...string) {
 	}
 }
 
-func read(t *testing.T, log *audit.Log) (subjects []string, damage string) {
+func read(t *testing.T, log *audit.Log) (subjects []string, corruption string) {
 	t.Helper()
-	damage, err := log.Read(t.Context(), func(r *weirv1.AuditRecord) bool { subjects = append(subjects, r.Subject); return true })
+	corruption, err := log.Read(t.Context(), func(r *weirv1.AuditRecord) bool { subjects = append(subjects, r.Subject); return true })
 	if err != nil {
 		t.Fatal(err)
 	}
-	return subjects, damage
+	return subjects, corruption
 }
 
 func TestLogSurvivesLeaderChanges(t *testing.T) {
@@ -69,8 +69,8 @@ func TestLogSurvivesLeaderChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.end = nil // the marks were lost
-	if got, damage := read(t, c.newLog()); !slices.Equal(got, []string{"d", "c", "b", "a"}) || damage != "" {
-		t.Errorf("read %v, damage %q", got, damage)
+	if got, corruption := read(t, c.newLog()); !slices.Equal(got, []string{"d", "c", "b", "a"}) || corruption != "" {
+		t.Errorf("read %v, damage %q", got, corruption)
 	}
 }
 
@@ -101,14 +101,14 @@ func TestRetriedWriteDoesNotDuplicateRecords(t *testing.T) {
 	if err := log.Write(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if got, damage := read(t, log); !slices.Equal(got, []string{"b", "a"}) || damage != "" {
-		t.Errorf("read %v, damage %q", got, damage)
+	if got, corruption := read(t, log); !slices.Equal(got, []string{"b", "a"}) || corruption != "" {
+		t.Errorf("read %v, damage %q", got, corruption)
 	}
 }
 
 func TestTamperingIsDetected(t *testing.T) {
 	for name, test := range map[string]struct {
-		damage func(ctx context.Context, store blob.Store, keys []string) error
+		tamper func(ctx context.Context, store blob.Store, keys []string) error
 		want   string
 	}{
 		"intact": {func(context.Context, blob.Store, []string) error { return nil }, ""},
@@ -137,11 +137,11 @@ func TestTamperingIsDetected(t *testing.T) {
 			for _, object := range listed {
 				keys = append(keys, object.Key)
 			}
-			if err := test.damage(t.Context(), c.store, keys); err != nil {
+			if err := test.tamper(t.Context(), c.store, keys); err != nil {
 				t.Fatal(err)
 			}
-			if _, damage := read(t, c.newLog()); (damage == "") != (test.want == "") || !strings.Contains(damage, test.want) {
-				t.Errorf("got damage %q", damage)
+			if _, corruption := read(t, c.newLog()); (corruption == "") != (test.want == "") || !strings.Contains(corruption, test.want) {
+				t.Errorf("got damage %q", corruption)
 			}
 		})
 	}
@@ -152,8 +152,8 @@ func TestRecordsAreStoredWithinASecond(t *testing.T) {
 		c := newCluster(t)
 		log := c.newLog()
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
-		go func() { log.Run(ctx); close(ended) }()
+		done := make(chan struct{})
+		go func() { log.Run(ctx); close(done) }()
 		addRecords(log, "a")
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -162,7 +162,7 @@ func TestRecordsAreStoredWithinASecond(t *testing.T) {
 		}
 		addRecords(log, "b")
 		cancel()
-		<-ended
+		<-done
 		if c.end.GetRecord() != 2 {
 			t.Errorf("after shutdown the log ends at %v, want record 2", c.end)
 		}
@@ -172,9 +172,9 @@ func TestRecordsAreStoredWithinASecond(t *testing.T) {
 func TestFind(t *testing.T) {
 	log := newCluster(t).newLog()
 	day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	for i, person := range []string{"anna", "bob", "anna", "eve"} {
-		record := &weirv1.AuditRecord{Time: timestamppb.New(day.AddDate(0, 0, i)), Person: person, Team: "vision"}
-		if person == "eve" {
+	for i, user := range []string{"anna", "bob", "anna", "eve"} {
+		record := &weirv1.AuditRecord{Time: timestamppb.New(day.AddDate(0, 0, i)), Person: user, Team: "vision"}
+		if user == "eve" {
 			record.Problem = "refused"
 		}
 		log.Add(record)

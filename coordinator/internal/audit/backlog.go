@@ -23,8 +23,8 @@ const (
 	maxReplicated = 1000
 )
 
-// pending is a record that is not in the store yet.
-type pending struct {
+// pendingRecord is a record that is not in the store yet.
+type pendingRecord struct {
 	record   *weirv1.AuditRecord // not modified once it is pending
 	sequence uint64              // see weirv1.AuditBacklog
 	added    time.Time
@@ -33,32 +33,32 @@ type pending struct {
 // Replicate makes queued records survive a leader failure while the store is down. It adopts the backlog that earlier
 // leaders left, and commit merges an update into the replicated backlog. Call it before Add and Run.
 func (l *Log) Replicate(backlog *weirv1.AuditBacklog, commit func(context.Context, *weirv1.AuditBacklog) error) {
-	l.commit, l.sequence, l.replicated, l.released = commit, backlog.GetLast(), backlog.GetLast(), backlog.GetStored()
+	l.commit, l.lastSeq, l.replicatedSeq, l.releasedSeq = commit, backlog.GetLast(), backlog.GetLast(), backlog.GetStored()
 	last := backlog.GetStored()
 	gapUpTo := func(sequence uint64) {
 		if sequence > last {
-			l.waiting = append(l.waiting, pending{sequence: sequence, record: gap(fmt.Sprintf(
+			l.queue = append(l.queue, pendingRecord{sequence: sequence, record: gapRecord(fmt.Sprintf(
 				"up to %d records are missing here: the leader failed while the blob store was not writable", sequence-last))})
 		}
 	}
 	for _, record := range backlog.GetRecords() {
 		gapUpTo(record.Number - 1)
-		l.waiting, last = append(l.waiting, pending{record: record, sequence: record.Number}), record.Number
+		l.queue, last = append(l.queue, pendingRecord{record: record, sequence: record.Number}), record.Number
 	}
-	if gapUpTo(backlog.GetLast()); len(l.waiting) > 0 {
+	if gapUpTo(backlog.GetLast()); len(l.queue) > 0 {
 		wait.Notify(l.wakeWriter)
 	}
 }
 
-func gap(problem string) *weirv1.AuditRecord {
+func gapRecord(problem string) *weirv1.AuditRecord {
 	return &weirv1.AuditRecord{Time: timestamppb.Now(), Action: "Audit", Problem: problem}
 }
 
-// replicateLate commits the records that were not stored in time, until ctx is canceled. It runs separately from the
+// replicateOverdue commits the records that were not stored in time, until ctx is canceled. It runs separately from the
 // writer, which may be blocked on the store.
-func (l *Log) replicateLate(ctx context.Context) {
+func (l *Log) replicateOverdue(ctx context.Context) {
 	for ctx.Err() == nil {
-		update, due := l.unreplicated(time.Now())
+		update, due := l.nextBacklogUpdate(time.Now())
 		var retry <-chan time.Time
 		added := l.wakeReplicator
 		if update == nil && !due.IsZero() {
@@ -67,7 +67,7 @@ func (l *Log) replicateLate(ctx context.Context) {
 			err := l.commit(ctx, update)
 			if err == nil {
 				l.mu.Lock()
-				l.replicated = update.Last
+				l.replicatedSeq = update.Last
 				l.mu.Unlock()
 				continue
 			}
@@ -82,29 +82,29 @@ func (l *Log) replicateLate(ctx context.Context) {
 	}
 }
 
-// unreplicated returns the backlog update that is due now. If there is none, due is the time of the next one, or zero
-// if nothing is pending.
-func (l *Log) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
+// nextBacklogUpdate returns the backlog update that is due now. If there is none, due is the time of the next one, or
+// zero if nothing is pending.
+func (l *Log) nextBacklogUpdate(now time.Time) (update *weirv1.AuditBacklog, due time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first, _ := slices.BinarySearchFunc(l.waiting, l.replicated+1, func(p pending, sequence uint64) int {
+	first, _ := slices.BinarySearchFunc(l.queue, l.replicatedSeq+1, func(p pendingRecord, sequence uint64) int {
 		return cmp.Compare(p.sequence, sequence)
 	})
-	late := l.waiting[first:min(len(l.waiting), first+maxReplicated)]
-	update = &weirv1.AuditBacklog{Stored: l.stored}
+	overdue := l.queue[first:min(len(l.queue), first+maxReplicated)]
+	update = &weirv1.AuditBacklog{Stored: l.storedSeq}
 	switch {
-	case len(late) > 0:
-		update.Last, due = late[len(late)-1].sequence, late[0].added.Add(replicateAfter)
-	case l.lost > 0 && l.replicated < l.sequence: // For dropped records, only the count is replicated.
-		update.Last, due = l.sequence, l.lostSince.Add(replicateAfter)
+	case len(overdue) > 0:
+		update.Last, due = overdue[len(overdue)-1].sequence, overdue[0].added.Add(replicateAfter)
+	case l.dropped > 0 && l.replicatedSeq < l.lastSeq: // For dropped records, only the count is replicated.
+		update.Last, due = l.lastSeq, l.droppedSince.Add(replicateAfter)
 	default:
 		return nil, time.Time{}
 	}
 	if now.Before(due) {
 		return nil, due
 	}
-	l.offered = max(l.offered, update.Last)
-	for _, p := range late {
+	l.proposedSeq = max(l.proposedSeq, update.Last)
+	for _, p := range overdue {
 		record := proto.CloneOf(p.record)
 		record.Number = p.sequence
 		update.Records = append(update.Records, record)
@@ -115,7 +115,7 @@ func (l *Log) unreplicated(now time.Time) (update *weirv1.AuditBacklog, due time
 // release removes stored records from the replicated backlog.
 func (l *Log) release(ctx context.Context) error {
 	l.mu.Lock()
-	stored, needed := l.stored, min(l.stored, max(l.offered, l.replicated)) > l.released
+	stored, needed := l.storedSeq, min(l.storedSeq, max(l.proposedSeq, l.replicatedSeq)) > l.releasedSeq
 	l.mu.Unlock()
 	if !needed {
 		return nil
@@ -123,20 +123,20 @@ func (l *Log) release(ctx context.Context) error {
 	if err := l.commit(ctx, &weirv1.AuditBacklog{Stored: stored}); err != nil {
 		return err
 	}
-	l.released = stored
+	l.releasedSeq = stored
 	return nil
 }
 
 // dropStored forgets the pending records that a batch in the store contains: another leader had them too, or the
 // response to an earlier write was lost.
-func (l *Log) dropStored(batch []stored) {
+func (l *Log) dropStored(batch []storedRecord) {
 	counts := make(map[string]int, len(batch))
 	for _, found := range batch {
 		counts[identity(found.record)]++
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waiting = slices.DeleteFunc(l.waiting, func(p pending) bool {
+	l.queue = slices.DeleteFunc(l.queue, func(p pendingRecord) bool {
 		if len(counts) == 0 {
 			return false
 		}

@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// replicated is a state machine that successive leaders share.
-type replicated struct {
+// sharedState is a state machine that successive leaders share.
+type sharedState struct {
 	store   blob.Store
 	mu      sync.Mutex
 	machine *state.Machine
@@ -40,7 +40,7 @@ func (l *leader) Create(ctx context.Context, key string, content []byte) (bool, 
 	return l.Store.Create(ctx, key, content)
 }
 
-func (r *replicated) elect(t *testing.T) *leader {
+func (r *sharedState) elect(t *testing.T) *leader {
 	l := &leader{Store: r.store}
 	commit := func(entry *weirv1.Entry) error {
 		if l.noLog.Load() {
@@ -74,7 +74,7 @@ func TestBacklogIsStoredOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &replicated{store: newCluster(t).store, machine: state.New()}
+				r := &sharedState{store: newCluster(t).store, machine: state.New()}
 				old := r.elect(t)
 				old.noStore.Store(true)
 				addRecords(old.Log, "a", "b")
@@ -88,13 +88,13 @@ func TestBacklogIsStoredOnce(t *testing.T) {
 				time.Sleep(time.Minute)
 				old.noStore.Store(!test.before && !test.after)
 				time.Sleep(time.Minute)
-				if got, damage := read(t, r.elect(t).Log); !slices.Equal(got, []string{"c", "b", "a"}) || damage != "" {
-					t.Errorf("read %v, damage %q", got, damage)
+				if got, corruption := read(t, r.elect(t).Log); !slices.Equal(got, []string{"c", "b", "a"}) || corruption != "" {
+					t.Errorf("read %v, damage %q", got, corruption)
 				}
 				r.mu.Lock()
 				defer r.mu.Unlock()
-				if left := r.machine.AuditBacklog().GetRecords(); len(left) > 0 {
-					t.Errorf("the state still has %v", left)
+				if remaining := r.machine.AuditBacklog().GetRecords(); len(remaining) > 0 {
+					t.Errorf("the state still has %v", remaining)
 				}
 			})
 		})
@@ -103,7 +103,7 @@ func TestBacklogIsStoredOnce(t *testing.T) {
 
 func TestBacklogOverflowShowsAsAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &replicated{store: newCluster(t).store, machine: state.New()}
+		r := &sharedState{store: newCluster(t).store, machine: state.New()}
 		old := r.elect(t)
 		old.noStore.Store(true)
 		for i := range 10_005 {

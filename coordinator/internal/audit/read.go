@@ -18,9 +18,9 @@ import (
 // readAhead is how many batches are read concurrently.
 const readAhead = 32
 
-// Read calls f for each record, newest first, until f returns false. damage describes the first break in the hash chain
-// among the records read, and is empty if there is none.
-func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool)) (damage string, err error) {
+// Read calls f for each record, newest first, until f returns false. corruption describes the first break in the hash
+// chain among the records read, and is empty if there is none.
+func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool)) (corruption string, err error) {
 	if err := l.Write(ctx); err != nil {
 		return "", err
 	}
@@ -33,39 +33,39 @@ func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool))
 	if err != nil {
 		return "", err
 	}
-	next, above := end.Digest, end.Record+1 // expected digest of the next record, and number of its successor
+	next, successor := end.Digest, end.Record+1 // expected digest of the next record, and number of its successor
 	for top := end.Batch; top > 0; top -= min(top, readAhead) {
 		for i, part := range l.readMany(ctx, top) {
 			batch := top - uint64(i)
 			if errors.Is(part.err, blob.ErrNotFound) {
-				if damage == "" {
-					damage = fmt.Sprintf("the records before number %d are missing: %s was deleted", above, key(batch))
+				if corruption == "" {
+					corruption = fmt.Sprintf("the records before number %d are missing: %s was deleted", successor, key(batch))
 				}
 				next = ""
 				continue
 			} else if part.err != nil {
-				return damage, part.err
+				return corruption, part.err
 			}
 			for j := len(part.records) - 1; j >= 0; j-- {
 				found := part.records[j]
-				if damage == "" && (found.digest != next || found.record.Number != above-1) {
-					damage = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered", found.record.Number, above, key(batch))
+				if corruption == "" && (found.digest != next || found.record.Number != successor-1) {
+					corruption = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered", found.record.Number, successor, key(batch))
 				}
-				next, above = found.record.Previous, found.record.Number
+				next, successor = found.record.Previous, found.record.Number
 				if !f(found.record) {
-					return damage, nil
+					return corruption, nil
 				}
 			}
 		}
 	}
-	if damage == "" && above > 1 {
-		damage = fmt.Sprintf("the records before number %d are missing", above)
+	if corruption == "" && successor > 1 {
+		corruption = fmt.Sprintf("the records before number %d are missing", successor)
 	}
-	return damage, nil
+	return corruption, nil
 }
 
 type batchResult struct {
-	records []stored
+	records []storedRecord
 	err     error
 }
 
@@ -80,11 +80,11 @@ func (l *Log) readMany(ctx context.Context, top uint64) []batchResult {
 
 func (l *Log) readBatches(ctx context.Context, batches []uint64) []batchResult {
 	parts := make([]batchResult, len(batches))
-	var reading sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, batch := range batches {
-		reading.Go(func() { parts[i].records, _, parts[i].err = l.read(ctx, batch) })
+		wg.Go(func() { parts[i].records, _, parts[i].err = l.read(ctx, batch) })
 	}
-	reading.Wait()
+	wg.Wait()
 	return parts
 }
 
@@ -104,9 +104,9 @@ const (
 func (l *Log) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, error) {
 	limit := cmp.Or(min(int(q.GetLimit()), maxLimit), defaultLimit)
 	response := new(weirv1.ReadAuditResponse)
-	damage, err := l.Read(ctx, func(record *weirv1.AuditRecord) bool {
-		at := record.GetTime().AsTime()
-		if q.Since != nil && at.Before(q.Since.AsTime().Add(-time.Minute)) { // Allow for clock skew between leaders.
+	corruption, err := l.Read(ctx, func(record *weirv1.AuditRecord) bool {
+		recordTime := record.GetTime().AsTime()
+		if q.Since != nil && recordTime.Before(q.Since.AsTime().Add(-time.Minute)) { // Allow for clock skew between leaders.
 			return false
 		}
 		if q.matches(record) {
@@ -114,7 +114,7 @@ func (l *Log) Find(ctx context.Context, q Query) (*weirv1.ReadAuditResponse, err
 		}
 		return len(response.Records) < limit
 	})
-	response.Damage = damage
+	response.Damage = corruption
 	return response, err
 }
 
@@ -146,7 +146,7 @@ func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv
 				problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))
 			}
 			after = group[i]
-			if errors.Is(part.err, errDamaged) {
+			if errors.Is(part.err, errCorrupt) {
 				problems = append(problems, part.err.Error())
 			} else if part.err != nil {
 				return nil, part.err

@@ -34,16 +34,16 @@ type Auditor struct {
 	*audit.Log
 	term *leader.Term
 
-	mu sync.Mutex // guards lastRefused
-	// lastRefused holds the time of the last record for each caller and method, so that a retry loop cannot fill the
+	mu sync.Mutex // guards lastDenied
+	// lastDenied holds the time of the last record for each caller and method, so that a retry loop cannot fill the
 	// store.
-	lastRefused map[string]time.Time
+	lastDenied map[string]time.Time
 }
 
-// Repeated denials are recorded once per refusalInterval. maxRefusals bounds the size of Auditor.lastRefused.
+// Repeated denials are recorded once per denialInterval. maxDenials bounds the size of Auditor.lastDenied.
 const (
-	refusalInterval = time.Minute
-	maxRefusals     = 10_000
+	denialInterval = time.Minute
+	maxDenials     = 10_000
 )
 
 // NewAuditor returns the auditor for a term. It continues the audit log from the mark in the replicated state.
@@ -57,7 +57,7 @@ func NewAuditor(t *leader.Term) *Auditor {
 		}
 		return ChangeAccess(ctx, t, &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: proto.CloneOf(end)}})
 	}
-	auditor := &Auditor{term: t, lastRefused: make(map[string]time.Time)}
+	auditor := &Auditor{term: t, lastDenied: make(map[string]time.Time)}
 	if t.Blobs().Store != nil { // nil in some tests
 		auditor.Log = audit.New(t.Blobs(), end, mark, t.Logger())
 		auditor.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
@@ -132,13 +132,13 @@ func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string,
 	key, now := strings.Join([]string{record.Person, record.Token, record.Address, record.Action}, " "), time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now.Sub(a.lastRefused[key]) < refusalInterval {
+	if now.Sub(a.lastDenied[key]) < denialInterval {
 		return
 	}
-	if len(a.lastRefused) >= maxRefusals {
-		clear(a.lastRefused)
+	if len(a.lastDenied) >= maxDenials {
+		clear(a.lastDenied)
 	}
-	a.lastRefused[key] = now
+	a.lastDenied[key] = now
 	a.Add(record)
 }
 

@@ -71,7 +71,9 @@ type Identity struct {
 	JoinToken *weirv1.JoinToken
 }
 
-func (i Identity) is(r Role) bool { return i.Role == r || i.HasClusterSecret && r == RoleCoordinator }
+func (i Identity) hasRole(r Role) bool {
+	return i.Role == r || i.HasClusterSecret && r == RoleCoordinator
+}
 
 // Identify returns the identity that a token authenticates, and false if the token is invalid.
 func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
@@ -94,8 +96,8 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 		var caller rbac.Caller
 		var ok bool
 		a.store.View(func(m *state.Machine) { caller, ok = m.Caller(parsed.ID, parsed.Hash(), now) })
-		if joining := a.findJoinToken(parsed, now); !ok && joining != nil {
-			return Identity{Role: RoleJoining, JoinToken: joining}, true
+		if joinToken := a.findJoinToken(parsed, now); !ok && joinToken != nil {
+			return Identity{Role: RoleJoining, JoinToken: joinToken}, true
 		}
 		return Identity{Role: RoleUser, Caller: caller, Token: parsed.ID}, ok
 	}
@@ -145,7 +147,7 @@ func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity,
 	case id.expired && method != weirv1.MachineService_Enter_FullMethodName:
 		// Not Unauthenticated, which an agent interprets as its removal and exits.
 		err = status.Error(codes.FailedPrecondition, "the node's certificate is outdated; it is renewed within an hour, or when the agent restarts")
-	case !slices.ContainsFunc(r.roles, id.is):
+	case !slices.ContainsFunc(r.roles, id.hasRole):
 		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", id.Role, method)
 	case id.IsJob && !slices.Contains(jobMethods, method):
 		err = status.Errorf(codes.PermissionDenied, "a batch job is not allowed to call the method %s", method)
@@ -223,13 +225,13 @@ func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *we
 // team must exist only where it scopes the call: they can still list and create teams, and a coordinator that inherits
 // WEIR_TEAM can still call its peers.
 func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) (rbac.Caller, error) {
-	caller, denied := caller.ForTeam(team)
+	caller, denyErr := caller.ForTeam(team)
 	scoped := r.scope == scopeCallerTeam || r.scope == scopeOwnerTeam && method != weirv1.Control_ChangeTeam_FullMethodName
 	var missing bool
 	var nearest, hint string
 	if team != "" {
 		a.store.View(func(m *state.Machine) {
-			if missing = scoped && !m.HasTeam(team); !missing && denied == nil {
+			if missing = scoped && !m.HasTeam(team); !missing && denyErr == nil {
 				return
 			}
 			if nearest = m.NearestTeam(team, caller); nearest != "" {
@@ -238,12 +240,12 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 		})
 	}
 	switch {
-	case denied != nil:
-		return caller, status.Error(codes.PermissionDenied, denied.Error()+hint)
+	case denyErr != nil:
+		return caller, status.Error(codes.PermissionDenied, denyErr.Error()+hint)
 	case missing:
 		return caller, status.Error(codes.NotFound, (&state.UnknownTeamError{Name: team, Nearest: nearest}).Error())
 	}
-	if err := r.allows(caller); err != nil {
+	if err := r.checkRole(caller); err != nil {
 		return caller, status.Error(codes.PermissionDenied, err.Error())
 	}
 	return caller, nil
@@ -294,7 +296,7 @@ func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, 
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() { // exits when ctx is canceled
 		for ctx.Err() == nil {
-			var until time.Time
+			var expiry time.Time
 			changed := a.store.Watch(fsm.TopicAccess, func(m *state.Machine) {
 				token := m.Token(id.Token, time.Now())
 				if token == nil {
@@ -305,10 +307,10 @@ func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, 
 					cancel(ErrPermissionsChanged)
 				}
 				if token.ExpiresAt != nil {
-					until = token.ExpiresAt.AsTime()
+					expiry = token.ExpiresAt.AsTime()
 				}
 			})
-			wait.Until(ctx, changed, until)
+			wait.Until(ctx, changed, expiry)
 		}
 	}()
 	return ctx, func() { cancel(nil) }

@@ -35,8 +35,8 @@ func TestIdentifyCertificate(t *testing.T) {
 		})
 	}
 	for name, test := range map[string]struct {
-		who  pki.Identity
-		role Role // empty if rejected
+		identity pki.Identity
+		role     Role // empty if rejected
 	}{
 		"a coordinator":              {pki.Identity{Role: pki.Coordinator, Name: "b"}, RoleCoordinator},
 		"a node":                     {pki.Identity{Role: pki.Node, Name: "n1", Key: "k1"}, RoleNode},
@@ -44,7 +44,7 @@ func TestIdentifyCertificate(t *testing.T) {
 		"a removed node":             {pki.Identity{Role: pki.Node, Name: "n2", Key: "k1"}, ""},
 		"no certificate":             {pki.Identity{}, ""},
 	} {
-		id, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.who})
+		id, err := a.identifyCertificate(portmux.ConnInfo{Secure: true, Peer: test.identity})
 		if id.Role != test.role || test.role == "" && status.Code(err) != codes.Unauthenticated {
 			t.Errorf("%s: got role %q, %v", name, id.Role, err)
 		}

@@ -49,7 +49,7 @@ func NewContext(ctx context.Context, id Identity, r Rule, t *leader.Term) contex
 		user = claimedUser(ctx)
 	}
 	if id.Role == RoleUser {
-		if t = t.For(id.Caller, r.right); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
+		if t = t.For(id.Caller, r.minRole); r.scope == scopeCluster { // Cluster-wide cleanup must see what every team needs.
 			t = t.WithTeams(nil)
 		}
 	}

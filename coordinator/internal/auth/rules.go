@@ -41,14 +41,14 @@ const (
 type Rule struct {
 	roles       []Role
 	NeedsLeader bool
-	right       rbac.Role
+	minRole     rbac.Role
 	scope       scope
 	// Audited is set for mutating methods, which the audit log records.
 	Audited bool
 }
 
-func userRule(right rbac.Role, of scope, audited bool) Rule {
-	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, right: right, scope: of, Audited: audited}
+func userRule(minRole rbac.Role, roleScope scope, audited bool) Rule {
+	return Rule{roles: []Role{RoleUser}, NeedsLeader: true, minRole: minRole, scope: roleScope, Audited: audited}
 }
 
 // readRule is for viewers of a team. prepareRule is for the unaudited calls that precede a submission.
@@ -70,17 +70,17 @@ func leaderRule(roles ...Role) Rule { return Rule{roles: roles, NeedsLeader: tru
 
 func anyCoordinatorRule(roles ...Role) Rule { return Rule{roles: roles} }
 
-func (r Rule) and(other Role) Rule { r.roles = append(slices.Clip(r.roles), other); return r }
+func (r Rule) withRole(other Role) Rule { r.roles = append(slices.Clip(r.roles), other); return r }
 
-// allows returns an error if a user lacks the required role.
-func (r Rule) allows(id rbac.Caller) error {
+// checkRole returns an error if a user lacks the required role.
+func (r Rule) checkRole(id rbac.Caller) error {
 	switch r.scope {
 	case scopeCallerTeam:
-		return id.Require(r.right, id.Team)
+		return id.Require(r.minRole, id.Team)
 	case scopeOwnerTeam:
-		return id.RequireInAnyTeam(r.right)
+		return id.RequireInAnyTeam(r.minRole)
 	case scopeCluster:
-		return id.RequireClusterRole(r.right)
+		return id.RequireClusterRole(r.minRole)
 	default:
 		return nil
 	}
@@ -180,12 +180,12 @@ var rules = map[string]Rule{
 	weirv1.Control_Track_FullMethodName: readRule,
 
 	weirv1.Control_UseLogin_FullMethodName:           leaderRule(RoleCoordinator),
-	weirv1.Control_JoinCluster_FullMethodName:        clusterRule(rbac.Admin).and(RoleCoordinator),
+	weirv1.Control_JoinCluster_FullMethodName:        clusterRule(rbac.Admin).withRole(RoleCoordinator),
 	weirv1.Control_RequireTLS_FullMethodName:         clusterRule(rbac.Admin),
 	weirv1.Control_GetBucketAccess_FullMethodName:    readRule,
 	weirv1.Control_ChangeBucketAccess_FullMethodName: clusterRule(rbac.Admin),
 	weirv1.Control_RotateSecret_FullMethodName:       clusterRule(rbac.Admin),
-	weirv1.Control_RemoveCoordinator_FullMethodName:  clusterRule(rbac.Admin).and(RoleCoordinator),
+	weirv1.Control_RemoveCoordinator_FullMethodName:  clusterRule(rbac.Admin).withRole(RoleCoordinator),
 	weirv1.NodeService_Connect_FullMethodName:        leaderRule(RoleNode),
 	weirv1.MachineService_Enter_FullMethodName:       leaderRule(RoleJoining, RoleNode, RoleCoordinator),
 	weirv1.MachineService_Examine_FullMethodName:     anyCoordinatorRule(RoleCoordinator),
@@ -213,5 +213,5 @@ func Rules() map[string]Rule { return maps.Clone(rules) }
 
 // AllowsUser reports whether the rule admits a user with these roles.
 func (r Rule) AllowsUser(id rbac.Caller) bool {
-	return slices.Contains(r.roles, RoleUser) && r.allows(id) == nil
+	return slices.Contains(r.roles, RoleUser) && r.checkRole(id) == nil
 }

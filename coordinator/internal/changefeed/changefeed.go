@@ -31,8 +31,8 @@ type Feed struct {
 	mu          sync.Mutex // guards the fields below
 	subscribers int
 	next        pendingChanges
-	// progressed holds the runs whose reported progress has not been published yet.
-	progressed map[string]bool
+	// dirtyRuns holds the runs whose reported progress has not been published yet.
+	dirtyRuns map[string]bool
 	// recent holds the latest updates, and count is the total number published.
 	recent    []*weirv1.WatchChangesResponse
 	count     int
@@ -49,14 +49,14 @@ type pendingChanges struct {
 
 // New returns a feed without subscribers.
 func New() *Feed {
-	return &Feed{next: newPendingChanges(), progressed: make(map[string]bool), published: make(chan struct{}), wake: make(chan struct{}, 1)}
+	return &Feed{next: newPendingChanges(), dirtyRuns: make(map[string]bool), published: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 func newPendingChanges() pendingChanges {
 	return pendingChanges{runs: make(map[string]bool), nodes: make(map[string]bool), deployments: make(map[string]bool), models: make(map[string]bool)}
 }
 
-func (c pendingChanges) empty() bool {
+func (c pendingChanges) isEmpty() bool {
 	return len(c.runs)+len(c.nodes)+len(c.deployments)+len(c.models) == 0 && !c.all && !c.versions && !c.schedules && !c.queue && !c.coordinators
 }
 
@@ -74,30 +74,30 @@ func (f *Feed) update(change func()) {
 // AddEntry records the changes of a log entry. It includes only the runs for which didChange returns true.
 func (f *Feed) AddEntry(entry *weirv1.Entry, changes state.Changes, didChange func(run string) bool) {
 	f.update(func() {
-		n := &f.next
+		next := &f.next
 		for id := range changes.Runs {
 			if didChange(id) {
-				n.runs[id] = true
+				next.runs[id] = true
 			}
 		}
-		maps.Copy(n.nodes, changes.Nodes)
-		maps.Copy(n.deployments, changes.Deployments)
+		maps.Copy(next.nodes, changes.Nodes)
+		maps.Copy(next.deployments, changes.Deployments)
 		for _, name := range changes.Models {
-			n.models[name] = true
+			next.models[name] = true
 		}
-		n.schedules = n.schedules || changes.Schedules
-		n.queue = n.queue || changes.Capacity
+		next.schedules = next.schedules || changes.Schedules
+		next.queue = next.queue || changes.Capacity
 		switch entry.GetCommand().(type) {
 		case *weirv1.Entry_AddVersion, *weirv1.Entry_RemoveVersion, *weirv1.Entry_SetAlias:
-			n.versions = true
+			next.versions = true
 		case *weirv1.Entry_Coordinators, *weirv1.Entry_RemoveCoordinator:
-			n.coordinators = true
+			next.coordinators = true
 		}
 	})
 }
 
 // NoteProgress records that a run has reported progress.
-func (f *Feed) NoteProgress(run string) { f.update(func() { f.progressed[run] = true }) }
+func (f *Feed) NoteProgress(run string) { f.update(func() { f.dirtyRuns[run] = true }) }
 
 // NoteRun records a change to a run that is not part of the replicated state.
 func (f *Feed) NoteRun(id string) { f.update(func() { f.next.runs[id] = true }) }
@@ -124,24 +124,24 @@ func (f *Feed) publish(r Source) {
 	f.mu.Lock()
 	next := f.next
 	f.next = newPendingChanges()
-	var progressed []string
-	for id := range f.progressed { // Random order keeps any run from starving.
-		if len(progressed) == maxProgressed {
+	var runIDs []string
+	for id := range f.dirtyRuns { // Random order keeps any run from starving.
+		if len(runIDs) == maxProgressed {
 			wait.Notify(f.wake)
 			break
 		}
-		progressed = append(progressed, id)
-		delete(f.progressed, id)
+		runIDs = append(runIDs, id)
+		delete(f.dirtyRuns, id)
 	}
 	f.mu.Unlock()
-	if next.empty() && len(progressed) == 0 {
+	if next.isEmpty() && len(runIDs) == 0 {
 		return
 	}
-	slices.Sort(progressed)
+	slices.Sort(runIDs)
 	names := func(set map[string]bool) []string { return slices.Sorted(maps.Keys(set)) }
 	update := &weirv1.WatchChangesResponse{
 		All: next.all, Versions: next.versions, Schedules: next.schedules, Queue: next.queue, Coordinators: next.coordinators,
-		Runs: r.RunSummaries(next.runs), MoreRuns: len(next.runs) > MaxRuns, Progressed: r.RunProgress(progressed),
+		Runs: r.RunSummaries(next.runs), MoreRuns: len(next.runs) > MaxRuns, Progressed: r.RunProgress(runIDs),
 		Nodes: names(next.nodes), Deployments: names(next.deployments), Models: names(next.models),
 	}
 	f.mu.Lock()
@@ -174,7 +174,7 @@ func (f *Feed) Subscribe() (seen int, unsubscribe func()) {
 		defer f.mu.Unlock()
 		if f.subscribers--; f.subscribers == 0 {
 			f.recent, f.next = nil, newPendingChanges()
-			clear(f.progressed)
+			clear(f.dirtyRuns)
 		}
 	}
 }

@@ -58,13 +58,13 @@ func TestUpdatesAreBatched(t *testing.T) {
 		if len(updates) != 1 || len(updates[0].Runs) != 2 || !updates[0].Versions || len(updates[0].Progressed) != 1 {
 			t.Fatalf("got %v", updates)
 		}
-		if waited := time.Since(start); waited > minInterval/2 {
-			t.Errorf("the first change after an idle period was published after %v", waited)
+		if elapsed := time.Since(start); elapsed > minInterval/2 {
+			t.Errorf("the first change after an idle period was published after %v", elapsed)
 		}
 		f.AddEntry(nil, runsChanged("a"), allRuns)
 		<-published
-		if waited := time.Since(start); waited < minInterval {
-			t.Errorf("the second update came only %v after the first change", waited)
+		if elapsed := time.Since(start); elapsed < minInterval {
+			t.Errorf("the second update came only %v after the first change", elapsed)
 		}
 		if updates, _, _ := f.Since(count); len(updates) != 1 || len(updates[0].Runs) != 1 {
 			t.Errorf("got %v", updates)

@@ -45,9 +45,9 @@ func New(t *leader.Term, m *metrics.Metrics) *Committer {
 
 // checkpointID identifies the state of all partitions at one training step.
 type checkpointID struct {
-	training string
-	lineage  uint32
-	version  uint64
+	trainingID string
+	lineage    uint32
+	version    uint64
 }
 
 type pendingCheckpoint struct {
@@ -92,7 +92,7 @@ func (c *Committer) AddDigest(report *weirv1.CheckpointDigest) {
 func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
 	id := checkpointID{report.GetTraining(), report.GetLineage(), report.GetVersion()}
 	settled := false
-	c.term.View(func(m *state.Machine) { settled = m.CheckpointSettled(id.training, id.lineage, id.version) })
+	c.term.View(func(m *state.Machine) { settled = m.CheckpointSettled(id.trainingID, id.lineage, id.version) })
 	if settled {
 		return
 	}
@@ -114,15 +114,15 @@ func (c *Committer) Run(ctx context.Context) {
 			var numerics string
 			settled := false
 			c.term.View(func(m *state.Machine) {
-				partitions, numerics = m.Training(id.training)
-				settled = m.CheckpointSettled(id.training, id.lineage, id.version)
+				partitions, numerics = m.Training(id.trainingID)
+				settled = m.CheckpointSettled(id.trainingID, id.lineage, id.version)
 			})
 			if settled {
 				c.remove(id)
 				continue
 			}
 			if err := c.commitIfComplete(ctx, id, int(partitions), numerics); err != nil && ctx.Err() == nil {
-				c.term.Logger().Warn("checkpoint not committed yet", "training", id.training, "version", id.version, "error", err)
+				c.term.Logger().Warn("checkpoint not committed yet", "training", id.trainingID, "version", id.version, "error", err)
 				retryAt = time.Now().Add(consensus.RetryInterval)
 			}
 		}
@@ -147,16 +147,16 @@ func (c *Committer) compareSuperseded(ctx context.Context, id checkpointID) erro
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for p := c.pending[id]; len(p.superseded) > 0; p.superseded = p.superseded[1:] {
-		earlier := p.superseded[0]
-		part := p.parts[earlier.Partition]
+		previous := p.superseded[0]
+		part := p.parts[previous.Partition]
 		c.mu.Unlock()
-		same, err := checkpoint.Same(ctx, c.term.Blobs(), id.training, earlier, part)
+		same, err := checkpoint.Same(ctx, c.term.Blobs(), id.trainingID, previous, part)
 		c.mu.Lock()
 		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) { // Corruption does not imply a faulty machine, and is detected before use.
 			return err
 		}
 		if err == nil && !same {
-			p.conflict = fmt.Sprintf("two parameter servers hold different values for partition %d", earlier.Partition)
+			p.conflict = fmt.Sprintf("two parameter servers hold different values for partition %d", previous.Partition)
 		}
 	}
 	return nil
@@ -188,7 +188,7 @@ func (c *Committer) manifest(
 		return nil, ""
 	}
 	return &checkpoint.Manifest{
-		Training: id.training, Lineage: id.lineage, Version: id.version,
+		Training: id.trainingID, Lineage: id.lineage, Version: id.version,
 		ModelDigest: p.digest, Numerics: numerics, Created: time.Now().UTC(),
 		Parts: slices.Collect(maps.Values(p.parts)),
 	}, ""
@@ -216,13 +216,13 @@ func (c *Committer) commit(
 	var entry weirv1.Entry
 	if conflict != "" {
 		entry.Command = &weirv1.Entry_TrainingFailure{TrainingFailure: &weirv1.TrainingFailure{
-			Training: id.training, Message: fmt.Sprintf("step %d: %s; a machine is computing incorrect results", id.version, conflict),
+			Training: id.trainingID, Message: fmt.Sprintf("step %d: %s; a machine is computing incorrect results", id.version, conflict),
 		}}
 	} else {
-		raw, stored := manifest.Sizes()
+		rawBytes, storedBytes := manifest.Sizes()
 		entry.Command = &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
-			Training: id.training, Lineage: id.lineage, Version: id.version, Manifest: key,
-			ModelDigest: manifest.ModelDigest, RawBytes: uint64(raw), StoredBytes: uint64(stored),
+			Training: id.trainingID, Lineage: id.lineage, Version: id.version, Manifest: key,
+			ModelDigest: manifest.ModelDigest, RawBytes: uint64(rawBytes), StoredBytes: uint64(storedBytes),
 			Base: manifest.Base(), Best: best,
 		}}
 	}

@@ -46,9 +46,9 @@ type retryingStorage struct {
 	// probeSpace returns an error if the disk cannot store this many bytes. It is nil if the storage cannot be probed.
 	probeSpace func(bytes int64) error
 
-	mu      sync.Mutex // guards the fields below
-	lastErr error      // result of the last write
-	refused int64      // free bytes required before the next append; 0 unless the last one failed
+	mu            sync.Mutex // guards the fields below
+	lastErr       error      // result of the last write
+	requiredBytes int64      // free bytes required before the next append; 0 unless the last one failed
 
 	// truncated is set between deleting a conflicting suffix of the log and appending the leader's entries in its
 	// place.
@@ -121,17 +121,17 @@ const spaceMargin = 1 << 20
 func (s *retryingStorage) recordRefused(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refused = 0
+	s.requiredBytes = 0
 	for _, log := range logs {
-		s.refused += int64(len(log.Data))
+		s.requiredBytes += int64(len(log.Data))
 	}
-	s.refused += spaceMargin
+	s.requiredBytes += spaceMargin
 }
 
 // checkSpace returns an error while the last rejected entries would still not fit.
 func (s *retryingStorage) checkSpace() error {
 	s.mu.Lock()
-	bytes := s.refused
+	bytes := s.requiredBytes
 	s.mu.Unlock()
 	if bytes == 0 {
 		return nil
@@ -143,7 +143,7 @@ func (s *retryingStorage) checkSpace() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.refused = 0
+	s.requiredBytes = 0
 	return nil
 }
 
@@ -156,7 +156,7 @@ func newSpaceProbe(directory string) func(bytes int64) error {
 			return err
 		}
 		if err = os.Remove(file.Name()); err == nil {
-			_, err = io.CopyN(file, zeros{}, bytes)
+			_, err = io.CopyN(file, zeroReader{}, bytes)
 		}
 		if err == nil {
 			err = file.Sync()
@@ -165,9 +165,9 @@ func newSpaceProbe(directory string) func(bytes int64) error {
 	}
 }
 
-type zeros struct{}
+type zeroReader struct{}
 
-func (zeros) Read(p []byte) (int, error) {
+func (zeroReader) Read(p []byte) (int, error) {
 	clear(p)
 	return len(p), nil
 }
@@ -238,12 +238,12 @@ const (
 	minLatencySamples = 10
 )
 
-func (w *writeLatencies) add(took time.Duration) {
+func (w *writeLatencies) add(elapsed time.Duration) {
 	if len(w.recent) < maxLatencySamples {
-		w.recent = append(w.recent, took)
+		w.recent = append(w.recent, elapsed)
 		return
 	}
-	w.recent[w.next] = took
+	w.recent[w.next] = elapsed
 	w.next = (w.next + 1) % maxLatencySamples
 }
 
@@ -270,26 +270,26 @@ func (l *Leadership) watchDisk(ctx context.Context) {
 			defer close(written)
 			_ = l.node.canary() // Only latency matters here; the log reports write errors.
 		})
-		late := time.AfterFunc(latencies.timeout(limits.canaryTimeout), func() { l.stepDown(time.Since(start)) })
+		stallTimer := time.AfterFunc(latencies.timeout(limits.canaryTimeout), func() { l.stepDown(time.Since(start)) })
 		select {
 		case <-written:
 			latencies.add(time.Since(start))
 		case <-ctx.Done():
 		}
-		late.Stop()
+		stallTimer.Stop()
 		wait.Until(ctx, nil, start.Add(limits.canaryInterval))
 	}
 }
 
 // stepDown transfers leadership after a disk stall and makes the coordinator exit. Without a reachable successor, it
 // only logs the stall.
-func (l *Leadership) stepDown(stalled time.Duration) {
+func (l *Leadership) stepDown(stallDuration time.Duration) {
 	successor := l.successor()
 	if successor == "" {
-		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", stalled)
+		l.node.logger.Error("the disk is unresponsive, and no other coordinator responds", "silence", stallDuration)
 		return
 	}
-	l.node.logger.Error("the disk is unresponsive; transferring leadership and exiting", "silence", stalled, "successor", successor)
+	l.node.logger.Error("the disk is unresponsive; transferring leadership and exiting", "silence", stallDuration, "successor", successor)
 	l.resign()
 	ctx, cancel := context.WithTimeout(context.Background(), profiles[l.node.cfg.Profile].election)
 	defer cancel()
@@ -305,7 +305,7 @@ func (l *Leadership) stepDown(stalled time.Duration) {
 		l.node.logger.Warn("the successor is not responding; the other coordinators will elect a leader after a timeout", "error", err)
 	}
 	select {
-	case l.node.stuck <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v", ErrDiskHangs, l.node.cfg.Directory, stalled.Round(time.Millisecond)):
+	case l.node.diskHung <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v", ErrDiskHangs, l.node.cfg.Directory, stallDuration.Round(time.Millisecond)):
 	default: // already reported
 	}
 }

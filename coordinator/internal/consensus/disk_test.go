@@ -19,11 +19,11 @@ func TestCanaryTimeoutAdaptsToLatency(t *testing.T) {
 		{"old samples are evicted", append(repeat(time.Hour, 100), repeat(time.Millisecond, maxLatencySamples)...), floor},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			var p writeLatencies
-			for _, took := range test.writes {
-				p.add(took)
+			var latencies writeLatencies
+			for _, elapsed := range test.writes {
+				latencies.add(elapsed)
 			}
-			if got := p.timeout(floor); got != test.want {
+			if got := latencies.timeout(floor); got != test.want {
 				t.Errorf("got timeout %v, want %v", got, test.want)
 			}
 		})

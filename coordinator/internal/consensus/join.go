@@ -80,17 +80,17 @@ func (n *Node) isSettledMember() bool {
 	}
 	settled := false
 	n.store.View(func(m *state.Machine) {
-		me := m.Coordinator(n.cfg.Self.ID)
-		settled = me.GetVoter() && n.cfg.Self.hasAddresses(me) || m.Index() == 0
+		self := m.Coordinator(n.cfg.Self.ID)
+		settled = self.GetVoter() && n.cfg.Self.hasAddresses(self) || m.Index() == 0
 	})
 	return settled
 }
 
 // requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
 // times out after RPCTimeout.
-func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...string) error {
+func (n *Node) requestMembership(ctx context.Context, isNew bool, extraAddresses ...string) error {
 	var addresses []string
-	for _, address := range append(n.knownAddresses(), extra...) {
+	for _, address := range append(n.knownAddresses(), extraAddresses...) {
 		if !slices.Contains(addresses, address) { // A client would cycle between duplicates and never try the rest.
 			addresses = append(addresses, address)
 		}
@@ -103,7 +103,7 @@ func (n *Node) requestMembership(ctx context.Context, newcomer bool, extra ...st
 	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
 	defer cancel()
 	request := &weirv1.JoinClusterRequest{
-		Coordinator: &weirv1.Coordinator{Id: n.cfg.Self.ID, Address: n.cfg.Self.Address, RaftAddress: n.cfg.Self.RaftAddress}, Newcomer: newcomer,
+		Coordinator: &weirv1.Coordinator{Id: n.cfg.Self.ID, Address: n.cfg.Self.Address, RaftAddress: n.cfg.Self.RaftAddress}, Newcomer: isNew,
 		Format: state.Format,
 	}
 	n.store.View(func(m *state.Machine) { request.AppliedIndex = m.Index() })

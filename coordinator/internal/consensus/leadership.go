@@ -22,7 +22,7 @@ import (
 type Leadership struct {
 	node      *Node
 	peers     *peerHealth
-	joining   wait.Mutex // see LockMembers
+	membersMu wait.Mutex // see LockMembers
 	resign    func()
 	reconnect func()
 }
@@ -30,7 +30,7 @@ type Leadership struct {
 // NewLeadership returns the Leadership for a new term. resign must end the term, whatever Raft's state is. reconnect must
 // close the streams of agents and tasks, which then learn of new coordinators and formats.
 func (n *Node) NewLeadership(resign, reconnect func()) *Leadership {
-	return &Leadership{node: n, peers: &peerHealth{unreachable: make(map[string]bool)}, joining: make(wait.Mutex, 1), resign: resign, reconnect: reconnect}
+	return &Leadership{node: n, peers: &peerHealth{unreachable: make(map[string]bool)}, membersMu: make(wait.Mutex, 1), resign: resign, reconnect: reconnect}
 }
 
 // Run reconciles membership, raises the state format, and watches peers and the disk until ctx ends.
@@ -40,7 +40,7 @@ func (l *Leadership) Run(ctx context.Context) {
 
 // LockMembers acquires the lock that is held from reading the members to committing an entry that relies on them.
 func (l *Leadership) LockMembers(ctx context.Context) (unlock func(), err error) {
-	return l.joining.Lock(ctx)
+	return l.membersMu.Lock(ctx)
 }
 
 // commit proposes an entry, and returns the error of either the log or the state machine.
@@ -276,7 +276,7 @@ func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, 
 // CommitFormat commits a format that the given members support. It fails if the membership has changed since they were
 // checked.
 func (l *Leadership) CommitFormat(ctx context.Context, format uint32, members []*weirv1.Coordinator) error {
-	done, err := l.joining.Lock(ctx)
+	done, err := l.membersMu.Lock(ctx)
 	if err != nil {
 		return err
 	}

@@ -64,12 +64,12 @@ func (s archiveSource) Reserve(ctx context.Context, r *weirv1.ReserveNumbers) er
 // archiveSecret selects the known secret that encrypts the archive. Until a rotation is complete it is the old secret,
 // which a restore needs to finish the rotation.
 func archiveSecret(known []string, rotation *weirv1.SecretRotation) string {
-	wanted := rotation.GetFrom()
+	want := rotation.GetFrom()
 	if rotation.GetStep() == state.ForgetSecret {
-		wanted = rotation.GetTo()
+		want = rotation.GetTo()
 	}
 	for _, secret := range known {
-		if authority, err := pki.NewAuthority(secret); err == nil && string(authority.Digest()) == wanted {
+		if authority, err := pki.NewAuthority(secret); err == nil && string(authority.Digest()) == want {
 			return secret
 		}
 	}

@@ -70,13 +70,13 @@ type Node struct {
 	disconnects <-chan struct{} // see watchDisconnects
 	opened      atomic.Bool
 
-	stuck   chan error     // see Stuck
-	futures sync.WaitGroup // goroutines that may outlive their caller; see Go
+	diskHung chan error     // see Stuck
+	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
 }
 
 // New returns a node that applies committed entries to store. A nil storage means cfg.Directory.
 func New(cfg Config, storage *Storage, store *fsm.Store, ring *keyring.Ring, certs *keyring.Certificates, m *metrics.Metrics, logger *slog.Logger) *Node {
-	return &Node{cfg: cfg, storage: storage, store: store, ring: ring, certs: certs, metrics: m, logger: logger, stuck: make(chan error, 1)}
+	return &Node{cfg: cfg, storage: storage, store: store, ring: ring, certs: certs, metrics: m, logger: logger, diskHung: make(chan error, 1)}
 }
 
 // Run keeps the node a member of the cluster until ctx ends. It returns ErrRemoved if the cluster has removed the node,
@@ -90,7 +90,7 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Stuck returns a channel that receives an error if the leader's disk hangs. The process must then exit without waiting.
-func (n *Node) Stuck() <-chan error { return n.stuck }
+func (n *Node) Stuck() <-chan error { return n.diskHung }
 
 // Go runs f in a goroutine that may outlive its caller. Closing the node waits for f, for a bounded time.
 func (n *Node) Go(f func()) { n.futures.Go(f) }
@@ -131,8 +131,8 @@ func (n *Node) NotLeaderError(inTerm bool) error {
 // Redirect returns an error that makes a client retry: at address, or at any coordinator if address is empty.
 func Redirect(message, address string) error {
 	s := status.New(codes.Unavailable, message)
-	if detailed, err := s.WithDetails(&weirv1.LeaderHint{Address: address}); err == nil {
-		s = detailed
+	if withHint, err := s.WithDetails(&weirv1.LeaderHint{Address: address}); err == nil {
+		s = withHint
 	}
 	return s.Err()
 }
@@ -226,15 +226,15 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		// Wait while Raft still runs: it then resolves every future, because a leader without a quorum soon steps down.
 		n.awaitFutures()
 		// Close the connections first, because Shutdown waits for the goroutines that use them.
-		closed := transport.Close()
+		closeErr := transport.Close()
 		transport.CloseStreams()
 		n.disk.close()
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
 		if err := n.await(ctx, func() error { return n.raft.Shutdown().Error() }); err != nil {
-			closed = errors.Join(closed, fmt.Errorf("coordinator: stop raft: %w", err))
+			closeErr = errors.Join(closeErr, fmt.Errorf("coordinator: stop raft: %w", err))
 		}
-		return errors.Join(closed, closeStorage())
+		return errors.Join(closeErr, closeStorage())
 	}, nil
 }
 
@@ -378,10 +378,10 @@ func (n *Node) Lead(ctx context.Context, runTerm func(context.Context)) {
 	end := func() {}
 	for {
 		select {
-		case leads := <-n.raft.LeaderCh():
+		case isLeader := <-n.raft.LeaderCh():
 			end() // LeaderCh can skip a loss of leadership between two wins.
 			end = func() {}
-			if leads {
+			if isLeader {
 				end = n.startTerm(ctx, runTerm)
 			}
 		case <-ctx.Done():
@@ -443,7 +443,7 @@ func IsProfile(name string) bool { return profiles[name] != timeouts{} }
 // ctx is canceled.
 func (n *Node) watchDisconnects(ctx context.Context) {
 	lease := profiles[n.cfg.Profile].lease
-	var due <-chan time.Time
+	var timer <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -451,8 +451,8 @@ func (n *Node) watchDisconnects(ctx context.Context) {
 		case <-n.disconnects:
 			// All followers see the disconnect simultaneously. Stagger their candidacies to avoid a split vote.
 			rank := slices.IndexFunc(n.servers(), func(s raft.Server) bool { return s.ID == raft.ServerID(n.cfg.Self.ID) })
-			due = time.After(lease + time.Duration(rank+1)*lease/10)
-		case <-due:
+			timer = time.After(lease + time.Duration(rank+1)*lease/10)
+		case <-timer:
 			if lastContact := n.raft.LastContact(); n.raft.State() == raft.Follower && !lastContact.IsZero() && time.Since(lastContact) >= lease {
 				n.electEarly(ctx, lastContact)
 			}

@@ -41,7 +41,7 @@ func (f *repeatFilter) isRepeat(message string, args []any) bool {
 	now := time.Now()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.DeleteFunc(f.last, func(_ string, logged time.Time) bool { return now.Sub(logged) >= window })
+	maps.DeleteFunc(f.last, func(_ string, loggedAt time.Time) bool { return now.Sub(loggedAt) >= window })
 	if _, known := f.last[message]; known {
 		return true
 	}

@@ -64,12 +64,12 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 			err = errors.Join(fmt.Errorf("coordinator: %w", err), closeAll())
 		}
 	}()
-	votes, err := openBolt(directory, votesFile)
+	stableStore, err := openBolt(directory, votesFile)
 	if err != nil {
 		return nil, nil, err
 	}
-	closers = append(closers, votes.Close)
-	if err := migrate(directory, votes); err != nil {
+	closers = append(closers, stableStore.Close)
+	if err := migrate(directory, stableStore); err != nil {
 		return nil, nil, err
 	}
 	original, err := wal.Salvage(filepath.Join(directory, entriesDir))
@@ -93,7 +93,7 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 		return nil, nil, fmt.Errorf("data directory: %w", err)
 	}
 	closers = append([]func() error{closeCanary}, closers...)
-	return &Storage{Logs: entries, Stable: votes, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries}, closeAll, nil
+	return &Storage{Logs: entries, Stable: stableStore, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries}, closeAll, nil
 }
 
 // verify returns an error if the log and the snapshots lack entries that this coordinator has stored.

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
 )
 
-func contents(t *testing.T, log raft.LogStore) (entries []string) {
+func readEntries(t *testing.T, log raft.LogStore) (entries []string) {
 	t.Helper()
 	first, err := log.FirstIndex()
 	last, lastErr := log.LastIndex()
@@ -46,19 +46,19 @@ func legacyDir(t *testing.T) (directory string, entries []string, term uint64) {
 	if term, err = bolt.GetUint64([]byte("CurrentTerm")); err != nil || term == 0 {
 		t.Fatalf("term %d, %v", term, err)
 	}
-	return directory, contents(t, bolt), term
+	return directory, readEntries(t, bolt), term
 }
 
 // Migration copies the whole log, wherever an earlier attempt was interrupted, and then locks the first release out.
 func TestLegacyLogIsMigrated(t *testing.T) {
-	for _, cut := range []int{-1, 0, 1, 10, 1000} { // entries copied by the earlier attempt; -1 for no attempt
+	for _, copied := range []int{-1, 0, 1, 10, 1000} { // entries copied by the earlier attempt; -1 for no attempt
 		directory, want, term := legacyDir(t)
-		if cut >= 0 {
+		if copied >= 0 {
 			partial, err := wal.Open(filepath.Join(directory, entriesDir))
 			if err != nil {
 				t.Fatal(err)
 			}
-			for i := range min(cut, len(want)) {
+			for i := range min(copied, len(want)) {
 				if err := partial.StoreLog(&raft.Log{Index: uint64(i) + 1}); err != nil {
 					t.Fatal(err)
 				}
@@ -72,8 +72,8 @@ func TestLegacyLogIsMigrated(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := contents(t, storage.Logs); !slices.Equal(got, want) {
-				t.Errorf("got %d entries after an attempt that copied %d, want %d", len(got), cut, len(want))
+			if got := readEntries(t, storage.Logs); !slices.Equal(got, want) {
+				t.Errorf("got %d entries after an attempt that copied %d, want %d", len(got), copied, len(want))
 			}
 			if got, err := storage.Stable.GetUint64([]byte("CurrentTerm")); got != term || err != nil {
 				t.Errorf("term %d, %v, want %d", got, err, term)
@@ -111,8 +111,8 @@ func TestFailedMigrationKeepsLegacyLog(t *testing.T) {
 	}
 	defer bolt.Close()
 	err = bolt.View(func(tx *bbolt.Tx) error {
-		if left := tx.Bucket([]byte("logs")).Stats().KeyN; left != len(want) {
-			t.Errorf("%d entries are left of %d", left, len(want))
+		if remaining := tx.Bucket([]byte("logs")).Stats().KeyN; remaining != len(want) {
+			t.Errorf("%d entries are left of %d", remaining, len(want))
 		}
 		return nil
 	})
@@ -141,7 +141,7 @@ func TestMigrationDropsEntriesBeforeGap(t *testing.T) {
 	if err := copyEntries(to, from); err != nil {
 		t.Fatal(err)
 	}
-	if first, err := to.FirstIndex(); first != 7 || err != nil || len(contents(t, to)) != 3 {
+	if first, err := to.FirstIndex(); first != 7 || err != nil || len(readEntries(t, to)) != 3 {
 		t.Errorf("the log starts at entry %d, %v; want entries 7 to 9", first, err)
 	}
 }

@@ -39,10 +39,10 @@ type tlsLatch struct {
 }
 
 func newTLSLatch(stable raft.StableStore) *tlsLatch {
-	s := &tlsLatch{stable: stable, plaintext: make(map[net.Conn]struct{})}
+	l := &tlsLatch{stable: stable, plaintext: make(map[net.Conn]struct{})}
 	value, err := stable.Get(sealedKey) // A missing key is an error too.
-	s.closed.Store(err == nil && len(value) > 0)
-	return s
+	l.closed.Store(err == nil && len(value) > 0)
+	return l
 }
 
 // close closes all plaintext connections, rejects new ones, and persists that decision.
@@ -95,7 +95,7 @@ func (n *Node) dialRaft(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, secured := conn.(*tls.Conn); secured {
+	if _, isTLS := conn.(*tls.Conn); isTLS {
 		return conn, nil
 	}
 	if !n.latch.admitPlaintext(conn) {

@@ -42,8 +42,8 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 				go func() { _, _ = io.Copy(conn, conn); conn.Close() }()
 			}
 		}()
-		// accepted reports whether the listener accepts a client with this certificate, which may be nil.
-		accepted := func(plaintext bool, cert *tls.Certificate) bool {
+		// isAccepted reports whether the listener accepts a client with this certificate, which may be nil.
+		isAccepted := func(plaintext bool, cert *tls.Certificate) bool {
 			conn, err := network.Dial(t.Context(), "a:2")
 			if err != nil {
 				t.Fatal(err)
@@ -53,7 +53,7 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 				pins, _ := c.certs.Keys.Pins()
 				conn = tls.Client(conn, pins.Client(cert, []string{raftProtocol}, pki.Coordinator))
 			}
-			return echoes(conn)
+			return canEcho(conn)
 		}
 		certificate := func(secret string, role pki.Role) *tls.Certificate {
 			authority, err := pki.NewAuthority(secret)
@@ -77,20 +77,20 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 			"no certificate":                   {false, nil, false},
 			"an older coordinator":             {true, nil, true},
 		} {
-			if got := accepted(test.plaintext, test.cert); got != test.want {
+			if got := isAccepted(test.plaintext, test.cert); got != test.want {
 				t.Errorf("%s: accepted is %v", name, got)
 			}
 		}
 
 		// Closing the latch also closes existing plaintext connections.
 		old, err := network.Dial(t.Context(), "a:2")
-		if err != nil || !echoes(old) {
+		if err != nil || !canEcho(old) {
 			t.Fatal("an older coordinator was rejected: ", err)
 		}
 		if err := c.latch.close(); err != nil {
 			t.Fatal(err)
 		}
-		if echoes(old) || accepted(true, nil) {
+		if canEcho(old) || isAccepted(true, nil) {
 			t.Error("an older coordinator was accepted after the latch closed")
 		}
 		if !newTLSLatch(c.latch.stable).closed.Load() {
@@ -104,7 +104,7 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 	})
 }
 
-func echoes(conn net.Conn) bool {
+func canEcho(conn net.Conn) bool {
 	reply := make([]byte, 1)
 	_, err := conn.Write([]byte{1})
 	if err == nil {

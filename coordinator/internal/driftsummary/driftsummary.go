@@ -22,14 +22,15 @@ const (
 	Drift       = "drift"
 )
 
-// notableUnknown is the share of unseen category values above which a column is reported.
-const notableUnknown = 0.05
+// unknownThreshold is the share of unseen category values above which a column is reported.
+const unknownThreshold = 0.05
 
 // resetNote explains why an earlier alert may be gone: the counts live in the memory of a serving process.
 const resetNote = "Drift statistics and alerts are reset when a serving process restarts or the version moves to another process."
 
-// Of summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since is when
-// the count of its records began, or zero if that is unknown. imported is set for a model that Weir has not trained.
+// Summarize summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since
+// is when the count of its records began, or zero if that is unknown. imported is set for a model that Weir has not
+// trained.
 func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summary string) {
 	switch {
 	case imported:
@@ -37,7 +38,7 @@ func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summar
 	case v == nil || v.Records == 0 && v.MeasuredInputs == 0:
 		return NotMeasured, "Drift is not measured: no serving process has reported any records. " + resetNote
 	}
-	findings, window := findings(v), ""
+	findings, window := describeDrift(v), ""
 	if !since.IsZero() {
 		window = " (counted since " + since.UTC().Format(time.DateTime) + " UTC)"
 	}
@@ -62,8 +63,8 @@ func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summar
 	return status, strings.Join(findings, " ")
 }
 
-// findings returns one sentence for each kind of drift that was detected.
-func findings(v *weirv1.RecordFigures) (sentences []string) {
+// describeDrift returns one sentence for each kind of drift that was detected.
+func describeDrift(v *weirv1.RecordFigures) (sentences []string) {
 	if v.Records < drift.MinRecords {
 		return nil
 	}
@@ -80,8 +81,8 @@ func findings(v *weirv1.RecordFigures) (sentences []string) {
 		}
 	}
 	for _, column := range slices.Sorted(maps.Keys(v.Unknown)) {
-		if share := v.Unknown[column]; share > notableUnknown {
-			unknown = append(unknown, fmt.Sprintf("%.0f%% of %s", 100*share, column))
+		if fraction := v.Unknown[column]; fraction > unknownThreshold {
+			unknown = append(unknown, fmt.Sprintf("%.0f%% of %s", 100*fraction, column))
 		}
 	}
 	add := func(title string, items []string) {

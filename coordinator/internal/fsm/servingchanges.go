@@ -71,7 +71,7 @@ func (c *ServingChanges) Add(changes state.Changes, events []state.RunEvent) {
 func (c *ServingChanges) Take() ServingChanges {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	taken := ServingChanges{All: c.All, Access: c.Access, Deployments: c.Deployments, Models: c.Models, Pools: c.Pools, Exits: c.Exits}
+	changes := ServingChanges{All: c.All, Access: c.Access, Deployments: c.Deployments, Models: c.Models, Pools: c.Pools, Exits: c.Exits}
 	c.reset()
-	return taken
+	return changes
 }

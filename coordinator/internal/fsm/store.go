@@ -28,9 +28,9 @@ type Store struct {
 	// errNewer is set on reading an entry or snapshot of a newer release. Nothing is applied or saved after that.
 	errNewer error
 
-	watchMu sync.Mutex // guards watched; acquired after mu
-	// watched has a channel for each topic with waiters, which is closed when the topic may have changed.
-	watched map[Topic]chan struct{}
+	watchMu sync.Mutex // guards watchers; acquired after mu
+	// watchers has a channel for each topic with waiters, which is closed when the topic may have changed.
+	watchers map[Topic]chan struct{}
 
 	serving *ServingChanges // guarded by mu; nil until FollowServing is called
 
@@ -80,7 +80,7 @@ func TaskTopic(id string) Topic {
 // New returns an empty store that reports changes to feed. faults may be nil.
 func New(feed *changefeed.Feed, faults *fault.Plan) *Store {
 	return &Store{
-		machine: state.New(), watched: make(map[Topic]chan struct{}),
+		machine: state.New(), watchers: make(map[Topic]chan struct{}),
 		feed: feed, faults: faults, stopped: make(chan struct{}), formatRaised: make(chan struct{}, 1),
 	}
 }
@@ -99,10 +99,10 @@ func (s *Store) Watch(topic Topic, f func(m *state.Machine)) (changed <-chan str
 	f(s.machine)
 	s.watchMu.Lock()
 	defer s.watchMu.Unlock()
-	if s.watched[topic] == nil {
-		s.watched[topic] = make(chan struct{})
+	if s.watchers[topic] == nil {
+		s.watchers[topic] = make(chan struct{})
 	}
-	return s.watched[topic]
+	return s.watchers[topic]
 }
 
 // notify wakes the watchers that the last entry affects. The caller holds mu.
@@ -148,9 +148,9 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 
 // wake wakes the watchers of a topic. The caller holds watchMu.
 func (s *Store) wake(topic Topic) {
-	if changed := s.watched[topic]; changed != nil {
+	if changed := s.watchers[topic]; changed != nil {
 		close(changed)
-		delete(s.watched, topic)
+		delete(s.watchers, topic)
 	}
 }
 
@@ -167,9 +167,9 @@ func (s *Store) Apply(log *raft.Log) any {
 	if s.errNewer != nil {
 		return state.Result{Err: s.errNewer}
 	}
-	before := s.machine.Format()
+	prevFormat := s.machine.Format()
 	result := s.machine.Apply(log.Index, entry)
-	s.checkFormat(before, result.Err)
+	s.checkFormat(prevFormat, result.Err)
 	s.notify(entry, result.Events)
 	return result
 }
@@ -220,7 +220,7 @@ func (s *Store) Restore(r io.ReadCloser) error {
 	s.checkFormat(before, err)
 	s.watchMu.Lock()
 	defer s.watchMu.Unlock()
-	for topic := range s.watched {
+	for topic := range s.watchers {
 		s.wake(topic)
 	}
 	return err
@@ -288,9 +288,9 @@ func (s *Store) Coordinators() (members []*weirv1.Coordinator) {
 }
 
 // RequiresTLS reports whether the cluster refuses plaintext connections from other machines.
-func (s *Store) RequiresTLS() (only bool) {
-	s.View(func(m *state.Machine) { only = m.OnlyTLS() })
-	return only
+func (s *Store) RequiresTLS() (required bool) {
+	s.View(func(m *state.Machine) { required = m.OnlyTLS() })
+	return required
 }
 
 // AddressesOf returns the API addresses of coordinators.

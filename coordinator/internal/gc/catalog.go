@@ -15,9 +15,9 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// releasedFor is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers
+// releasedTTL is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers
 // any that are left by then.
-const releasedFor = 30 * 24 * time.Hour
+const releasedTTL = 30 * 24 * time.Hour
 
 // catalog is what the cluster retained when a pass began.
 type catalog struct {
@@ -33,8 +33,8 @@ type catalog struct {
 	pools               map[string]bool
 	// encoded is the serialized state, which is searched for references in any field.
 	encoded []byte
-	// incomplete is why a part of the archive could not be read.
-	incomplete error
+	// archiveErr is why a part of the archive could not be read.
+	archiveErr error
 	sizes      *runSizes
 }
 
@@ -73,10 +73,10 @@ func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g
 		spared[id] = true
 	}
 	// The newest record of a run wins.
-	c.incomplete = cluster.ScanArchive(ctx, s.Archive, func(batch *weirv1.RunBatch) error {
+	c.archiveErr = cluster.ScanArchive(ctx, s.Archive, func(batch *weirv1.RunBatch) error {
 		for _, removed := range batch.Removed {
 			c.add(removed.Id, removed.Number, "", purged)
-			if now.Sub(removed.RemovedAt.AsTime()) < releasedFor {
+			if now.Sub(removed.RemovedAt.AsTime()) < releasedTTL {
 				g.addRoots(removed.Objects, label{strength: released})
 			}
 		}
@@ -107,7 +107,7 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	}
 	g.addText(c.encoded, label{strength: live})
 	// Everything is now protected. The rest only attributes objects to teams.
-	own := func(message proto.Message, team string) {
+	addOwned := func(message proto.Message, team string) {
 		err = cmp.Or(err, g.addMessage(message, label{teamName(team), live}))
 	}
 	for _, r := range s.Runs {
@@ -124,13 +124,13 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	for _, version := range s.Models {
 		team := teams[[2]string{state.KindModel, version.Model}]
 		c.models[version.Prefix] = teamName(team)
-		own(version, team)
+		addOwned(version, team)
 	}
 	for _, version := range s.Versions {
-		own(version, teams[[2]string{version.Kind, version.Name}])
+		addOwned(version, teams[[2]string{version.Kind, version.Name}])
 	}
 	for _, schedule := range s.Schedules {
-		own(schedule, schedule.Team)
+		addOwned(schedule, schedule.Team)
 	}
 	for _, d := range slices.Concat(s.PreviousDeployments, s.Deployments) {
 		c.deployments[d.Name] = teamName(d.Team)
@@ -150,8 +150,8 @@ func (c *catalog) addReferences(g *graph, number uint64, record proto.Message, l
 }
 
 func (c *catalog) addRun(r *weirv1.Run) (added bool) {
-	if at := r.GetSubmittedAt(); at != nil && at.AsTime().Before(c.firstRun) {
-		c.firstRun = at.AsTime()
+	if submittedAt := r.GetSubmittedAt(); submittedAt != nil && submittedAt.AsTime().Before(c.firstRun) {
+		c.firstRun = submittedAt.AsTime()
 	}
 	return c.add(r.GetId(), r.GetNumber(), teamName(r.GetTeam()), retained)
 }

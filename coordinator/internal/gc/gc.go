@@ -37,8 +37,8 @@ const (
 	// measureInterval is the shortest interval between measurements while a quota is set. A slow store is measured less
 	// often, so that measuring takes at most a tenth of the time.
 	measureInterval = time.Minute
-	// unclaimedFor is how long a result waits for the retry of a call that timed out.
-	unclaimedFor = 10 * time.Second
+	// unclaimedTTL is how long a result waits for the retry of a call that timed out.
+	unclaimedTTL = 10 * time.Second
 )
 
 // Cluster provides the cluster-wide state that a pass needs.
@@ -69,13 +69,13 @@ const (
 // Collector runs one pass at a time. Passes outlive the calls that request them, because clients time out and retry
 // after a few seconds, and a large store takes longer than that.
 type Collector struct {
-	store   blob.Store
-	cluster Cluster
-	keep    time.Duration
-	logger  *slog.Logger
-	wake    chan struct{} // signals a pending job
-	graph   *graph        // of the last pass; only Run uses it
-	sources Sources
+	store     blob.Store
+	cluster   Cluster
+	retention time.Duration
+	logger    *slog.Logger
+	wake      chan struct{} // signals a pending job
+	graph     *graph        // of the last pass; only Run uses it
+	sources   Sources
 
 	mu     sync.Mutex // guards the fields below and those of jobs
 	jobs   [numModes]*job
@@ -84,33 +84,33 @@ type Collector struct {
 
 // job is a requested pass.
 type job struct {
-	done   chan struct{}
-	report *Report
-	err    error
-	ended  time.Time // zero until done is closed
+	done       chan struct{}
+	report     *Report
+	err        error
+	finishedAt time.Time // zero until done is closed
 	// unclaimed is set if the last caller returned without the result.
 	unclaimed bool
 }
 
-// New returns a collector that keeps unreferenced data for keep, but at least for MinAge. If keep is negative, it
-// deletes only what belonged to removed runs.
-func New(store blob.Store, cluster Cluster, keep time.Duration, logger *slog.Logger) *Collector {
-	return &Collector{store: store, cluster: cluster, keep: keep, logger: logger, wake: make(chan struct{}, 1)}
+// New returns a collector that keeps unreferenced data for retention, but at least for MinAge. If retention is
+// negative, it deletes only what belonged to removed runs.
+func New(store blob.Store, cluster Cluster, retention time.Duration, logger *slog.Logger) *Collector {
+	return &Collector{store: store, cluster: cluster, retention: retention, logger: logger, wake: make(chan struct{}, 1)}
 }
 
 // Run executes the requested and periodic passes until ctx is canceled.
 func (c *Collector) Run(ctx context.Context) {
-	prune, measure := time.NewTicker(pruneInterval), time.NewTimer(0)
-	defer prune.Stop()
-	defer measure.Stop()
+	pruneTicker, measureTimer := time.NewTicker(pruneInterval), time.NewTimer(0)
+	defer pruneTicker.Stop()
+	defer measureTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-prune.C:
+		case <-pruneTicker.C:
 			c.request(Prune)
-		case <-measure.C:
-			measure.Reset(measureInterval)
+		case <-measureTimer.C:
+			measureTimer.Reset(measureInterval)
 			if last := c.Latest(); len(c.cluster.Quotas()) > 0 && (last == nil || time.Since(last.Started) >= 10*last.Took) {
 				c.request(Measure)
 			}
@@ -125,12 +125,12 @@ func (c *Collector) Run(ctx context.Context) {
 func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	c.mu.Lock()
 	j := c.jobs[mode]
-	waiting := j != nil && j.ended.IsZero()
+	isPending := j != nil && j.finishedAt.IsZero()
 	c.mu.Unlock()
-	if !waiting {
+	if !isPending {
 		return
 	}
-	report, err := c.pass(ctx, mode)
+	report, err := c.runPass(ctx, mode)
 	switch {
 	case ctx.Err() != nil:
 		return // The term is over, which also cancels the callers' contexts.
@@ -143,7 +143,7 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if j.report, j.err, j.ended = report, err, time.Now(); err == nil {
+	if j.report, j.err, j.finishedAt = report, err, time.Now(); err == nil {
 		c.latest = report
 	}
 	close(j.done)
@@ -154,7 +154,7 @@ func (c *Collector) request(mode Mode) *job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	j := c.jobs[mode]
-	if j != nil && (j.ended.IsZero() || j.unclaimed && j.err == nil && mode != Measure && time.Since(j.ended) < unclaimedFor) {
+	if j != nil && (j.finishedAt.IsZero() || j.unclaimed && j.err == nil && mode != Measure && time.Since(j.finishedAt) < unclaimedTTL) {
 		return j
 	}
 	j = &job{done: make(chan struct{})}
@@ -183,7 +183,7 @@ func (c *Collector) Do(ctx context.Context, mode Mode) (*Report, error) {
 		return nil, err
 	}
 	j := c.request(mode)
-	probes := time.Tick(probeTimeout)
+	probeTicks := time.Tick(probeTimeout)
 	for {
 		var err error
 		select {
@@ -192,7 +192,7 @@ func (c *Collector) Do(ctx context.Context, mode Mode) (*Report, error) {
 			return j.report, j.err
 		case <-ctx.Done():
 			err = context.Cause(ctx)
-		case <-probes:
+		case <-probeTicks:
 			err = Probe(ctx, c.store)
 		}
 		if err != nil {
@@ -210,22 +210,22 @@ func (c *Collector) setUnclaimed(j *job, unclaimed bool) {
 
 // Probe returns ErrUnavailable unless the store responds to a read within probeTimeout.
 func Probe(ctx context.Context, store blob.Store) error {
-	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	result := make(chan error, 1)
 	go func() { // Not awaited: a read from a hung network file system ignores its context.
-		_, err := store.Get(limited, "check/probe", 0)
+		_, err := store.Get(probeCtx, "check/probe", 0)
 		result <- err
 	}()
 	var err error
 	select {
 	case err = <-result:
-	case <-limited.Done():
+	case <-probeCtx.Done():
 	}
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case limited.Err() != nil:
+	case probeCtx.Err() != nil:
 		return fmt.Errorf("%w within %s", ErrUnavailable, probeTimeout)
 	case err != nil && !errors.Is(err, blob.ErrNotFound):
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)

@@ -81,8 +81,8 @@ func (p *pass) isGarbage(digest string, o blob.Object, large bool) bool {
 	return large || all == released || all == 0 && !o.Modified.Before(p.catalog.firstRun)
 }
 
-// keep protects an object and everything that it references.
-func (p *pass) keep(ctx context.Context, digest string) error {
+// markLive protects an object and everything that it references.
+func (p *pass) markLive(ctx context.Context, digest string) error {
 	p.graph.addLabel(digest, label{strength: live})
 	return p.graph.expand(ctx, digest)
 }
@@ -96,7 +96,7 @@ func (p *pass) markRecent(ctx context.Context) error {
 			if o.Bytes > smallBytes != large || o.Modified.Before(p.cutoffOf(digest)) {
 				return nil
 			}
-			return p.keep(ctx, digest)
+			return p.markLive(ctx, digest)
 		}); err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 			return nil
 		}
 		if !o.Modified.Before(p.cutoffOf(digest)) { // Touched since markRecent.
-			return p.keep(ctx, digest)
+			return p.markLive(ctx, digest)
 		}
 		// Unreferenced large objects are chunks, too many to read, or lists of more than 60 GB, which the same pass deletes.
 		if _, _, shape := p.graph.lookUp(digest); shape == leaf || shape == chunk || shape == value || shape != list && o.Bytes > smallBytes {
@@ -128,7 +128,7 @@ func (p *pass) sweepLists(ctx context.Context, swept map[string]bool) error {
 		if swept[digest], err = p.sweep(ctx, digest, o); err != nil || swept[digest] {
 			return err
 		}
-		return p.keep(ctx, digest)
+		return p.markLive(ctx, digest)
 	})
 }
 

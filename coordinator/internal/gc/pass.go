@@ -20,19 +20,19 @@ type pass struct {
 	mode    Mode
 	catalog *catalog
 	graph   *graph
-	tally   *tally
+	tally   *reportBuilder
 	// Unreferenced data is garbage if it was last written before cutoff, or before removedCutoff if it belonged to a
 	// removed run.
 	cutoff, removedCutoff time.Time
-	// unneeded reports whether the checkpoints of a retained run can be deleted. It is nil in a measurement.
-	unneeded func(run string) bool
+	// isUnneeded reports whether the checkpoints of a retained run can be deleted. It is nil in a measurement.
+	isUnneeded func(run string) bool
 }
 
-func (c *Collector) pass(ctx context.Context, mode Mode) (*Report, error) {
+func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	now := time.Now()
-	p := &pass{store: c.store, mode: mode, tally: newTally(), removedCutoff: now.Add(-MinAge)}
-	if c.keep >= 0 {
-		p.cutoff = now.Add(-max(c.keep, MinAge))
+	p := &pass{store: c.store, mode: mode, tally: newReportBuilder(), removedCutoff: now.Add(-MinAge)}
+	if c.retention >= 0 {
+		p.cutoff = now.Add(-max(c.retention, MinAge))
 	}
 	p.graph = newGraph(c.store, c.graph, mode)
 	state, err := c.cluster.State(ctx)
@@ -42,11 +42,11 @@ func (c *Collector) pass(ctx context.Context, mode Mode) (*Report, error) {
 	if p.catalog, err = readCatalog(ctx, c.cluster, state, p.graph, now); err != nil {
 		return nil, err
 	}
-	if p.catalog.incomplete != nil {
+	if p.catalog.archiveErr != nil {
 		p.mode = Measure
 	}
 	if p.mode != Measure {
-		if p.unneeded, err = c.findUnneeded(ctx, p.catalog, state); err != nil {
+		if p.isUnneeded, err = c.findUnneeded(ctx, p.catalog, state); err != nil {
 			return nil, err
 		}
 	}
@@ -73,7 +73,7 @@ func (c *Collector) pass(ctx context.Context, mode Mode) (*Report, error) {
 	p.catalog.sizes.addTo(p.tally, p.graph)
 	p.graph.previous, c.graph = nil, p.graph
 	report := p.tally.report()
-	report.Started, report.Took, report.Incomplete = now, time.Since(now), p.catalog.incomplete
+	report.Started, report.Took, report.Incomplete = now, time.Since(now), p.catalog.archiveErr
 	return report, nil
 }
 
@@ -83,7 +83,7 @@ func (c *Collector) pass(ctx context.Context, mode Mode) (*Report, error) {
 
 // Thin deletes the checkpoints of a run, except those from which the versions were exported.
 func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versions []*weirv1.ModelVersion) error {
-	kept := make(map[string][]string) // manifests by directory
+	keep := make(map[string][]string) // manifests by directory
 	for _, version := range versions {
 		manifest, err := s.manifestOf(ctx, store, sourceKey{version.Prefix, version.Version})
 		if err != nil {
@@ -93,15 +93,15 @@ func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versio
 			continue
 		}
 		if _, err := blob.Stat(ctx, store, manifest); err == nil {
-			kept[path.Dir(manifest)] = append(kept[path.Dir(manifest)], manifest)
+			keep[path.Dir(manifest)] = append(keep[path.Dir(manifest)], manifest)
 		} else if !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}
 	}
-	if len(kept) == 0 {
+	if len(keep) == 0 {
 		return blob.DeleteAll(ctx, store, "checkpoints/"+run+"/")
 	}
-	for directory, manifests := range kept {
+	for directory, manifests := range keep {
 		_, err := checkpoint.Sweep(ctx, store, strings.TrimPrefix(directory, "checkpoints/"), manifests)
 		// An unreadable manifest keeps its directory, and must not block the expiry of other runs.
 		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, checkpoint.ErrNewer) &&
@@ -110,7 +110,7 @@ func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versio
 		}
 	}
 	return blob.Walk(ctx, store, "checkpoints/"+run+"/", func(o blob.Object) error {
-		if parts := strings.SplitN(o.Key, "/", 4); kept[strings.Join(parts[:3], "/")] != nil {
+		if parts := strings.SplitN(o.Key, "/", 4); keep[strings.Join(parts[:3], "/")] != nil {
 			return nil
 		}
 		return store.Delete(ctx, o.Key)

@@ -15,9 +15,9 @@ import (
 
 func TestOldBackupReportsWhatWasDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFakeCluster(t, "mem://")
+		c := newFakeCluster(t, "mem://")
 		purge := func(number uint64) {
-			if err := Purge(t.Context(), w.store, &weirv1.RemovedRun{Id: runID(number), Number: number}); err != nil {
+			if err := Purge(t.Context(), c.store, &weirv1.RemovedRun{Id: runID(number), Number: number}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -29,7 +29,7 @@ func TestOldBackupReportsWhatWasDeleted(t *testing.T) {
 		backupTime := time.Now()
 		backup, err := proto.Marshal(&weirv1.ClusterState{
 			Format: state.Format, Incarnation: 1, LastRunNumber: 5, Store: &weirv1.StoreState{Removed: []*weirv1.RemovedRun{{Id: runID(3), Number: 3}}},
-			Versions: []*weirv1.NamedVersion{data("kept", w.put(1, 1)), data("collected", strings.Repeat("a", 64))},
+			Versions: []*weirv1.NamedVersion{data("kept", c.put(1, 1)), data("collected", strings.Repeat("a", 64))},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -42,7 +42,7 @@ func TestOldBackupReportsWhatWasDeleted(t *testing.T) {
 		if err := m.Restore(bytes.NewReader(backup)); err != nil {
 			t.Fatal(err)
 		}
-		problems, err := DeletedSince(t.Context(), w.store, m, backupTime)
+		problems, err := DeletedSince(t.Context(), c.store, m, backupTime)
 		if err != nil || len(problems) != 2 || !strings.Contains(problems[0], "'weir run rm 4 5'") || !strings.Contains(problems[1], "collected@1") {
 			t.Errorf("got %q, %v", problems, err)
 		}

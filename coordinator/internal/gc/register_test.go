@@ -12,22 +12,22 @@ import (
 // The pass has read the state before the new version is added, so only the age of the description protects it.
 func TestModelThatIsRegisteredAgainIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFakeCluster(t, "mem://")
-		file := cas.File{Name: "weights", Bytes: 10, Digest: w.put(1, 10)}
+		c := newFakeCluster(t, "mem://")
+		file := cas.File{Name: "weights", Bytes: 10, Digest: c.put(1, 10)}
 		register := func(name string) string {
 			description := &foreign.Description{Runtime: foreign.Kept, Files: map[string]cas.File{"weights": file}}
-			exported, err := foreign.Register(t.Context(), w.store, name, description)
+			exported, err := foreign.Register(t.Context(), c.store, name, description)
 			if err != nil {
 				t.Fatal(err)
 			}
 			return exported.Prefix + "/model.json"
 		}
-		again, abandoned := register("again"), register("abandoned")
-		time.Sleep(keep + day)
+		reregistered, abandoned := register("again"), register("abandoned")
+		time.Sleep(testRetention + day)
 		register("again")
-		w.run(Prune)
-		if !w.has(again) || w.has(abandoned) {
-			t.Errorf("kept the model that was registered again: %v; the abandoned one: %v", w.has(again), w.has(abandoned))
+		c.run(Prune)
+		if !c.has(reregistered) || c.has(abandoned) {
+			t.Errorf("kept the model that was registered again: %v; the abandoned one: %v", c.has(reregistered), c.has(abandoned))
 		}
 	})
 }

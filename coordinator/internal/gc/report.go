@@ -48,8 +48,8 @@ type Usage struct {
 // several runs reference counts for each.
 type RunSize struct{ Number, Bytes uint64 }
 
-// tally builds a Report.
-type tally struct {
+// reportBuilder builds a Report.
+type reportBuilder struct {
 	Report
 	// share is the share that the walk is adding to. Finished ones are in Report.Shares, or summed by kind in rest.
 	share *weirv1.StoreShare
@@ -62,14 +62,14 @@ type runCharge struct {
 	bytes uint64
 }
 
-func newTally() *tally {
-	return &tally{
+func newReportBuilder() *reportBuilder {
+	return &reportBuilder{
 		Report: Report{Teams: make(map[string]*Usage)},
 		rest:   make(map[string]*weirv1.StoreShare), runs: make(map[uint64]runCharge),
 	}
 }
 
-func (t *tally) addKey(o blob.Object) {
+func (t *reportBuilder) addKey(o blob.Object) {
 	kind, rest, _ := strings.Cut(o.Key, "/")
 	owner := ""
 	if isRunPrefix(kind) || kind == "models" || kind == "requests" {
@@ -92,7 +92,7 @@ func sortShares(shares []*weirv1.StoreShare) {
 	})
 }
 
-func (t *tally) truncateShares() {
+func (t *reportBuilder) truncateShares() {
 	sortShares(t.Shares)
 	listed := min(len(t.Shares), maxListed)
 	for _, share := range t.Shares[listed:] {
@@ -109,7 +109,7 @@ func (t *tally) truncateShares() {
 	t.Shares = t.Shares[:listed]
 }
 
-func (t *tally) charge(team string, run, objects, bytes uint64) {
+func (t *reportBuilder) charge(team string, run, objects, bytes uint64) {
 	if team == "" {
 		return
 	}
@@ -124,15 +124,15 @@ func (t *tally) charge(team string, run, objects, bytes uint64) {
 	}
 }
 
-func (t *tally) addGarbage(name string, objects, bytes uint64, used time.Time) {
+func (t *reportBuilder) addGarbage(name string, objects, bytes uint64, lastUsed time.Time) {
 	t.GarbageObjects += objects
 	t.GarbageBytes += bytes
 	if len(t.Garbage) < maxListed {
-		t.Garbage = append(t.Garbage, &weirv1.StoredObject{Digest: name, Bytes: bytes, UsedAt: timestamppb.New(used)})
+		t.Garbage = append(t.Garbage, &weirv1.StoredObject{Digest: name, Bytes: bytes, UsedAt: timestamppb.New(lastUsed)})
 	}
 }
 
-func (t *tally) report() *Report {
+func (t *reportBuilder) report() *Report {
 	t.truncateShares()
 	t.Shares = slices.AppendSeq(t.Shares, maps.Values(t.rest))
 	sortShares(t.Shares)
@@ -181,8 +181,8 @@ func (c *Collector) CheckQuota(ctx context.Context, team string) error {
 		}
 		largest = " (" + strings.Join(runs, ", ") + ")"
 	}
-	if since := time.Since(last.Started); since > measureInterval {
-		age = fmt.Sprintf(", measured %s ago", humanize.Duration(since))
+	if elapsed := time.Since(last.Started); elapsed > measureInterval {
+		age = fmt.Sprintf(", measured %s ago", humanize.Duration(elapsed))
 	}
 	return fmt.Errorf("team %s: store quota exceeded, %s used of %s%s; free space with 'weir run rm'%s, 'weir model rm' or "+
 		"'weir data rm', or ask an admin to raise the quota with 'weir store quota %[1]s SIZE'",

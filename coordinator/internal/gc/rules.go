@@ -21,10 +21,11 @@ type unit struct {
 	// team is charged for the unit; empty for none. run is the number of its run, if it has one.
 	team string
 	run  uint64
-	// The unit is garbage if all of its keys were last written between after and before. A zero before keeps it.
-	after, before time.Time
-	// unless keeps the unit if the state contains this string. The search is slow, so it comes last.
-	unless string
+	// The unit is garbage if all of its keys were last written between writtenAfter and writtenBefore. A zero
+	// writtenBefore keeps it.
+	writtenAfter, writtenBefore time.Time
+	// keepIfMentioned keeps the unit if the state contains this string. The search is slow, so it comes last.
+	keepIfMentioned string
 
 	objects, bytes uint64
 	oldest, newest time.Time
@@ -39,15 +40,15 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		if team := p.catalog.deployments[parts[2]]; team != "" {
 			return unit{name: dir(3), team: team}
 		}
-		return unit{name: dir(3), before: p.cutoff}
+		return unit{name: dir(3), writtenBefore: p.cutoff}
 	case kind == "logs" && depth > 3 && parts[1] == "pool":
 		if p.catalog.pools[parts[2]] {
 			return unit{name: dir(3)}
 		}
-		return unit{name: dir(3), before: p.cutoff}
-	case kind == "checkpoints" && depth > 2 && p.unneeded != nil && p.unneeded(parts[1]): // Its model was removed.
+		return unit{name: dir(3), writtenBefore: p.cutoff}
+	case kind == "checkpoints" && depth > 2 && p.isUnneeded != nil && p.isUnneeded(parts[1]): // Its model was removed.
 		u := p.unitOfRun(dir(2), p.catalog.runs[parts[1]], parts[1])
-		u.before, u.unless = p.cutoff, dir(2)
+		u.writtenBefore, u.keepIfMentioned = p.cutoff, dir(2)
 		return u
 	case isRunPrefix(kind) && depth > 2 && (p.catalog.runs[parts[1]].status != unknown || isRunID(parts[1])):
 		return p.unitOfRun(dir(2), p.catalog.runs[parts[1]], parts[1])
@@ -62,13 +63,13 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		if team := p.catalog.models[prefix]; team != "" {
 			return unit{name: dir(3), team: team}
 		}
-		return unit{name: dir(3), before: p.cutoff, unless: prefix}
+		return unit{name: dir(3), writtenBefore: p.cutoff, keepIfMentioned: prefix}
 	case kind == "requests" && depth > 2:
-		return unit{name: key, team: p.catalog.deployments[parts[1]], before: p.cutoff}
+		return unit{name: key, team: p.catalog.deployments[parts[1]], writtenBefore: p.cutoff}
 	case kind == "results", kind == "profiles": // Caches: a miss repeats the work.
-		return unit{name: key, before: p.cutoff}
+		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
-		return unit{name: key, before: p.cutoff}
+		return unit{name: key, writtenBefore: p.cutoff}
 	}
 	// objects/ is swept by collectObjects. The code that writes audit/, raft/, trials/, traffic/, engine/, letters/ and
 	// cluster/ also deletes there. runs/, removed/, mlflow/ and holders/ are permanent records.
@@ -83,10 +84,10 @@ func (p *pass) unitOfRun(name string, r run, reference string) unit {
 	case purging:
 		return unit{name: name}
 	case purged: // Written by a node that was cut off while the run was removed.
-		return unit{name: name, before: p.removedCutoff, unless: reference}
+		return unit{name: name, writtenBefore: p.removedCutoff, keepIfMentioned: reference}
 	}
 	// The run was lost in a restore.
-	return unit{name: name, after: p.catalog.firstRun, before: p.cutoff, unless: reference}
+	return unit{name: name, writtenAfter: p.catalog.firstRun, writtenBefore: p.cutoff, keepIfMentioned: reference}
 }
 
 // isRunID reports whether a segment of a key is a ULID.
@@ -163,15 +164,15 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 
 // finish charges a unit to its team, or deletes it.
 func (p *pass) finish(ctx context.Context, u unit) error {
-	garbage := p.mode != Measure && u.objects > 0 && u.newest.Before(u.before) && !u.oldest.Before(u.after) &&
-		(u.unless == "" || !p.catalog.mentions(u.unless))
-	if garbage && p.mode == Prune {
+	isGarbage := p.mode != Measure && u.objects > 0 && u.newest.Before(u.writtenBefore) && !u.oldest.Before(u.writtenAfter) &&
+		(u.keepIfMentioned == "" || !p.catalog.mentions(u.keepIfMentioned))
+	if isGarbage && p.mode == Prune {
 		var err error
-		if garbage, err = p.delete(ctx, u); err != nil {
+		if isGarbage, err = p.delete(ctx, u); err != nil {
 			return fmt.Errorf("delete %s: %w", u.name, err)
 		}
 	}
-	if garbage {
+	if isGarbage {
 		p.tally.addGarbage(strings.TrimSuffix(u.name, "/"), u.objects, u.bytes, u.newest)
 	} else {
 		p.tally.charge(u.team, u.run, u.objects, u.bytes)
@@ -185,11 +186,11 @@ var errWritten = errors.New("written since it was listed")
 // delete deletes a unit unless it has been written since it was listed.
 func (p *pass) delete(ctx context.Context, u unit) (deleted bool, err error) {
 	if !strings.HasSuffix(u.name, "/") {
-		return p.deleteKey(ctx, u.name, u.before)
+		return p.deleteKey(ctx, u.name, u.writtenBefore)
 	}
 	walkOld := func(visit func(key string) error) error {
 		return blob.Walk(ctx, p.store, u.name, func(o blob.Object) error {
-			if !o.Modified.Before(u.before) {
+			if !o.Modified.Before(u.writtenBefore) {
 				return errWritten
 			}
 			return visit(o.Key)
@@ -209,12 +210,12 @@ func (p *pass) delete(ctx context.Context, u unit) (deleted bool, err error) {
 }
 
 // deleteKey checks the time of a key again before deleting it, because a page of a listing can be minutes old.
-func (p *pass) deleteKey(ctx context.Context, key string, before time.Time) (deleted bool, err error) {
+func (p *pass) deleteKey(ctx context.Context, key string, cutoff time.Time) (deleted bool, err error) {
 	o, err := blob.Stat(ctx, p.store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		return false, nil
 	}
-	if err != nil || !o.Modified.Before(before) {
+	if err != nil || !o.Modified.Before(cutoff) {
 		return false, err
 	}
 	err = p.store.Delete(ctx, key)

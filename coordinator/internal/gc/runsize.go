@@ -41,7 +41,7 @@ func appendIDs(ids []id, digests []string) []id {
 }
 
 // addTo adds to the size of each run the objects that it references, directly or not. g must be fully expanded.
-func (s *runSizes) addTo(t *tally, g *graph) {
+func (s *runSizes) addTo(t *reportBuilder, g *graph) {
 	chunks := make(map[id]uint64) // by list, so that a large file which many runs read is summed once
 	for number, roots := range s.runs {
 		var bytes uint64

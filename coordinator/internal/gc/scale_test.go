@@ -27,9 +27,9 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 	var peaks []uint64
 	for _, keys := range []int{n, 10 * n} {
 		dir := t.TempDir()
-		w := newFakeCluster(t, (&url.URL{Scheme: "file", Path: dir}).String())
-		old := time.Now().Add(-2 * keep)
-		w.state.Runs[0].SubmittedAt = timestamppb.New(old.Add(-day))
+		c := newFakeCluster(t, (&url.URL{Scheme: "file", Path: dir}).String())
+		old := time.Now().Add(-2 * testRetention)
+		c.state.Runs[0].SubmittedAt = timestamppb.New(old.Add(-day))
 		for i := range keys / 2 {
 			for _, key := range []string{cas.Prefix + cas.Digest(fmt.Append(nil, i)), fmt.Sprintf("logs/%s/%d/%d", runID(1), i/1000, i)} {
 				name := filepath.Join(dir, key)
@@ -45,14 +45,14 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 			}
 		}
 		measure(t, keys, "List", func() {
-			if _, err := w.store.List(t.Context(), ""); err != nil {
+			if _, err := c.store.List(t.Context(), ""); err != nil {
 				t.Fatal(err)
 			}
 		})
-		measure(t, keys, "usage", func() { w.run(Measure) })
-		measure(t, keys, "dry run", func() { w.run(DryRun) })
+		measure(t, keys, "usage", func() { c.run(Measure) })
+		measure(t, keys, "dry run", func() { c.run(DryRun) })
 		peaks = append(peaks, measure(t, keys, "prune", func() {
-			if report := w.run(Prune); report.GarbageObjects != uint64(keys/2) {
+			if report := c.run(Prune); report.GarbageObjects != uint64(keys/2) {
 				t.Errorf("deleted %d objects", report.GarbageObjects)
 			}
 		}))
@@ -66,8 +66,8 @@ func TestMemoryDoesNotGrowWithTheStore(t *testing.T) {
 func measure(t *testing.T, keys int, name string, f func()) (peak uint64) {
 	runtime.GC()
 	done, start := make(chan struct{}), time.Now()
-	var sampling sync.WaitGroup
-	sampling.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		for {
 			metrics.Read(sample)
@@ -80,7 +80,7 @@ func measure(t *testing.T, keys int, name string, f func()) (peak uint64) {
 		}
 	})
 	func() { defer close(done); f() }()
-	sampling.Wait()
+	wg.Wait()
 	t.Logf("%d keys, %s: %s, live heap %s", keys, name, time.Since(start).Round(10*time.Millisecond), humanize.Bytes(peak))
 	return peak
 }

@@ -30,8 +30,8 @@ type Certificates struct {
 
 type certificate struct {
 	*tls.Certificate
-	at    time.Time
-	hosts int // length of Certificates.hosts when it was issued
+	issuedAt time.Time
+	numHosts int // length of Certificates.hosts when it was issued
 }
 
 // NewCertificates issues the first certificate of the coordinator with this id. certFile and keyFile name an optional
@@ -71,7 +71,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 		p.hosts = append(p.hosts, host)
 	}
 	now, last := time.Now(), p.issued[authority.Digest()]
-	if last == nil || last.hosts < len(p.hosts) || now.Sub(last.at) > pki.RenewAfter {
+	if last == nil || last.numHosts < len(p.hosts) || now.Sub(last.issuedAt) > pki.RenewAfter {
 		cert, err := authority.IssueWithKey(pki.Identity{Role: pki.Coordinator, Name: p.id}, p.hosts, now)
 		if err != nil {
 			return nil, err

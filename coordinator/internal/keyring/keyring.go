@@ -229,7 +229,7 @@ func NodeToken(secret string) string { return Derive(secret, "node") }
 func TaskToken(secret, taskID string) string { return taskID + "." + Derive(secret, "task:"+taskID) }
 
 // GangSecret returns the key for the data plane of a training job. It stays the same when the gang's members change.
-func GangSecret(secret, training string) []byte { return MAC(secret, "gang:"+training) }
+func GangSecret(secret, trainingID string) []byte { return MAC(secret, "gang:"+trainingID) }
 
 // Derive is MAC in hexadecimal.
 func Derive(secret, purpose string) string { return hex.EncodeToString(MAC(secret, purpose)) }
@@ -243,8 +243,8 @@ func MAC(secret, purpose string) []byte {
 
 // BrowserToken returns a session token that acts as the user token with this id until the given time. Only coordinators
 // can sign one, and revoking the user token invalidates it. The cookie thus never holds the user token itself.
-func BrowserToken(secret, id string, until time.Time) string {
-	text := browserPrefix + id + "." + strconv.FormatInt(until.Unix(), 10)
+func BrowserToken(secret, id string, expiry time.Time) string {
+	text := browserPrefix + id + "." + strconv.FormatInt(expiry.Unix(), 10)
 	return text + "." + Derive(secret, text)
 }
 
@@ -254,8 +254,8 @@ const browserPrefix = "browser:"
 func ParseBrowserToken(secret, text string, now time.Time) (id string, ok bool) {
 	id, rest, _ := strings.Cut(strings.TrimPrefix(text, browserPrefix), ".")
 	seconds, _, _ := strings.Cut(rest, ".")
-	until, err := strconv.ParseInt(seconds, 10, 64)
-	return id, err == nil && now.Before(time.Unix(until, 0)) && hmac.Equal([]byte(text), []byte(BrowserToken(secret, id, time.Unix(until, 0))))
+	expiry, err := strconv.ParseInt(seconds, 10, 64)
+	return id, err == nil && now.Before(time.Unix(expiry, 0)) && hmac.Equal([]byte(text), []byte(BrowserToken(secret, id, time.Unix(expiry, 0))))
 }
 
 // JobTokenPrefix is the prefix of every JobToken.

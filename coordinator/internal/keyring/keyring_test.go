@@ -27,11 +27,11 @@ func TestRotationSurvivesRestart(t *testing.T) {
 		return string(a.Digest())
 	}
 	change := func(from, to string, step uint32) *weirv1.SecretRotation {
-		before, err := pki.NewAuthority(from)
+		oldAuthority, err := pki.NewAuthority(from)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return &weirv1.SecretRotation{From: digest(from), To: digest(to), Step: step, Sealed: vault.New(before).Seal("", digest(to), []byte(to))}
+		return &weirv1.SecretRotation{From: digest(from), To: digest(to), Step: step, Sealed: vault.New(oldAuthority).Seal("", digest(to), []byte(to))}
 	}
 	for _, step := range []struct {
 		rotation *weirv1.SecretRotation

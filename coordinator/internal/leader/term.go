@@ -64,16 +64,16 @@ type Deps struct {
 // Term is one period of leadership, as seen by the leader itself, by a team or by a caller. It is immutable and safe for
 // concurrent use.
 type Term struct {
-	*shared
-	teams   rbac.Teams    // visible teams; nil for all
-	archive *runs.Archive // limited to teams
-	team    string
-	caller  *rbac.Caller
-	right   rbac.Role // the role that the call requires in the team whose resources it changes
+	*termState
+	teams        rbac.Teams    // visible teams; nil for all
+	archive      *runs.Archive // limited to teams
+	team         string
+	caller       *rbac.Caller
+	requiredRole rbac.Role // the role that the call requires in the team whose resources it changes
 }
 
-// shared is common to all views of a term.
-type shared struct {
+// termState is common to all views of a term.
+type termState struct {
 	ctx     context.Context
 	cfg     Config
 	deps    Deps
@@ -83,16 +83,16 @@ type shared struct {
 
 // New returns the unscoped view of a term that ends with ctx.
 func New(ctx context.Context, cfg Config, deps Deps) *Term {
-	return &Term{shared: &shared{ctx: ctx, cfg: cfg, deps: deps, streams: newStreamScope(ctx), runLock: make(wait.Mutex, 1)}, archive: deps.Archive}
+	return &Term{termState: &termState{ctx: ctx, cfg: cfg, deps: deps, streams: newStreamScope(ctx), runLock: make(wait.Mutex, 1)}, archive: deps.Archive}
 }
 
 // Unscoped returns the leader's own view, which sees all teams and has no caller.
-func (t *Term) Unscoped() *Term { return &Term{shared: t.shared, archive: t.deps.Archive} }
+func (t *Term) Unscoped() *Term { return &Term{termState: t.termState, archive: t.deps.Archive} }
 
 // For returns the view of a caller whose call requires the given role.
-func (t *Term) For(caller rbac.Caller, right rbac.Role) *Term {
+func (t *Term) For(caller rbac.Caller, role rbac.Role) *Term {
 	view := t.Unscoped().WithTeams(caller.VisibleTeams())
-	view.team, view.caller, view.right = caller.Team, &caller, right
+	view.team, view.caller, view.requiredRole = caller.Team, &caller, role
 	return view
 }
 
@@ -246,12 +246,12 @@ func newStreamScope(ctx context.Context) *streamScope {
 // Bind returns a child of parent that is canceled when the term ends. Unless isUser is set, ReconnectStreams cancels it
 // too.
 func (t *Term) Bind(parent context.Context, isUser bool) (context.Context, context.CancelFunc) {
-	until := t.Context()
+	scopeCtx := t.Context()
 	if !isUser {
-		until = t.streams.context()
+		scopeCtx = t.streams.context()
 	}
 	ctx, cancel := context.WithCancelCause(parent)
-	stop := context.AfterFunc(until, func() { cancel(consensus.ErrTermEnded) })
+	stop := context.AfterFunc(scopeCtx, func() { cancel(consensus.ErrTermEnded) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
@@ -331,9 +331,9 @@ func (t *Term) awaitFirstReservation(ctx context.Context, entry *weirv1.Entry) {
 	if entry.GetSubmit() == nil || t.LogArchive() == nil {
 		return
 	}
-	var first bool
-	t.View(func(m *state.Machine) { first = m.LastRunNumber() == 0 && m.LogArchive().GetRunLimit() == 0 })
-	if first {
+	var isNewCluster bool
+	t.View(func(m *state.Machine) { isNewCluster = m.LastRunNumber() == 0 && m.LogArchive().GetRunLimit() == 0 })
+	if isNewCluster {
 		wait.Until(ctx, t.LogArchive().Attempted(), time.Now().Add(ArchiveTimeout))
 	}
 }
@@ -389,7 +389,7 @@ func (t *Term) ownerOf(resource state.Object, entry *weirv1.Entry) (owner state.
 
 // MayChange returns an error if the caller may not change a resource with this owner.
 func (t *Term) MayChange(resource state.Object, owner state.Owner) error {
-	if t.right == rbac.Submitter && !resource.Create && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
+	if t.requiredRole == rbac.Submitter && !resource.Create && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
 		if t.caller.CanModify(owner.Team, owner.User) {
 			return nil
 		}
@@ -397,7 +397,7 @@ func (t *Term) MayChange(resource state.Object, owner state.Owner) error {
 			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), resource.Kind, owner.Team)
 		}
 	}
-	return t.caller.Require(t.right, owner.Team)
+	return t.caller.Require(t.requiredRole, owner.Team)
 }
 
 // SuggestTeam adds the nearest name that the caller may see to the error for an unknown team. Other errors are unchanged.
@@ -415,11 +415,11 @@ func (t *Term) SuggestTeam(err error) error {
 // which may be retried.
 func UserError(err error) error {
 	for _, reason := range []struct {
-		is   error
-		code codes.Code
+		sentinel error
+		code     codes.Code
 	}{{state.ErrNotFound, codes.NotFound}, {state.ErrStale, codes.Aborted}, {state.ErrInvalid, codes.FailedPrecondition}} {
-		if errors.Is(err, reason.is) {
-			message := strings.ReplaceAll(err.Error(), reason.is.Error()+": ", "")
+		if errors.Is(err, reason.sentinel) {
+			message := strings.ReplaceAll(err.Error(), reason.sentinel.Error()+": ", "")
 			if strings.HasPrefix(message, "deployment \"") {
 				message += " not found; list deployments with 'weir deployment ls'"
 			}

@@ -29,19 +29,19 @@ const (
 // Heartbeats tracks the stream and last heartbeat of each node. After the leader itself has stalled, all silences
 // restart from zero, because it could not have received heartbeats (L1).
 type Heartbeats struct {
-	mu      sync.Mutex // guards the fields below
-	since   time.Time  // start of the term, or end of the leader's last stall
-	checked time.Time  // last call of detectStall
-	nodes   map[string]*nodeContact
+	mu        sync.Mutex // guards the fields below
+	since     time.Time  // start of the term, or end of the leader's last stall
+	lastCheck time.Time  // last call of detectStall
+	nodes     map[string]*nodeContact
 }
 
 // nodeContact is the connection state of one node.
 type nodeContact struct {
 	lastHeartbeat time.Time
-	// resumed is when heartbeats resumed after a silence.
-	resumed time.Time
-	// disconnected is when the node's last stream ended.
-	disconnected time.Time
+	// resumedAt is when heartbeats resumed after a silence.
+	resumedAt time.Time
+	// disconnectedAt is when the node's last stream ended.
+	disconnectedAt time.Time
 	// suspected is set by suspect and cleared by the next heartbeat.
 	suspected bool
 	// stream is the open stream, or nil.
@@ -62,7 +62,7 @@ var errMustRegister = status.Error(codes.Unavailable, "the node missed heartbeat
 
 func newHeartbeats() *Heartbeats {
 	now := time.Now()
-	return &Heartbeats{since: now, checked: now, nodes: make(map[string]*nodeContact)}
+	return &Heartbeats{since: now, lastCheck: now, nodes: make(map[string]*nodeContact)}
 }
 
 // watchStalls detects stalls of this process until ctx is canceled.
@@ -82,10 +82,10 @@ func (h *Heartbeats) watchStalls(ctx context.Context) {
 // ticker may fire late. The caller holds mu.
 func (h *Heartbeats) detectStall() {
 	now := time.Now()
-	if now.Sub(h.checked) > stallThreshold {
+	if now.Sub(h.lastCheck) > stallThreshold {
 		h.since = now
 	}
-	h.checked = now
+	h.lastCheck = now
 }
 
 // Connect registers a node's stream. cancel must close the stream and abort its work. Connect rejects a second live
@@ -172,7 +172,7 @@ func (h *Heartbeats) Disconnect(node string, stream *AgentStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if c := h.nodes[node]; c.stream == stream {
-		c.stream, c.disconnected = nil, time.Now()
+		c.stream, c.disconnectedAt = nil, time.Now()
 	}
 }
 
@@ -182,10 +182,10 @@ func (h *Heartbeats) disconnectedFor(node string) time.Duration {
 	defer h.mu.Unlock()
 	h.detectStall()
 	c := h.nodes[node]
-	if c == nil || c.stream != nil || c.disconnected.IsZero() {
+	if c == nil || c.stream != nil || c.disconnectedAt.IsZero() {
 		return 0
 	}
-	return time.Since(wait.Later(c.disconnected, h.since))
+	return time.Since(wait.Later(c.disconnectedAt, h.since))
 }
 
 // SetRegistered records whether the state should list the stream's node as connected.
@@ -205,7 +205,7 @@ func (h *Heartbeats) Record(node string) {
 func (c *nodeContact) recordHeartbeat() {
 	now := time.Now()
 	if now.Sub(c.lastHeartbeat) > ShortSilence {
-		c.resumed = now
+		c.resumedAt = now
 	}
 	c.lastHeartbeat, c.suspected = now, false
 }
@@ -258,8 +258,8 @@ func (h *Heartbeats) aliveSince(node string) (since time.Time, ok bool) {
 	if c == nil || c.stream == nil || c.suspected || time.Since(c.lastHeartbeat) > ShortSilence {
 		return time.Time{}, false
 	}
-	if c.resumed.After(h.since) {
-		return c.resumed, true
+	if c.resumedAt.After(h.since) {
+		return c.resumedAt, true
 	}
 	return h.since, true
 }

@@ -17,31 +17,31 @@ import (
 
 func TestSecondAgentWithSameNameIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newHeartbeats()
+		h := newHeartbeats()
 		ctx, cancel := context.WithCancelCause(t.Context())
-		first, err := a.Connect("n", cancel)
+		first, err := h.Connect("n", cancel)
 		if err != nil {
 			t.Fatal(err)
 		}
-		none := func(error) { t.Error("the newer stream was canceled") }
+		failOnCancel := func(error) { t.Error("the newer stream was canceled") }
 		<-time.After(2 * time.Second)
-		if _, err := a.Connect("n", none); status.Code(err) != codes.AlreadyExists {
+		if _, err := h.Connect("n", failOnCancel); status.Code(err) != codes.AlreadyExists {
 			t.Errorf("a second agent: %v", err)
 		}
 		<-time.After(2 * time.Second)
-		second, err := a.Connect("n", none)
+		second, err := h.Connect("n", failOnCancel)
 		if err != nil {
 			t.Errorf("reconnect while the first stream hangs: %v", err)
 		}
 		if !errors.Is(context.Cause(ctx), errMustRegister) {
 			t.Errorf("the hung stream was not canceled: %v", context.Cause(ctx))
 		}
-		a.SetRegistered(first, true) // a registration that was in flight
-		a.closeLostStreams(func() []string { return nil })
-		a.Disconnect("n", first)
-		a.Disconnect("n", second)
-		a.closeLostStreams(func() []string { return nil })
-		if _, err := a.Connect("n", none); err != nil {
+		h.SetRegistered(first, true) // a registration that was in flight
+		h.closeLostStreams(func() []string { return nil })
+		h.Disconnect("n", first)
+		h.Disconnect("n", second)
+		h.closeLostStreams(func() []string { return nil })
+		if _, err := h.Connect("n", failOnCancel); err != nil {
 			t.Errorf("reconnect right after a disconnect: %v", err)
 		}
 	})

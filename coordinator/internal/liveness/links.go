@@ -25,31 +25,31 @@ func newSuspicions() *suspicions {
 	return &suspicions{byTraining: make(map[string]*linkfail.Tracker)}
 }
 
-// with calls use with the tracker of a job.
-func (s *suspicions) with(training string, use func(*linkfail.Tracker)) {
+// withTracker calls f with the tracker of a job.
+func (s *suspicions) withTracker(training string, f func(*linkfail.Tracker)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byTraining[training] == nil {
 		s.byTraining[training] = new(linkfail.Tracker)
 	}
-	use(s.byTraining[training])
+	f(s.byTraining[training])
 }
 
 // ClearSuspicions drops the reports of a job that has made progress.
 func (mon *Monitor) ClearSuspicions(training string) {
-	mon.suspicions.with(training, (*linkfail.Tracker).Progress)
+	mon.suspicions.withTracker(training, (*linkfail.Tracker).Progress)
 }
 
 // keepOnly drops the trackers of all other jobs.
 func (s *suspicions) keepOnly(jobs map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.byTraining, func(id string, _ *linkfail.Tracker) bool { _, kept := jobs[id]; return !kept })
+	maps.DeleteFunc(s.byTraining, func(id string, _ *linkfail.Tracker) bool { _, ok := jobs[id]; return !ok })
 }
 
 // penalized is linkfail.Tracker.Penalized.
 func (s *suspicions) penalized(training, task string, now time.Time) (peerNode string, ok bool) {
-	s.with(training, func(links *linkfail.Tracker) { peerNode, ok = links.Penalized(task, now) })
+	s.withTracker(training, func(links *linkfail.Tracker) { peerNode, ok = links.Penalized(task, now) })
 	return peerNode, ok
 }
 
@@ -66,24 +66,24 @@ func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation
 		return // The report is for an earlier assignment.
 	}
 	mon.prober.suspect(assignment.Training)
-	mon.suspicions.with(assignment.Training, func(links *linkfail.Tracker) {
+	mon.suspicions.withTracker(assignment.Training, func(links *linkfail.Tracker) {
 		links.Report(reporter, report.TaskId, report.Reason, time.Now())
 	})
 }
 
 // routeAround applies the next verdict on the failed links of a job. It returns true if it has proposed an entry, after
-// which w is out of date.
-func (mon *Monitor) routeAround(ctx context.Context, w state.TrainingStatus, now time.Time) (proposed bool) {
-	processes := w.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
+// which status is out of date.
+func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus, now time.Time) (proposed bool) {
+	processes := status.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
 	var v linkfail.Verdict
-	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
+	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
 	if v.Action == linkfail.None {
-		mon.setLinkReason(w.Training, "")
+		mon.setLinkReason(status.Training, "")
 		return false
 	}
 	reason := fmt.Sprintf("has a failed link to %s (%s)", state.DescribeProcess(v.Peer), v.Reason)
 	if v.Action == linkfail.Wait {
-		mon.setLinkReason(w.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
+		mon.setLinkReason(status.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
 			state.DescribeProcess(v.Process), reason))
 		return false
 	}
@@ -100,16 +100,16 @@ func (mon *Monitor) routeAround(ctx context.Context, w state.TrainingStatus, now
 	}
 	if err != nil {
 		mon.term.Logger().Info("cannot apply the recovery action for a failed link", "task", v.Process.ID, "error", err)
-		mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { links.Rejected(v) })
+		mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) { links.Rejected(v) })
 		return true
 	}
-	mon.suspicions.with(w.Training, func(links *linkfail.Tracker) { links.Applied(v, now) })
+	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) { links.Applied(v, now) })
 	return true
 }
 
 // setLinkReason sets the reason that is shown while a job waits for a link. An empty reason clears it.
 func (mon *Monitor) setLinkReason(training, reason string) {
-	mon.obstacles.SetTask(training+"/link", reason)
+	mon.blockedReasons.SetTask(training+"/link", reason)
 }
 
 // replaceAtLink restarts a process that holds no state, if possible away from the nodes of its failed link.

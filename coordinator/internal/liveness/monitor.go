@@ -27,11 +27,11 @@ import (
 
 // Monitor is the leader's failure detector.
 type Monitor struct {
-	term      *leader.Term
-	progress  *progress.Tracker
-	obstacles *progress.BlockedReasons
-	feed      *changefeed.Feed
-	metrics   *metrics.Metrics
+	term           *leader.Term
+	progress       *progress.Tracker
+	blockedReasons *progress.BlockedReasons
+	feed           *changefeed.Feed
+	metrics        *metrics.Metrics
 
 	heartbeats *Heartbeats
 	sessions   *Sessions
@@ -40,9 +40,9 @@ type Monitor struct {
 }
 
 // New returns a monitor whose leases start now.
-func New(t *leader.Term, tracker *progress.Tracker, obstacles *progress.BlockedReasons, feed *changefeed.Feed, m *metrics.Metrics) *Monitor {
+func New(t *leader.Term, tracker *progress.Tracker, blockedReasons *progress.BlockedReasons, feed *changefeed.Feed, m *metrics.Metrics) *Monitor {
 	return &Monitor{
-		term: t, progress: tracker, obstacles: obstacles, feed: feed, metrics: m,
+		term: t, progress: tracker, blockedReasons: blockedReasons, feed: feed, metrics: m,
 		heartbeats: newHeartbeats(), sessions: newSessions(), prober: newProber(), suspicions: newSuspicions(),
 	}
 }
@@ -200,15 +200,15 @@ func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) er
 func MarkTasksLost(ctx context.Context, t *leader.Term, node string, alive map[string]bool, reason string) error {
 	var running []string
 	t.View(func(m *state.Machine) { running = m.Running(node) })
-	var gone []*weirv1.TaskStatus
+	var lost []*weirv1.TaskStatus
 	for _, id := range running {
 		if !alive[id] {
-			gone = append(gone, &weirv1.TaskStatus{
+			lost = append(lost, &weirv1.TaskStatus{
 				TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: reason, WithNode: true},
 			})
 		}
 	}
-	return RecordStatuses(ctx, t, gone...)
+	return RecordStatuses(ctx, t, lost...)
 }
 
 // RecordStatuses commits task statuses in order. It skips those that the state already has, since a reconnecting agent

@@ -34,53 +34,53 @@ const (
 
 // probeLog records probes and responses by task. It reads no clock and is not safe for concurrent use.
 type probeLog struct {
-	// probed holds the time of each task's oldest unanswered probe.
-	probed    map[string]time.Time
-	responded map[string]time.Time
+	// probedAt holds the time of each task's oldest unanswered probe.
+	probedAt    map[string]time.Time
+	respondedAt map[string]time.Time
 }
 
 func newProbeLog() *probeLog {
-	return &probeLog{probed: make(map[string]time.Time), responded: make(map[string]time.Time)}
+	return &probeLog{probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time)}
 }
 
 // recordProbe records that a probe was sent. It does not extend the deadline of an outstanding probe.
 func (l *probeLog) recordProbe(task string, now time.Time) {
-	if l.probed[task].IsZero() {
-		l.probed[task] = now
+	if l.probedAt[task].IsZero() {
+		l.probedAt[task] = now
 	}
 }
 
 // recordResponse records a response. Any message from the task counts as one.
 func (l *probeLog) recordResponse(task string, now time.Time) {
-	delete(l.probed, task)
-	l.responded[task] = now
+	delete(l.probedAt, task)
+	l.respondedAt[task] = now
 }
 
 // forget drops a task whose stream has closed.
 func (l *probeLog) forget(task string) {
-	delete(l.probed, task)
-	delete(l.responded, task)
+	delete(l.probedAt, task)
+	delete(l.respondedAt, task)
 }
 
 // extendDeadlines extends all outstanding probes by the duration of a leader stall.
 func (l *probeLog) extendDeadlines(pause time.Duration) {
-	for task, at := range l.probed {
-		l.probed[task] = at.Add(pause)
+	for task, probedAt := range l.probedAt {
+		l.probedAt[task] = probedAt.Add(pause)
 	}
 }
 
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
 // usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
 // machine that runs all of them is (L6).
-func (l *probeLog) unresponsive(w state.TrainingStatus, stepTime time.Duration, now time.Time) map[string]time.Duration {
+func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
-	for _, task := range w.Tasks {
-		probedAt, open := l.probed[task.ID]
+	for _, task := range status.Tasks {
+		probedAt, open := l.probedAt[task.ID]
 		if !open {
-			othersResponded = othersResponded || !l.responded[task.ID].IsZero()
+			othersResponded = othersResponded || !l.respondedAt[task.ID].IsZero()
 			continue
 		}
-		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, w, stepTime, now) {
+		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, status, stepTime, now) {
 			late[task.ID] = silence
 		}
 	}
@@ -126,14 +126,14 @@ type Prober struct {
 	log *probeLog
 	// streams holds, by task, the channel that triggers a probe on its stream.
 	streams map[string]chan struct{}
-	// suspected holds the jobs with a reported link failure, and the time until which they are probed.
-	suspected map[string]time.Time
+	// suspectedUntil holds the jobs with a reported link failure, and the time until which they are probed.
+	suspectedUntil map[string]time.Time
 }
 
 func newProber() *Prober {
 	return &Prober{
 		log: newProbeLog(), streams: make(map[string]chan struct{}),
-		suspected: make(map[string]time.Time),
+		suspectedUntil: make(map[string]time.Time),
 	}
 }
 
@@ -175,13 +175,13 @@ func (p *Prober) RecordResponse(task string) {
 func (p *Prober) suspect(training string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.suspected[training] = time.Now().Add(2 * probeInterval)
+	p.suspectedUntil[training] = time.Now().Add(2 * probeInterval)
 }
 
 func (p *Prober) isSuspected(training string, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return now.Before(p.suspected[training])
+	return now.Before(p.suspectedUntil[training])
 }
 
 // extendDeadlines extends all outstanding probes by the duration of a leader stall.
@@ -191,19 +191,19 @@ func (p *Prober) extendDeadlines(pause time.Duration) {
 	p.log.extendDeadlines(pause)
 }
 
-// expire drops old entries from suspected.
+// expire drops old entries from suspectedUntil.
 func (p *Prober) expire(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	expired := func(_ string, until time.Time) bool { return now.After(until.Add(replaceLateAfter)) }
-	maps.DeleteFunc(p.suspected, expired)
+	expired := func(_ string, deadline time.Time) bool { return now.After(deadline.Add(replaceLateAfter)) }
+	maps.DeleteFunc(p.suspectedUntil, expired)
 }
 
 // isOverdue reports whether a process has left a probe unanswered for longer than a healthy one does.
 func (p *Prober) isOverdue(task string, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	probedAt, open := p.log.probed[task]
+	probedAt, open := p.log.probedAt[task]
 	return open && now.Sub(probedAt) >= probeTimeout
 }
 
@@ -214,7 +214,7 @@ func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.
 	defer p.mu.Unlock()
 	late = p.log.unresponsive(w, stepTime, now)
 	for _, task := range w.Tasks {
-		lastHeard := p.log.responded[task.ID]
+		lastHeard := p.log.respondedAt[task.ID]
 		if !task.LateSince.IsZero() && lastHeard.After(task.LateSince) {
 			recovered = append(recovered, task.ID)
 		}
@@ -231,7 +231,7 @@ func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.
 func (mon *Monitor) probeJobs(ctx context.Context) {
 	ticks := time.Tick(probeTick)
 	var jobs map[string]bool
-	var listed time.Time
+	var listedAt time.Time
 	assigned := make(map[string]jobWatch)
 	for last := time.Now(); ; {
 		if !wait.Tick(ctx, ticks) {
@@ -242,16 +242,16 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 			mon.prober.extendDeadlines(pause)
 		}
 		last = now
-		if now.Sub(listed) >= listInterval {
+		if now.Sub(listedAt) >= listInterval {
 			mon.term.View(func(m *state.Machine) { jobs = m.Trainings() })
-			listed = now
+			listedAt = now
 			mon.prober.expire(now)
 			mon.suspicions.keepOnly(jobs)
 		}
 		known := make(map[string]jobWatch, len(jobs))
 		for training, late := range jobs {
 			job := assigned[training]
-			job.late = job.late || late
+			job.hasUnresponsive = job.hasUnresponsive || late
 			known[training] = mon.checkJob(ctx, training, job, now)
 		}
 		for training := range assigned {
@@ -268,17 +268,17 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 type jobWatch struct {
 	index uint64
 	at    time.Time
-	// late is set if a process of the job is unresponsive.
-	late bool
+	// hasUnresponsive is set if a process of the job is unresponsive.
+	hasUnresponsive bool
 	// async is set if new versions do not prove that all workers are alive, so the job is probed continuously.
 	async bool
 }
 
 // checkJob probes a job that is stalled or suspected, acts on the results, and returns the updated state.
 func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch, now time.Time) jobWatch {
-	advanced, stepTime := mon.progress.Pace(training)
-	stalled := now.Sub(wait.Later(advanced, job.at)) >= max(stallAfter, stepTime+stepTime/2)
-	if !stalled && !job.late && !job.async && job.index != 0 && !mon.prober.isSuspected(training, now) {
+	advancedAt, stepTime := mon.progress.Pace(training)
+	stalled := now.Sub(wait.Later(advancedAt, job.at)) >= max(stallAfter, stepTime+stepTime/2)
+	if !stalled && !job.hasUnresponsive && !job.async && job.index != 0 && !mon.prober.isSuspected(training, now) {
 		mon.setLinkReason(training, "")
 		return job
 	}
@@ -291,15 +291,15 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 	if w.Assigned != job.index { // A new assignment restarts the stall timer, since the processes need time to resume.
 		job.index, job.at = w.Assigned, now
 	}
-	job.late, job.async = false, w.Async
+	job.hasUnresponsive, job.async = false, w.Async
 	late, recovered := mon.prober.probe(w, stepTime, now)
 	if mon.routeAround(ctx, w, now) {
-		job.late = true
+		job.hasUnresponsive = true
 		return job
 	}
 	// That grace period does not apply to processes that left with their node. Otherwise each would have to wait for
 	// the grace period that the previous one caused.
-	idle := stalled || now.Sub(advanced) >= stallAfter
+	idle := stalled || now.Sub(advancedAt) >= stallAfter
 	working := make(map[weirv1.Role]int)
 	for _, task := range w.Tasks {
 		if task.LateSince.IsZero() {
@@ -307,7 +307,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		}
 	}
 	setAside := func(task state.TrainingTask, exit *weirv1.Exit) {
-		job.late = true
+		job.hasUnresponsive = true
 		if task.Redundant && working[task.Role] == 1 {
 			return // Its substitutes were just set aside. The next check sees the updated state.
 		}
@@ -319,18 +319,18 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		if !silent && !idle && !w.Async && task.LateSince.IsZero() {
 			continue
 		}
-		switch absent, away := mon.sessions.absentSince(task.ID, wait.Later(task.Joined, mon.heartbeats.listeningSince())); {
+		switch absentSince, isAbsent := mon.sessions.absentSince(task.ID, wait.Later(task.Joined, mon.heartbeats.listeningSince())); {
 		case !task.LateSince.IsZero():
-			job.late = true
+			job.hasUnresponsive = true
 			if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive && now.Sub(task.LateSince) >= replaceLateAfter {
 				mon.replaceLate(ctx, training, task, now)
 			}
 		case silent:
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
-		case away:
-			gone, withNode := now.Sub(absent), mon.leftWithNode(task, w, absent)
-			if gone >= control.FailoverTime && (stalled || w.Async) || withNode && gone >= timeoutAfterDisconnect(task, w, stepTime, now) {
-				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", gone.Round(100*time.Millisecond)), WithNode: withNode})
+		case isAbsent:
+			absentFor, withNode := now.Sub(absentSince), mon.disconnectedWithNode(task, w, absentSince)
+			if absentFor >= control.FailoverTime && (stalled || w.Async) || withNode && absentFor >= timeoutAfterDisconnect(task, w, stepTime, now) {
+				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", absentFor.Round(100*time.Millisecond)), WithNode: withNode})
 			}
 		}
 	}
@@ -347,14 +347,14 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 	return job
 }
 
-// leftWithNode reports whether a process and its agent have both closed their streams while other processes of the job
-// are still connected. That indicates a dead machine or agent rather than a search for the leader. It returns false
-// just after the leader started listening, when the two cannot be distinguished.
-func (mon *Monitor) leftWithNode(task state.TrainingTask, w state.TrainingStatus, left time.Time) bool {
-	if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive || left.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
+// disconnectedWithNode reports whether a process and its agent have both closed their streams while other processes of
+// the job are still connected. That indicates a dead machine or agent rather than a search for the leader. It returns
+// false just after the leader started listening, when the two cannot be distinguished.
+func (mon *Monitor) disconnectedWithNode(task state.TrainingTask, status state.TrainingStatus, disconnectedAt time.Time) bool {
+	if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive || disconnectedAt.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
 		return false
 	}
-	return slices.ContainsFunc(w.Tasks, func(other state.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
+	return slices.ContainsFunc(status.Tasks, func(other state.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
 }
 
 // setAside marks a process as late, so that others take over its work. If none can, it has the process replaced.

@@ -21,44 +21,44 @@ func TestUnresponsiveTasks(t *testing.T) {
 		probed       []string // at the start
 		responded    []string // 10 ms later
 		leaderStall  time.Duration
-		at           int  // in ms
+		atMS         int  // in ms
 		noSubstitute bool // no other process can take over their work
 		want         string
 	}{
-		{name: "unresponsive while others respond", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 500, want: "w0"},
-		{name: "not before the timeout", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 499},
-		{name: "no substitute doubles the timeout", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 999},
-		{name: "the doubled timeout expires", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, at: 1000, want: "w0"},
-		{name: "no responses means that the leader is partitioned", probed: []string{"w0", "w1", "ps0"}, at: 60000},
-		{name: "an unprobed process is not late", probed: []string{"w1"}, responded: []string{"w1"}, at: 5000},
-		{name: "the leader itself stalled", probed: []string{"w0", "w1"}, responded: []string{"w1"}, leaderStall: 5 * time.Second, at: 5300},
-		{name: "earlier lapses extend the timeout", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 1999},
-		{name: "the extended timeout expires", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 2000, want: "w0"},
-		{name: "long training steps extend the timeout", stepTime: 20 * time.Second, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
+		{name: "unresponsive while others respond", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, atMS: 500, want: "w0"},
+		{name: "not before the timeout", probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, atMS: 499},
+		{name: "no substitute doubles the timeout", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, atMS: 999},
+		{name: "the doubled timeout expires", noSubstitute: true, probed: []string{"w0", "w1", "ps0"}, responded: []string{"w1", "ps0"}, atMS: 1000, want: "w0"},
+		{name: "no responses means that the leader is partitioned", probed: []string{"w0", "w1", "ps0"}, atMS: 60000},
+		{name: "an unprobed process is not late", probed: []string{"w1"}, responded: []string{"w1"}, atMS: 5000},
+		{name: "the leader itself stalled", probed: []string{"w0", "w1"}, responded: []string{"w1"}, leaderStall: 5 * time.Second, atMS: 5300},
+		{name: "earlier lapses extend the timeout", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 1999},
+		{name: "the extended timeout expires", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 2000, want: "w0"},
+		{name: "long training steps extend the timeout", stepTime: 20 * time.Second, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 5000},
 		{
 			name: "the last copy of a partition gets longer", tasks: []state.TrainingTask{{ID: "ps0", LastCopy: true}, {ID: "w0"}, {ID: "w1"}},
-			saved: start.Add(-20 * time.Second), probed: []string{"ps0", "w0", "w1"}, responded: []string{"w1"}, at: 5000, want: "w0",
+			saved: start.Add(-20 * time.Second), probed: []string{"ps0", "w0", "w1"}, responded: []string{"w1"}, atMS: 5000, want: "w0",
 		},
-		{name: "already late", tasks: []state.TrainingTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, at: 5000},
+		{name: "already late", tasks: []state.TrainingTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 5000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newProbeLog()
-			w := state.TrainingStatus{Tasks: c.tasks, Saved: c.saved}
+			probes := newProbeLog()
+			status := state.TrainingStatus{Tasks: c.tasks, Saved: c.saved}
 			if c.tasks == nil {
-				w.Tasks = []state.TrainingTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
+				status.Tasks = []state.TrainingTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
 			}
-			for i := range w.Tasks {
-				w.Tasks[i].Redundant = !c.noSubstitute
+			for i := range status.Tasks {
+				status.Tasks[i].Redundant = !c.noSubstitute
 			}
 			for _, id := range c.probed {
-				r.recordProbe(id, start)
-				r.recordProbe(id, at(5)) // A second probe does not extend the deadline.
+				probes.recordProbe(id, start)
+				probes.recordProbe(id, at(5)) // A second probe does not extend the deadline.
 			}
 			for _, id := range c.responded {
-				r.recordResponse(id, at(10))
+				probes.recordResponse(id, at(10))
 			}
-			r.extendDeadlines(c.leaderStall)
-			got := strings.Join(slices.Sorted(maps.Keys(r.unresponsive(w, c.stepTime, at(c.at)))), " ")
+			probes.extendDeadlines(c.leaderStall)
+			got := strings.Join(slices.Sorted(maps.Keys(probes.unresponsive(status, c.stepTime, at(c.atMS)))), " ")
 			if got != c.want {
 				t.Errorf("got late tasks %q, want %q", got, c.want)
 			}

@@ -14,12 +14,12 @@ type Sessions struct {
 	mu sync.Mutex // guards the fields below
 	// streams counts the open streams of each task. A reconnecting task may briefly have two.
 	streams map[string]int
-	// disconnected holds the time at which each task's last stream ended.
-	disconnected map[string]time.Time
+	// disconnectedAt holds the time at which each task's last stream ended.
+	disconnectedAt map[string]time.Time
 }
 
 func newSessions() *Sessions {
-	return &Sessions{streams: make(map[string]int), disconnected: make(map[string]time.Time)}
+	return &Sessions{streams: make(map[string]int), disconnectedAt: make(map[string]time.Time)}
 }
 
 // Open records that a task has opened a stream.
@@ -27,7 +27,7 @@ func (s *Sessions) Open(taskID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.streams[taskID]++
-	delete(s.disconnected, taskID)
+	delete(s.disconnectedAt, taskID)
 }
 
 // Close records that a stream of a task has ended.
@@ -36,7 +36,7 @@ func (s *Sessions) Close(taskID string) {
 	defer s.mu.Unlock()
 	if s.streams[taskID]--; s.streams[taskID] == 0 {
 		delete(s.streams, taskID)
-		s.disconnected[taskID] = time.Now()
+		s.disconnectedAt[taskID] = time.Now()
 	}
 }
 
@@ -48,8 +48,8 @@ func (s *Sessions) absentSince(taskID string, started time.Time) (time.Time, boo
 	if s.streams[taskID] > 0 {
 		return time.Time{}, false
 	}
-	if left, ok := s.disconnected[taskID]; ok {
-		return left, true
+	if disconnectedAt, ok := s.disconnectedAt[taskID]; ok {
+		return disconnectedAt, true
 	}
 	return started, true
 }
@@ -64,8 +64,8 @@ func (s *Sessions) isConnected(taskID string) bool {
 // isUnreachable reports whether a task has been disconnected for longer than ShortSilence, which suggests a hang or a
 // partition. Most tasks reconnect immediately.
 func (s *Sessions) isUnreachable(taskID string) bool {
-	left, absent := s.absentSince(taskID, time.Now())
-	return absent && time.Since(left) > ShortSilence
+	disconnectedAt, absent := s.absentSince(taskID, time.Now())
+	return absent && time.Since(disconnectedAt) > ShortSilence
 }
 
 // MarkUnreachable clears the ready version of each unreachable replica in deployment. The state lists such replicas as
@@ -82,5 +82,5 @@ func (s *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
 func (s *Sessions) keepOnly(tasks map[string]state.SessionTask) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.disconnected, func(id string, _ time.Time) bool { _, kept := tasks[id]; return !kept })
+	maps.DeleteFunc(s.disconnectedAt, func(id string, _ time.Time) bool { _, ok := tasks[id]; return !ok })
 }

@@ -11,15 +11,15 @@ import (
 
 func TestUnreachableReplicaIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newSessions()
+		sessions := newSessions()
 		ready := func() []uint64 {
 			d := &weirv1.Deployment{Tasks: []*weirv1.Task{{Id: "a"}, {Id: "b"}, {Id: "unheard"}}, ReadyVersions: []uint64{1, 1, 1}}
-			p.MarkUnreachable(d)
+			sessions.MarkUnreachable(d)
 			return d.ReadyVersions
 		}
-		p.Open("a")
-		p.Open("b")
-		p.Close("a")
+		sessions.Open("a")
+		sessions.Open("b")
+		sessions.Close("a")
 		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
 			t.Errorf("right after a disconnect: %v", got)
 		}
@@ -27,7 +27,7 @@ func TestUnreachableReplicaIsNotReady(t *testing.T) {
 		if got := ready(); !slices.Equal(got, []uint64{0, 1, 1}) {
 			t.Errorf("after ShortSilence: %v", got)
 		}
-		p.Open("a")
+		sessions.Open("a")
 		if got := ready(); !slices.Equal(got, []uint64{1, 1, 1}) {
 			t.Errorf("after reconnecting: %v", got)
 		}

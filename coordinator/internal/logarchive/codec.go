@@ -28,8 +28,8 @@ const (
 	requestTimeout = 30 * time.Second
 )
 
-// errDamaged marks an object that is missing or fails authentication, as opposed to a store that does not respond.
-var errDamaged = errors.New("missing or damaged")
+// errCorrupt marks an object that is missing or fails authentication, as opposed to a store that does not respond.
+var errCorrupt = errors.New("missing or damaged")
 
 // Key encrypts the objects of a stream.
 type Key struct {
@@ -74,13 +74,13 @@ func (k *Key) put(ctx context.Context, store blob.Store, key string, content []b
 func (k *Key) get(ctx context.Context, store blob.Store, key string) ([]byte, error) {
 	sealed, err := store.Get(ctx, key, maxObjectBytes)
 	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || err == nil && (len(sealed) == 0 || sealed[0] != objectFormat) {
-		return nil, fmt.Errorf("%s: %w", key, errDamaged)
+		return nil, fmt.Errorf("%s: %w", key, errCorrupt)
 	} else if err != nil {
 		return nil, err
 	}
 	compressed, err := k.gcm.Open(nil, nil, sealed[1:], []byte(key))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", key, errDamaged)
+		return nil, fmt.Errorf("%s: %w", key, errCorrupt)
 	}
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxObjectBytes))
 	if err != nil {

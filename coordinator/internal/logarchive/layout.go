@@ -200,7 +200,7 @@ func List(ctx context.Context, store blob.Store) (*Listing, error) {
 	return l, nil
 }
 
-func (l *Listing) of(stream Stream, kind string) (found []object) {
+func (l *Listing) filter(stream Stream, kind string) (found []object) {
 	for _, o := range l.objects {
 		if o.stream == stream && o.kind == kind {
 			found = append(found, o)
@@ -240,12 +240,12 @@ type extent struct {
 }
 
 func (l *Listing) extent(stream Stream) (e extent) {
-	snapshots := l.of(stream, kindSnapshot)
+	snapshots := l.filter(stream, kindSnapshot)
 	if len(snapshots) == 0 {
 		return e
 	}
 	e.index = snapshots[len(snapshots)-1].last
-	for _, segment := range l.of(stream, kindSegment) {
+	for _, segment := range l.filter(stream, kindSegment) {
 		if segment.first <= e.index+1 && segment.last > e.index {
 			e = extent{segment.last, e.segments + 1, e.bytes + segment.Bytes}
 		}
@@ -273,15 +273,15 @@ func (l *Listing) lastWrites() map[Timeline]time.Time {
 	return last
 }
 
-// rival returns the most recently written timeline that is not an ancestor of own: it belongs to another cluster, or
-// to a restore of this one.
-func (l *Listing) rival(own Timeline) (rival Timeline, written time.Time) {
+// conflictingTimeline returns the most recently written timeline that is not an ancestor of self: it belongs to another
+// cluster, or to a restore of this one.
+func (l *Listing) conflictingTimeline(self Timeline) (conflicting Timeline, lastWrite time.Time) {
 	for timeline, last := range l.lastWrites() {
-		if timeline != own && !timeline.precedes(own) && last.After(written) {
-			rival, written = timeline, last
+		if timeline != self && !timeline.precedes(self) && last.After(lastWrite) {
+			conflicting, lastWrite = timeline, last
 		}
 	}
-	return rival, written
+	return conflicting, lastWrite
 }
 
 func (t Timeline) precedes(other Timeline) bool {
@@ -290,8 +290,8 @@ func (t Timeline) precedes(other Timeline) bool {
 
 // superseded returns the keys that the writer of a stream may delete. Snapshots come first, so that an interrupted
 // deletion leaves none without its parts.
-func (l *Listing) superseded(own Stream, now time.Time) []string {
-	snapshots := l.of(own, kindSnapshot)
+func (l *Listing) superseded(self Stream, now time.Time) []string {
+	snapshots := l.filter(self, kindSnapshot)
 	if len(snapshots) == 0 {
 		return nil
 	}
@@ -301,12 +301,12 @@ func (l *Listing) superseded(own Stream, now time.Time) []string {
 	for _, o := range l.objects {
 		var obsolete bool
 		switch timeline := o.stream.Timeline; {
-		case o.stream == own:
+		case o.stream == self:
 			obsolete = o.last < oldest || o.kind == kindSegment && o.last == oldest
-		case timeline == own.Timeline: // A stream of an earlier secret. That of a later secret has higher indexes.
+		case timeline == self.Timeline: // A stream of an earlier secret. That of a later secret has higher indexes.
 			obsolete = o.last <= newest
 		default:
-			obsolete = timeline.precedes(own.Timeline) && now.Sub(lastWrites[timeline]) > retention
+			obsolete = timeline.precedes(self.Timeline) && now.Sub(lastWrites[timeline]) > retention
 		}
 		if obsolete && o.kind == kindSnapshot {
 			first = append(first, o.Key)

@@ -72,23 +72,23 @@ type Replayed struct {
 // A failing store is an error, so that a restore does not mistake it for the end of the log.
 func Replay(ctx context.Context, store blob.Store, l *Listing, stream Stream, key *Key, m *state.Machine) (r Replayed, err error) {
 	var end uint64 // highest listed index
-	for _, snapshot := range slices.Backward(l.of(stream, kindSnapshot)) {
+	for _, snapshot := range slices.Backward(l.filter(stream, kindSnapshot)) {
 		end = max(end, snapshot.last)
-		if err = r.load(ctx, store, snapshot, key, m); !errors.Is(err, errDamaged) {
+		if err = r.load(ctx, store, snapshot, key, m); !errors.Is(err, errCorrupt) {
 			break
 		}
 		r.Problems = append(r.Problems, err.Error())
 	}
-	if errors.Is(err, errDamaged) || end == 0 {
+	if errors.Is(err, errCorrupt) || end == 0 {
 		return r, fmt.Errorf("log archive: no snapshot is intact (%s); restore from a backup file", strings.Join(r.Problems, "; "))
 	} else if err != nil {
 		return r, fmt.Errorf("log archive: %w", err)
 	}
-	for _, segment := range l.of(stream, kindSegment) {
+	for _, segment := range l.filter(stream, kindSegment) {
 		if end = max(end, segment.last); segment.first > r.Index+1 || segment.last <= r.Index {
 			continue
 		}
-		if err := r.apply(ctx, store, segment, key, m); errors.Is(err, errDamaged) {
+		if err := r.apply(ctx, store, segment, key, m); errors.Is(err, errCorrupt) {
 			r.Problems = append(r.Problems, err.Error())
 		} else if err != nil {
 			return r, fmt.Errorf("log archive: %s: %w", segment.Key, err)
@@ -132,8 +132,8 @@ func (r *Replayed) apply(ctx context.Context, store blob.Store, segment object, 
 		if proto.Unmarshal(data, entry) != nil {
 			entry = nil // Apply rejects it, as it did on the coordinators.
 		}
-		if at := entry.GetTime().AsTime(); at.After(r.Time) {
-			r.Time = at
+		if entryTime := entry.GetTime().AsTime(); entryTime.After(r.Time) {
+			r.Time = entryTime
 		}
 		if result := m.Apply(index, entry); errors.Is(result.Err, state.ErrNewer) {
 			return result.Err

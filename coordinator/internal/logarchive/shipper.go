@@ -73,18 +73,18 @@ type Shipper struct {
 	// These fields are owned by Run.
 	stream      Stream
 	extent      extent
-	listed      time.Time // zero if the store must be listed again
+	listedAt    time.Time // zero if the store must be listed again
 	snapshotted bool      // in this term
 	diverged    bool      // the store had entries that this log lacks
 	background  chan struct{}
 
-	mu           sync.Mutex // guards the fields below
-	shipped      uint64
-	progress     chan struct{} // closed when shipped changes
-	behindSince  time.Time     // zero if nothing is waiting
-	err          error         // of the last attempt
-	rival        Timeline
-	rivalWritten time.Time
+	mu                 sync.Mutex // guards the fields below
+	shipped            uint64
+	progress           chan struct{} // closed when shipped changes
+	behindSince        time.Time     // zero if nothing is waiting
+	err                error         // of the last attempt
+	conflicting        Timeline
+	conflictingWriteAt time.Time
 }
 
 // NewShipper returns a shipper for one term.
@@ -118,7 +118,7 @@ func (s *Shipper) Run(ctx context.Context) {
 			break
 		}
 		if s.record(head, start, err); err != nil {
-			s.listed = time.Time{}
+			s.listedAt = time.Time{}
 			s.attempt.Do(func() { close(s.attempted) })
 		}
 		if now, _, _ := s.source.Head(); err != nil || s.extent.index >= head.Index && now.Index > s.extent.index {
@@ -134,7 +134,7 @@ func (s *Shipper) pause(ctx context.Context) {
 }
 
 func (s *Shipper) upToDate(head Head) bool {
-	return !s.listed.IsZero() && s.stream == head.stream() && s.extent.index == head.Index && !head.NeedsNumbers
+	return !s.listedAt.IsZero() && s.stream == head.stream() && s.extent.index == head.Index && !head.NeedsNumbers
 }
 
 // drain ships the last entries of a term, so that a clean shutdown loses nothing.
@@ -160,7 +160,7 @@ func (s *Shipper) ship(ctx context.Context, head Head) (err error) {
 			return err
 		}
 	}
-	if head.NeedsNumbers || s.stream != head.stream() || time.Since(s.listed) > relistInterval {
+	if head.NeedsNumbers || s.stream != head.stream() || time.Since(s.listedAt) > relistInterval {
 		if head, err = s.reconcile(ctx); err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 	if err != nil {
 		return Head{}, err
 	}
-	s.recordRival(listing.rival(head.stream().Timeline))
+	s.recordConflict(listing.conflictingTimeline(head.stream().Timeline))
 	if err := s.reserve(ctx, head, listing); err != nil {
 		return Head{}, err
 	}
@@ -214,7 +214,7 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 	if s.diverged {
 		s.extent = extent{}
 	}
-	s.listed = time.Now()
+	s.listedAt = time.Now()
 	return head, nil
 }
 
@@ -280,7 +280,7 @@ func (s *Shipper) snapshot(ctx context.Context) (Head, error) {
 
 // inBackground runs snapshot or pruning work in a goroutine, so that it does not delay segments. It drops the work if
 // the previous goroutine is still running.
-func (s *Shipper) inBackground(work func()) {
+func (s *Shipper) inBackground(f func()) {
 	select {
 	case s.background <- struct{}{}:
 	default:
@@ -289,7 +289,7 @@ func (s *Shipper) inBackground(work func()) {
 	s.snapshotted, s.extent.segments, s.extent.bytes = true, 0, 0
 	go func() { // Run waits for it.
 		defer func() { <-s.background }()
-		work()
+		f()
 	}()
 }
 
@@ -302,8 +302,8 @@ func (s *Shipper) compact(ctx context.Context) {
 	}
 }
 
-func (s *Shipper) prune(ctx context.Context, own Stream) {
-	if err := prune(ctx, s.store, own); err != nil && ctx.Err() == nil {
+func (s *Shipper) prune(ctx context.Context, self Stream) {
+	if err := prune(ctx, s.store, self); err != nil && ctx.Err() == nil {
 		s.logger.Warn("log archive pruning failed", "error", err)
 	}
 }

@@ -48,7 +48,7 @@ func newLeader(t *testing.T) *leader {
 		t.Fatal(err)
 	}
 	l := &leader{Store: store, t: t, key: key, machine: state.New(), changed: make(chan struct{})}
-	l.work(1)
+	l.commitEntries(1)
 	return l
 }
 
@@ -77,8 +77,8 @@ func (l *leader) addVersion(value string) {
 	}
 }
 
-// work commits n entries, far enough apart to be shipped one by one.
-func (l *leader) work(n int) {
+// commitEntries commits n entries, far enough apart to be shipped one by one.
+func (l *leader) commitEntries(n int) {
 	for range n {
 		l.addVersion("v")
 		time.Sleep(2 * interval)
@@ -172,13 +172,13 @@ func TestArchiveStaysBoundedAndSurvivesADamagedSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader(t)
 		l.ship()
-		l.work(2*snapshotSegments + 10) // more than one block of version numbers, too
+		l.commitEntries(2*snapshotSegments + 10) // more than one block of version numbers, too
 		l.wantComplete()
 		listing, stream := l.listing()
-		if n := len(listing.of(stream, kindSegment)); n > snapshotSegments+20 || len(listing.reservations) != 1 {
+		if n := len(listing.filter(stream, kindSegment)); n > snapshotSegments+20 || len(listing.reservations) != 1 {
 			t.Errorf("%d segments and %d reservations are left", n, len(listing.reservations))
 		}
-		l.corrupt(listing.of(stream, kindPart)[keptSnapshots-1])
+		l.corrupt(listing.filter(stream, kindPart)[keptSnapshots-1])
 		if r, equal := l.replay(); !equal || len(r.Problems) != 1 {
 			t.Errorf("with a damaged snapshot: equal %v, %+v", equal, r)
 		}
@@ -189,9 +189,9 @@ func TestGapIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader(t)
 		l.ship()
-		l.work(3)
+		l.commitEntries(3)
 		listing, stream := l.listing()
-		middle := listing.of(stream, kindSegment)[1]
+		middle := listing.filter(stream, kindSegment)[1]
 		l.corrupt(middle)
 		want := fmt.Sprintf("entries %d to %d are lost", middle.first, len(l.log))
 		if r, _ := l.replay(); r.Index != middle.first-1 || !strings.Contains(strings.Join(r.Problems, "\n"), want) {
@@ -204,15 +204,15 @@ func TestSnapshotReplacesEntriesCompactedDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLeader(t)
 		l.ship()
-		l.work(2)
+		l.commitEntries(2)
 		l.down.Store(true)
 		l.addVersion(strings.Repeat("x", chunkBytes+1)) // The snapshot has two parts.
-		l.work(2)
+		l.commitEntries(2)
 		l.mu.Lock()
 		l.compacted = uint64(len(l.log))
 		l.mu.Unlock()
 		l.down.Store(false)
-		l.work(2)
+		l.commitEntries(2)
 		l.wantComplete()
 	})
 }
@@ -247,7 +247,7 @@ func TestDeletedArchiveIsRebuilt(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(relistInterval)
-		l.work(1)
+		l.commitEntries(1)
 		l.wantComplete()
 		if listing, _ := l.listing(); len(listing.reservations) != 1 {
 			t.Errorf("reservations: %v", listing.reservations)
@@ -257,14 +257,14 @@ func TestDeletedArchiveIsRebuilt(t *testing.T) {
 
 func TestSuperseded(t *testing.T) {
 	now := time.Now()
-	own, oldKey, newKey := Stream{"a-3-x", "k2"}, Stream{"a-3-x", "k1"}, Stream{"a-3-x", "k3"}
+	self, oldKey, newKey := Stream{"a-3-x", "k2"}, Stream{"a-3-x", "k1"}, Stream{"a-3-x", "k3"}
 	obsolete := []string{
-		own.snapshotKey(10, "s"), own.partKey(10, "s", 0), own.segmentKey(11, 20), oldKey.snapshotKey(5, "s"),
+		self.snapshotKey(10, "s"), self.partKey(10, "s", 0), self.segmentKey(11, 20), oldKey.snapshotKey(5, "s"),
 		Stream{"a-1-x", "k2"}.snapshotKey(1, "s"),
 	}
 	recent := Stream{"a-2-x", "k2"}.snapshotKey(1, "s")
 	needed := []string{
-		own.snapshotKey(20, "s"), own.partKey(20, "s", 0), own.segmentKey(15, 25), own.snapshotKey(30, "s"), own.partKey(40, "unfinished", 0),
+		self.snapshotKey(20, "s"), self.partKey(20, "s", 0), self.segmentKey(15, 25), self.snapshotKey(30, "s"), self.partKey(40, "unfinished", 0),
 		newKey.snapshotKey(50, "s"), recent, Stream{"a-4-x", "k2"}.snapshotKey(1, "s"), Stream{"b-1-x", "k2"}.snapshotKey(1, "s"),
 	}
 	listing := new(Listing)
@@ -275,7 +275,7 @@ func TestSuperseded(t *testing.T) {
 		}
 		listing.objects = append(listing.objects, o)
 	}
-	got := listing.superseded(own, now)
+	got := listing.superseded(self, now)
 	slices.Sort(got)
 	if slices.Sort(obsolete); !slices.Equal(got, obsolete) {
 		t.Errorf("deletes\n%q, want\n%q", got, obsolete)

@@ -12,7 +12,7 @@ import (
 
 // writeSnapshot stores the state at head. It holds one part in memory at a time.
 func writeSnapshot(ctx context.Context, store blob.Store, head Head, content io.WriterTo) error {
-	taken := time.Now()
+	takenAt := time.Now()
 	w := &partWriter{stream: head.stream(), index: head.Index, id: randomID()}
 	w.put = func(key string, part []byte) error {
 		_, err := head.Key.put(ctx, store, key, part)
@@ -26,7 +26,7 @@ func writeSnapshot(ctx context.Context, store blob.Store, head Head, content io.
 		w.discard(ctx, store)
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
-	encoded, err := json.Marshal(manifest{Parts: w.parts, Term: head.Term, Time: taken})
+	encoded, err := json.Marshal(manifest{Parts: w.parts, Term: head.Term, Time: takenAt})
 	if err != nil {
 		return err
 	}
@@ -101,14 +101,14 @@ func (r *partReader) Read(p []byte) (n int, err error) {
 }
 
 // prune deletes what the snapshots of a stream supersede.
-func prune(ctx context.Context, store blob.Store, own Stream) error {
+func prune(ctx context.Context, store blob.Store, self Stream) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*requestTimeout)
 	defer cancel()
 	listing, err := List(ctx, store)
 	if err != nil {
 		return err
 	}
-	for _, key := range listing.superseded(own, time.Now()) {
+	for _, key := range listing.superseded(self, time.Now()) {
 		if err := store.Delete(ctx, key); err != nil {
 			return err
 		}

@@ -30,15 +30,15 @@ func (s *Shipper) Status() (status Status) {
 			cause = s.err.Error()
 		}
 		status.Problem = fmt.Sprintf("log archive: a restore would lose the last %v: %s", status.Lag.Round(time.Second), cause)
-	case s.rival != "" && time.Since(s.rivalWritten) < retention:
-		status.Problem = rivalProblem(s.rival)
+	case s.conflicting != "" && time.Since(s.conflictingWriteAt) < retention:
+		status.Problem = conflictMessage(s.conflicting)
 	}
 	return status
 }
 
-func rivalProblem(rival Timeline) string {
+func conflictMessage(conflicting Timeline) string {
 	return fmt.Sprintf("log archive: the store also holds the log of another cluster (%s%s), and each cluster deletes files "+
-		"that only the other needs; give this cluster its own store, or restore the other with 'weir admin restore'", logPrefix, rival)
+		"that only the other needs; give this cluster its own store, or restore the other with 'weir admin restore'", logPrefix, conflicting)
 }
 
 // Flush ships without batching, and returns when all entries that are applied now are in the store, or ctx ends.
@@ -96,11 +96,11 @@ func (s *Shipper) record(head Head, start time.Time, err error) {
 	}
 }
 
-func (s *Shipper) recordRival(rival Timeline, written time.Time) {
+func (s *Shipper) recordConflict(conflicting Timeline, lastWrite time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if rival != s.rival && time.Since(written) < retention {
-		s.logger.Warn("the store is shared with another cluster", "problem", rivalProblem(rival))
+	if conflicting != s.conflicting && time.Since(lastWrite) < retention {
+		s.logger.Warn("the store is shared with another cluster", "problem", conflictMessage(conflicting))
 	}
-	s.rival, s.rivalWritten = rival, written
+	s.conflicting, s.conflictingWriteAt = conflicting, lastWrite
 }

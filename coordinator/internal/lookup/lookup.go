@@ -37,9 +37,9 @@ import (
 
 // Finder holds what all lookups of a term share. It is safe for concurrent use.
 type Finder struct {
-	blocked     *progress.BlockedReasons
-	stepMetrics *series.Cache
-	histories   *history.Store
+	blockedReasons *progress.BlockedReasons
+	stepMetrics    *series.Cache
+	histories      *history.Store
 
 	mu sync.Mutex // guards the fields below
 	// unsettled holds the runs whose latest logged values are missing from the state, and unindexed those whose values
@@ -49,7 +49,7 @@ type Finder struct {
 
 // NewFinder returns the finder for a term. shelf caches the metrics of steps, and histories those that programs log.
 func NewFinder(t *leader.Term, blocked *progress.BlockedReasons, stepMetrics *series.Cache, histories *history.Store) *Finder {
-	f := &Finder{blocked: blocked, stepMetrics: stepMetrics, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
+	f := &Finder{blockedReasons: blocked, stepMetrics: stepMetrics, histories: histories, unsettled: make(map[string]bool), unindexed: make(map[string]bool)}
 	t.View(func(m *state.Machine) { // An earlier leader may have received values that it did not commit.
 		for _, id := range m.LoggedRuns() {
 			f.NoteLogged(id)
@@ -164,7 +164,7 @@ func (v View) Live(id string) (run *weirv1.Run, head runs.Head, err error) {
 func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 	run, err := m.FindRun(id)
 	if err == nil {
-		blocked := v.finder.blocked.Current()
+		blocked := v.finder.blockedReasons.Current()
 		blocked.Store = v.term.Blobs().BlockedReason()
 		m.Explain(run, blocked)
 	}
@@ -233,12 +233,12 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 			return id, err
 		}
 	}
-	ended, err := v.term.Archive().IDsWithPrefix(ctx, strings.ToUpper(name), 2)
+	archived, err := v.term.Archive().IDsWithPrefix(ctx, strings.ToUpper(name), 2)
 	if err != nil {
 		return "", err
 	}
 	found := make(map[string]bool)
-	for _, id := range append(live, ended...) {
+	for _, id := range append(live, archived...) {
 		found[id] = true
 	}
 	switch {
@@ -249,7 +249,7 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 	case found[name]:
 		return name, nil
 	}
-	return append(live, ended...)[0], nil
+	return append(live, archived...)[0], nil
 }
 
 func noRunYet(user string) string {
@@ -269,8 +269,8 @@ func (v View) Change(ctx context.Context, id string, entry *weirv1.Entry) (state
 	return v.ChangeAll(ctx, []string{id}, entry, entry.GetRetry() != nil)
 }
 
-// ChangeAll is Change for several runs. If relatives is set, it restores related runs as for a retry.
-func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, relatives bool) (state.Result, error) {
+// ChangeAll is Change for several runs. If withRelatives is set, it restores related runs as for a retry.
+func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, withRelatives bool) (state.Result, error) {
 	unlock, err := v.term.LockRuns(ctx)
 	if err != nil {
 		return state.Result{}, err
@@ -278,7 +278,7 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 	defer unlock()
 	const maxAttempts = 3
 	for attempt := 1; ; attempt++ {
-		r := unarchiver{view: v, ctx: ctx, relatives: relatives, seen: make(map[string]bool)}
+		r := unarchiver{view: v, ctx: ctx, withRelatives: withRelatives, seen: make(map[string]bool)}
 		for _, id := range ids {
 			if err := r.visit(id, true, true); err != nil {
 				return state.Result{}, err
@@ -299,15 +299,15 @@ const maxUnarchiveBytes = 4 << 20
 
 // unarchiver collects the archived records that an entry must restore to the state.
 type unarchiver struct {
-	view      View
-	ctx       context.Context
-	relatives bool
-	seen      map[string]bool
-	runs      []*weirv1.ReturningRun
-	bytes     int
+	view          View
+	ctx           context.Context
+	withRelatives bool
+	seen          map[string]bool
+	runs          []*weirv1.ReturningRun
+	bytes         int
 }
 
-// visit adds a run. With r.relatives, up also adds its ancestors, and down its failed or canceled descendants.
+// visit adds a run. With r.withRelatives, up also adds its ancestors, and down its failed or canceled descendants.
 func (r *unarchiver) visit(id string, up, down bool) error {
 	if r.seen[id] {
 		return nil
@@ -325,7 +325,7 @@ func (r *unarchiver) visit(id string, up, down bool) error {
 	} else if err != nil {
 		return err
 	}
-	if !r.relatives {
+	if !r.withRelatives {
 		return nil
 	}
 	if parent, _, _ := strings.Cut(run.Parent, "/"); up && parent != "" {

@@ -71,12 +71,12 @@ func (v View) ReadSeries(ctx context.Context, from MetricSource, f func(*series.
 // MetricSources returns the sources of a run's metrics by step name. A step that was served from the step cache has the
 // metrics of the original run.
 func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]MetricSource, error) {
-	own, err := series.Steps(ctx, v.term.Blobs(), run.Id)
+	ownSteps, err := series.Steps(ctx, v.term.Blobs(), run.Id)
 	if err != nil {
 		return nil, err
 	}
 	found := make(map[string]MetricSource)
-	for _, name := range own {
+	for _, name := range ownSteps {
 		found[name] = MetricSource{run, name}
 	}
 	if len(run.GetLogged().GetMetrics()) > 0 {
@@ -87,18 +87,18 @@ func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]Me
 		if !reused {
 			continue
 		}
-		earlier, err := v.Find(ctx, number)
+		sourceRun, err := v.Find(ctx, number)
 		if status.Code(err) == codes.NotFound || errors.Is(err, state.ErrNotFound) {
 			continue // The original run was deleted with its metrics.
 		} else if err != nil {
 			return nil, err
 		}
-		steps, err := series.Steps(ctx, v.term.Blobs(), earlier.Id)
+		steps, err := series.Steps(ctx, v.term.Blobs(), sourceRun.Id)
 		if err != nil {
 			return nil, err
 		}
 		if slices.Contains(steps, name) {
-			found[step.Name] = MetricSource{earlier, name}
+			found[step.Name] = MetricSource{sourceRun, name}
 		}
 	}
 	return found, nil

@@ -88,18 +88,18 @@ func New(registry prometheus.Registerer) *Metrics {
 
 // CountEvents counts the events of a committed entry.
 func (m *Metrics) CountEvents(events []state.RunEvent) {
-	for _, n := range events {
-		if n.Ended != 0 {
-			m.runsEnded.WithLabelValues(Label(n.Ended.String(), "RUN_STATE_")).Inc()
+	for _, event := range events {
+		if event.Ended != 0 {
+			m.runsEnded.WithLabelValues(Label(event.Ended.String(), "RUN_STATE_")).Inc()
 		}
-		if n.Event.Kind == weirv1.EventKind_EVENT_KIND_PREEMPTED {
+		if event.Event.Kind == weirv1.EventKind_EVENT_KIND_PREEMPTED {
 			m.preemptions.Inc()
 		}
-		if n.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST {
+		if event.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			continue
 		}
-		if id, err := state.ParseTaskID(n.Event.TaskId); err == nil {
-			m.tasksLost.WithLabelValues(state.RoleName(id.Role), lossReason(n.Event.Exit)).Inc()
+		if id, err := state.ParseTaskID(event.Event.TaskId); err == nil {
+			m.tasksLost.WithLabelValues(state.RoleName(id.Role), lossReason(event.Event.Exit)).Inc()
 		}
 	}
 }

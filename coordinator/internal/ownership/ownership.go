@@ -124,20 +124,20 @@ func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	if teams == nil || slices.ContainsFunc(teams, func(team string) bool { return v.registry.owners.has(digest, team) }) {
 		return true, nil
 	}
-	markers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
+	ownerMarkers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
 	if err != nil {
 		return false, err
 	}
-	for _, marker := range markers {
+	for _, marker := range ownerMarkers {
 		if team := path.Base(marker.Key); teams.Has(team) {
 			v.registry.owners.add(digest, team)
 			return true, nil
 		}
 	}
-	if len(markers) == 0 {
+	if len(ownerMarkers) == 0 {
 		return teams.Has(rbac.DefaultTeam), nil
 	}
-	if !slices.ContainsFunc(markers, func(marker blob.Object) bool { return path.Base(marker.Key) == inChunks }) {
+	if !slices.ContainsFunc(ownerMarkers, func(marker blob.Object) bool { return path.Base(marker.Key) == inChunks }) {
 		return false, nil
 	}
 	chunks, _, err := cas.New(v.term.Blobs()).Needs(ctx, digest)
@@ -305,13 +305,13 @@ func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) er
 
 // StoreOwned writes uploaded content and records the caller's team as an owner.
 func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
-	own, team := v.registry.For(v.term.ForTeam(v.term.Team())), cmp.Or(v.term.Team(), rbac.DefaultTeam)
+	teamView, team := v.registry.For(v.term.ForTeam(v.term.Team())), cmp.Or(v.term.Team(), rbac.DefaultTeam)
 	var uploaded, joined []string
 	for _, content := range request.GetContents() {
 		uploaded = append(uploaded, cas.Digest(content))
 	}
 	for _, large := range request.GetJoined() {
-		if unowned, err := own.Unowned(ctx, large.GetChunks()); err != nil {
+		if unowned, err := teamView.Unowned(ctx, large.GetChunks()); err != nil {
 			return err
 		} else if len(unowned) > 0 {
 			return status.Errorf(codes.InvalidArgument, "digest %s not found; upload all chunks first", unowned[0])

@@ -34,10 +34,10 @@ func (r accessFixture) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r accessFixture) team(name, member string, right rbac.Role) {
+func (r accessFixture) team(name, member string, role rbac.Role) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
-		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
+		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(role)}},
 	}}})
 }
 
@@ -51,22 +51,22 @@ func TestDefaultBucketModeDependsOnInitialFormat(t *testing.T) {
 		open       = weirv1.BucketMode_BUCKET_MODE_OPEN
 	)
 	for name, c := range map[string]struct {
-		founded      uint32
-		development  bool
-		chosen, want weirv1.BucketMode
-		warns        bool
+		initialFormat    uint32
+		development      bool
+		configured, want weirv1.BucketMode
+		warns            bool
 	}{
-		"new":                    {founded: state.Format, want: restricted},
-		"new, opened":            {founded: state.Format, chosen: open, want: open},
+		"new":                    {initialFormat: state.Format, want: restricted},
+		"new, opened":            {initialFormat: state.Format, configured: open, want: open},
 		"upgraded":               {want: open, warns: true},
-		"upgraded, restricted":   {chosen: restricted, want: restricted},
-		"upgraded, kept open":    {chosen: open, want: open},
-		"development":            {founded: state.Format, development: true, want: weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT},
-		"restricted development": {development: true, chosen: restricted, want: restricted},
+		"upgraded, restricted":   {configured: restricted, want: restricted},
+		"upgraded, kept open":    {configured: open, want: open},
+		"development":            {initialFormat: state.Format, development: true, want: weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT},
+		"restricted development": {development: true, configured: restricted, want: restricted},
 	} {
 		r := newAccessFixture(t)
-		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{FoundedFormat: c.founded}}})
-		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Mode: c.chosen}))
+		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{FoundedFormat: c.initialFormat}}})
+		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Mode: c.configured}))
 		r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://data"}}})) // keeps the mode
 		policy, warns := BucketAccess(leader.New(t.Context(), leader.Config{Development: c.development}, leader.Deps{}), r.Machine)
 		if policy.Mode != c.want || warns != c.warns {

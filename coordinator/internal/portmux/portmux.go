@@ -26,7 +26,7 @@ type Mux struct {
 	tlsConfig  *tls.Config
 	pins       func() pki.Pins // authorities trusted for client certificates
 	GRPC, HTTP *protocolListener
-	sniffing   sync.WaitGroup // connections whose protocol is not known yet
+	sniffWG    sync.WaitGroup // connections whose protocol is not known yet
 }
 
 // http2Preface starts every HTTP/2 connection (RFC 9113, section 3.4) and no HTTP/1 request.
@@ -38,13 +38,13 @@ const helloTimeout = 20 * time.Second
 // New returns a Mux that accepts from listener once Run is called.
 func New(listener net.Listener, certs *keyring.Certificates) *Mux {
 	// In this ALPN order, browsers negotiate HTTP/1.1, and gRPC clients, which offer only h2, get HTTP/2.
-	secure := pki.Server(certs.GetCertificate, []string{"http/1.1", "h2"})
-	return &Mux{Listener: listener, tlsConfig: secure, pins: certs.Pins, GRPC: newProtocolListener(listener), HTTP: newProtocolListener(listener)}
+	tlsConfig := pki.Server(certs.GetCertificate, []string{"http/1.1", "h2"})
+	return &Mux{Listener: listener, tlsConfig: tlsConfig, pins: certs.Pins, GRPC: newProtocolListener(listener), HTTP: newProtocolListener(listener)}
 }
 
 // Run accepts connections until the listener is closed.
 func (m *Mux) Run() error {
-	defer m.sniffing.Wait()
+	defer m.sniffWG.Wait()
 	defer m.HTTP.close()
 	defer m.GRPC.close()
 	for {
@@ -59,7 +59,7 @@ func (m *Mux) Run() error {
 			}
 			return err
 		}
-		m.sniffing.Go(func() { m.dispatch(conn) })
+		m.sniffWG.Go(func() { m.dispatch(conn) })
 	}
 }
 
@@ -92,13 +92,13 @@ func (m *Mux) sniff(conn net.Conn) (*muxConn, *protocolListener, error) {
 		return nil, nil, err
 	}
 	if first[0] == pki.HandshakeRecordType {
-		secured := tls.Server(peeked, m.tlsConfig)
-		if err := secured.Handshake(); err != nil {
+		tlsConn := tls.Server(peeked, m.tlsConfig)
+		if err := tlsConn.Handshake(); err != nil {
 			return nil, nil, err
 		}
 		info.Secure = true
-		info.Peer, _ = m.pins().Identify(secured.ConnectionState(), time.Now()) // A client without a cluster certificate needs a token.
-		peeked = pki.NewPeeked(secured)
+		info.Peer, _ = m.pins().Identify(tlsConn.ConnectionState(), time.Now()) // A client without a cluster certificate needs a token.
+		peeked = pki.NewPeeked(tlsConn)
 	}
 	preface, err := peeked.Peek(len(http2Preface))
 	if err != nil {
@@ -173,12 +173,12 @@ type connInfoKey struct{}
 // FromContext returns the ConnInfo of a gRPC or HTTP request. The zero value describes an unauthenticated remote peer
 // without TLS.
 func FromContext(ctx context.Context) ConnInfo {
-	if a, ok := ctx.Value(connInfoKey{}).(ConnInfo); ok {
-		return a
+	if info, ok := ctx.Value(connInfoKey{}).(ConnInfo); ok {
+		return info
 	}
 	if p, ok := peer.FromContext(ctx); ok {
-		if a, ok := p.AuthInfo.(ConnInfo); ok {
-			return a
+		if info, ok := p.AuthInfo.(ConnInfo); ok {
+			return info
 		}
 	}
 	return ConnInfo{}
@@ -190,8 +190,8 @@ type Credentials struct {
 }
 
 func (Credentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if g, ok := conn.(*muxConn); ok {
-		return conn, g.ConnInfo, nil
+	if mc, ok := conn.(*muxConn); ok {
+		return conn, mc.ConnInfo, nil
 	}
 	return conn, ConnInfo{}, nil
 }
@@ -200,7 +200,7 @@ func (Credentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "weir"}
 }
 
-func (a Credentials) Clone() credentials.TransportCredentials { return a }
+func (c Credentials) Clone() credentials.TransportCredentials { return c }
 
 // ConnContext returns a context for the HTTP requests on c, which Mux.HTTP must have accepted.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {

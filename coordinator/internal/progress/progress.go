@@ -24,10 +24,10 @@ const maxProgressRuns = 1000
 
 // Tracker holds the latest progress report of each training job.
 type Tracker struct {
-	mu      sync.Mutex                         // guards the fields below
-	byRun   map[string]map[string]stepProgress // then by step
-	order   []string                           // keys of byRun, oldest first
-	watched map[string]chan struct{}           // by run; closed when the run changes
+	mu       sync.Mutex                         // guards the fields below
+	byRun    map[string]map[string]stepProgress // then by step
+	order    []string                           // keys of byRun, oldest first
+	watchers map[string]chan struct{}           // by run; closed when the run changes
 
 	onChange func(run string) // called for every change of a run
 }
@@ -38,25 +38,25 @@ type stepProgress struct {
 	// uncertainty is the number of training steps between the last two reports, an estimate of how many may have
 	// completed since.
 	uncertainty uint64
-	// advanced is when the version last changed.
-	advanced time.Time
+	// advancedAt is when the version last changed.
+	advancedAt time.Time
 	// interval is a moving average of the time between reports of new versions.
 	interval time.Duration
 }
 
 // advance records a new version. The sample is capped, so one stall barely moves the average.
 func (s *stepProgress) advance(now time.Time) {
-	if took := now.Sub(s.advanced); s.interval == 0 && !s.advanced.IsZero() {
-		s.interval = took
+	if elapsed := now.Sub(s.advancedAt); s.interval == 0 && !s.advancedAt.IsZero() {
+		s.interval = elapsed
 	} else if s.interval > 0 {
-		s.interval = (3*s.interval + min(took, 4*s.interval)) / 4
+		s.interval = (3*s.interval + min(elapsed, 4*s.interval)) / 4
 	}
-	s.advanced = now
+	s.advancedAt = now
 }
 
 // NewTracker returns a tracker that calls onChange, with its lock held, for each run that changes.
 func NewTracker(onChange func(run string)) *Tracker {
-	return &Tracker{onChange: onChange, byRun: make(map[string]map[string]stepProgress), watched: make(map[string]chan struct{})}
+	return &Tracker{onChange: onChange, byRun: make(map[string]map[string]stepProgress), watchers: make(map[string]chan struct{})}
 }
 
 // Record stores a report. It returns the id of the training job, and whether its version changed.
@@ -76,8 +76,8 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 	if advanced = report.Version != last.report.GetVersion(); advanced {
 		last.advance(time.Now())
 	}
-	if before := last.report.GetVersion(); before > 0 && report.Version > before {
-		last.uncertainty = report.Version - before
+	if prevVersion := last.report.GetVersion(); prevVersion > 0 && report.Version > prevVersion {
+		last.uncertainty = report.Version - prevVersion
 	}
 	last.report, last.attempt = report, id.Attempt
 	p.byRun[id.Run][id.Step] = last
@@ -85,7 +85,7 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 		delete(p.byRun, p.order[0])
 		p.order = p.order[1:]
 	}
-	p.wake(id.Run)
+	p.notifyLocked(id.Run)
 	return id.Run + "/" + id.Step, advanced
 }
 
@@ -109,40 +109,40 @@ func (p *Tracker) SinceLast(training string) time.Duration {
 	runID, step, _ := strings.Cut(training, "/")
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Since(p.byRun[runID][step].advanced)
+	return time.Since(p.byRun[runID][step].advancedAt)
 }
 
 // Pace returns when a training job last advanced, as seen by this leader, and the average time between advances.
-func (p *Tracker) Pace(training string) (advanced time.Time, interval time.Duration) {
+func (p *Tracker) Pace(training string) (advancedAt time.Time, interval time.Duration) {
 	runID, step, _ := strings.Cut(training, "/")
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := p.byRun[runID][step]
-	return last.advanced, last.interval
+	return last.advancedAt, last.interval
 }
 
 // notify wakes the watchers of a run.
 func (p *Tracker) notify(runID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.wake(runID)
+	p.notifyLocked(runID)
 }
 
 // notifyAll wakes the watchers of all runs.
 func (p *Tracker) notifyAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id := range p.watched {
-		p.wake(id)
+	for id := range p.watchers {
+		p.notifyLocked(id)
 	}
 }
 
-// wake is notify for a caller that holds mu.
-func (p *Tracker) wake(runID string) {
+// notifyLocked is notify for a caller that holds mu.
+func (p *Tracker) notifyLocked(runID string) {
 	p.onChange(runID)
-	if changed := p.watched[runID]; changed != nil {
+	if changed := p.watchers[runID]; changed != nil {
 		close(changed)
-		delete(p.watched, runID)
+		delete(p.watchers, runID)
 	}
 }
 
@@ -150,11 +150,11 @@ func (p *Tracker) wake(runID string) {
 func (p *Tracker) Reports(runID string) []*weirv1.Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.clone(runID)
+	return p.reportsLocked(runID)
 }
 
-// clone is Reports for a caller that holds mu.
-func (p *Tracker) clone(runID string) (steps []*weirv1.Progress) {
+// reportsLocked is Reports for a caller that holds mu.
+func (p *Tracker) reportsLocked(runID string) (steps []*weirv1.Progress) {
 	for _, step := range p.byRun[runID] {
 		steps = append(steps, proto.CloneOf(step.report))
 	}
@@ -166,16 +166,16 @@ func (p *Tracker) clone(runID string) (steps []*weirv1.Progress) {
 func (p *Tracker) Watch(runID string) (steps []*weirv1.Progress, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	steps = p.clone(runID)
-	if p.watched[runID] == nil {
-		if len(p.watched) > maxProgressRuns { // Most channels are abandoned; live watchers register again.
-			for id := range p.watched {
-				p.wake(id)
+	steps = p.reportsLocked(runID)
+	if p.watchers[runID] == nil {
+		if len(p.watchers) > maxProgressRuns { // Most channels are abandoned; live watchers register again.
+			for id := range p.watchers {
+				p.notifyLocked(id)
 			}
 		}
-		p.watched[runID] = make(chan struct{})
+		p.watchers[runID] = make(chan struct{})
 	}
-	return steps, p.watched[runID]
+	return steps, p.watchers[runID]
 }
 
 // BlockedReasons records why work is blocked: gangs without capacity, as of the scheduler's last pass, and tasks that
@@ -195,42 +195,42 @@ func NewBlockedReasons(progress *Tracker, feed *changefeed.Feed) *BlockedReasons
 }
 
 // SetQueue sets the function that returns why a step or deployment waits in the queue.
-func (o *BlockedReasons) SetQueue(reason func(work string) string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.queue = reason
+func (b *BlockedReasons) SetQueue(reason func(work string) string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.queue = reason
 }
 
 // Current returns a copy of the reasons.
-func (o *BlockedReasons) Current() state.WaitReasons {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return state.WaitReasons{Capacity: o.queue, Tasks: maps.Clone(o.tasks)}
+func (b *BlockedReasons) Current() state.WaitReasons {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return state.WaitReasons{Capacity: b.queue, Tasks: maps.Clone(b.tasks)}
 }
 
 // SetTask records why a task is blocked. An empty reason clears it.
-func (o *BlockedReasons) SetTask(taskID, reason string) {
-	o.mu.Lock()
-	before := o.tasks[taskID]
+func (b *BlockedReasons) SetTask(taskID, reason string) {
+	b.mu.Lock()
+	prev := b.tasks[taskID]
 	if reason == "" {
-		delete(o.tasks, taskID)
+		delete(b.tasks, taskID)
 	} else {
-		o.tasks[taskID] = reason
+		b.tasks[taskID] = reason
 	}
-	o.mu.Unlock()
-	if reason != before {
-		o.Notify(taskID)
+	b.mu.Unlock()
+	if reason != prev {
+		b.Notify(taskID)
 	}
 }
 
 // Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run
 // may be waiting for it.
-func (o *BlockedReasons) Notify(name string) {
-	o.feed.NoteQueue()
+func (b *BlockedReasons) Notify(name string) {
+	b.feed.NoteQueue()
 	if state.OfDeployment(name) {
-		o.progress.notifyAll()
+		b.progress.notifyAll()
 		return
 	}
 	run, _, _ := strings.Cut(name, "/")
-	o.progress.notify(run)
+	b.progress.notify(run)
 }

@@ -51,8 +51,8 @@ func Gather(ctx context.Context, store blob.Store, m *state.Machine, stateTime t
 		e.Problems = append(e.Problems, problem+"; any revocations in the affected audit records are not applied")
 	}
 	batches, _ := m.Archive()
-	archived := func(run *weirv1.Run) { e.addRun(run.GetNumber(), run.GetWorkflow()) }
-	if err := runs.ScanAfter(ctx, store, batches, archived, func(number uint64) { e.removed[number] = true }); err != nil {
+	addArchived := func(run *weirv1.Run) { e.addRun(run.GetNumber(), run.GetWorkflow()) }
+	if err := runs.ScanAfter(ctx, store, batches, addArchived, func(number uint64) { e.removed[number] = true }); err != nil {
 		return nil, err
 	}
 	if err := logarchive.TrainedRuns(ctx, store, func(number uint64) { e.addRun(number, "") }); err != nil {

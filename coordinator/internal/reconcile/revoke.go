@@ -31,7 +31,7 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 		}
 	}
 	for _, record := range e.revocations {
-		r.at = record.Time.AsTime()
+		r.recordTime = record.Time.AsTime()
 		_, name, _ := strings.Cut(record.Subject, " ")
 		switch record.Action {
 		case "RemoveToken":
@@ -60,9 +60,9 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 // parseTeamChange reads "team T[, member M][, removed][, right R]".
 func parseTeamChange(subject string) *weirv1.ChangeTeamRequest {
 	change := &weirv1.ChangeTeamRequest{Right: weirv1.Right_RIGHT_SUBMITTER}
-	for right := rbac.Viewer; right <= rbac.Admin; right++ {
-		if rest, ok := strings.CutSuffix(subject, ", right "+right.String()); ok {
-			subject, change.Right = rest, weirv1.Right(right)
+	for role := rbac.Viewer; role <= rbac.Admin; role++ {
+		if rest, ok := strings.CutSuffix(subject, ", right "+role.String()); ok {
+			subject, change.Right = rest, weirv1.Right(role)
 			break
 		}
 	}
@@ -72,14 +72,14 @@ func parseTeamChange(subject string) *weirv1.ChangeTeamRequest {
 }
 
 type revoker struct {
-	m    *state.Machine
-	at   time.Time // of the current record
-	done []string
+	m          *state.Machine
+	recordTime time.Time // of the current record
+	done       []string
 }
 
 // apply reports whether the state accepted the entry. Most refusals mean that it has the revocation already.
 func (r *revoker) apply(entry *weirv1.Entry, description string) bool {
-	entry.Format, entry.Time = state.Format, timestamppb.New(r.at)
+	entry.Format, entry.Time = state.Format, timestamppb.New(r.recordTime)
 	if r.m.Apply(r.m.Index()+1, entry).Err != nil {
 		return false
 	}
@@ -89,16 +89,18 @@ func (r *revoker) apply(entry *weirv1.Entry, description string) bool {
 	return true
 }
 
-func (r *revoker) change(change *weirv1.AccessChange, description string) bool {
+func (r *revoker) applyChange(change *weirv1.AccessChange, description string) bool {
 	return r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}}, description)
 }
 
-func (r *revoker) isNewer(created *timestamppb.Timestamp) bool { return created.AsTime().After(r.at) }
+func (r *revoker) isNewer(created *timestamppb.Timestamp) bool {
+	return created.AsTime().After(r.recordTime)
+}
 
 func (r *revoker) revokeToken(id string) {
 	if token := r.m.Token(id, time.Time{}); token != nil {
 		description := fmt.Sprintf("token %s of %s", id, token.Person)
-		r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: id}}, description)
+		r.applyChange(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: id}}, description)
 	}
 }
 
@@ -118,31 +120,31 @@ func (r *revoker) userIsNewer(name string) bool {
 
 func (r *revoker) removeUser(name string) {
 	removal := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: name}}
-	if !r.userIsNewer(name) && !r.change(removal, "user "+name) {
+	if !r.userIsNewer(name) && !r.applyChange(removal, "user "+name) {
 		r.revokeTokensOf(name)
 	}
 }
 
 func (r *revoker) removeTeam(change *weirv1.ChangeTeamRequest) {
-	newer := func(t *weirv1.Team) bool { return t.Name == change.Team && r.isNewer(t.CreatedAt) }
-	if change.Removed && !slices.ContainsFunc(r.m.Access().GetTeams(), newer) {
-		r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, "team "+change.Team)
+	isNewer := func(t *weirv1.Team) bool { return t.Name == change.Team && r.isNewer(t.CreatedAt) }
+	if change.Removed && !slices.ContainsFunc(r.m.Access().GetTeams(), isNewer) {
+		r.applyChange(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, "team "+change.Team)
 	}
 }
 
 // lowerRole lowers or removes a member's role. It never raises one.
 func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
-	var held weirv1.Right
+	var current weirv1.Right
 	for _, team := range r.m.Teams() {
 		if team.Name == change.Team {
-			held = team.Members[change.Member]
+			current = team.Members[change.Member]
 		}
 	}
-	if held == 0 || !change.Removed && change.Right >= held || r.userIsNewer(change.Member) {
+	if current == 0 || !change.Removed && change.Right >= current || r.userIsNewer(change.Member) {
 		return
 	}
-	description := fmt.Sprintf("role %s of %s in team %s", rbac.Role(held), change.Member, change.Team)
-	if !r.change(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, description) {
+	description := fmt.Sprintf("role %s of %s in team %s", rbac.Role(current), change.Member, change.Team)
+	if !r.applyChange(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: change}}, description) {
 		r.revokeTokensOf(change.Member)
 	}
 }

@@ -35,13 +35,13 @@ type FileLocator struct {
 	mu    sync.Mutex // guards the fields below
 	last  uint64     // id of the latest request
 	nodes map[string]chan *weirv1.FilesSought
-	// waiting holds the response channel of each pending request, by id.
-	waiting map[uint64]chan<- []uint32
+	// pending holds the response channel of each pending request, by id.
+	pending map[uint64]chan<- []uint32
 }
 
 // NewFileLocator returns a FileLocator without nodes.
 func NewFileLocator() *FileLocator {
-	return &FileLocator{nodes: make(map[string]chan *weirv1.FilesSought), waiting: make(map[uint64]chan<- []uint32)}
+	return &FileLocator{nodes: make(map[string]chan *weirv1.FilesSought), pending: make(map[uint64]chan<- []uint32)}
 }
 
 // Register returns the channel of requests for a node's agent. It is valid until unregister is called.
@@ -74,12 +74,12 @@ func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]
 			missed++
 		}
 	}
-	l.waiting[request.Number] = responses
+	l.pending[request.Number] = responses
 	l.mu.Unlock()
 	defer func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		delete(l.waiting, request.Number)
+		delete(l.pending, request.Number)
 	}()
 
 	all := make([]uint32, len(files))
@@ -89,18 +89,18 @@ func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]
 	if sent == 0 || missed > 0 {
 		return all, nil
 	}
-	absent := make(map[uint32]bool)
+	missing := make(map[uint32]bool)
 	for range sent {
 		select {
 		case indexes := <-responses:
 			for _, i := range indexes {
-				absent[i] = true
+				missing[i] = true
 			}
 		case <-ctx.Done():
 			return all, nil
 		}
 	}
-	return slices.Sorted(maps.Keys(absent)), nil
+	return slices.Sorted(maps.Keys(missing)), nil
 }
 
 // Deliver passes a response to its request, if that is still pending.
@@ -108,7 +108,7 @@ func (l *FileLocator) Deliver(seen *weirv1.FilesSeen) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	select {
-	case l.waiting[seen.GetNumber()] <- seen.GetAbsent():
+	case l.pending[seen.GetNumber()] <- seen.GetAbsent():
 	default: // The buffer has one slot per node, so this one is late or a duplicate.
 	}
 }
@@ -118,13 +118,13 @@ type Diagnostics struct {
 	mu    sync.Mutex // guards the fields below
 	last  uint64     // id of the latest request
 	nodes map[string]chan *weirv1.Examination
-	// waiting holds the response channel of each pending request, by id.
-	waiting map[uint64]chan<- *weirv1.ExaminationAnswer
+	// pending holds the response channel of each pending request, by id.
+	pending map[uint64]chan<- *weirv1.ExaminationAnswer
 }
 
 // NewDiagnostics returns a Diagnostics without nodes.
 func NewDiagnostics() *Diagnostics {
-	return &Diagnostics{nodes: make(map[string]chan *weirv1.Examination), waiting: make(map[uint64]chan<- *weirv1.ExaminationAnswer)}
+	return &Diagnostics{nodes: make(map[string]chan *weirv1.Examination), pending: make(map[uint64]chan<- *weirv1.ExaminationAnswer)}
 }
 
 // Register returns the channel of requests for a node's agent. It is valid until unregister is called.
@@ -148,13 +148,13 @@ func (d *Diagnostics) Examine(ctx context.Context, node string, request *weirv1.
 	d.mu.Lock()
 	d.last++
 	request.Number = d.last
-	d.waiting[request.Number] = response
+	d.pending[request.Number] = response
 	ch := d.nodes[node]
 	d.mu.Unlock()
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		delete(d.waiting, request.Number)
+		delete(d.pending, request.Number)
 	}()
 	select {
 	case ch <- request: // blocks if the node is not registered
@@ -174,7 +174,7 @@ func (d *Diagnostics) Deliver(response *weirv1.ExaminationAnswer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	select {
-	case d.waiting[response.GetNumber()] <- response:
+	case d.pending[response.GetNumber()] <- response:
 	default: // late or duplicate
 	}
 }

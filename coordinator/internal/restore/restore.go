@@ -157,7 +157,7 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 	if err != nil {
 		return last, err
 	}
-	var damaged []error
+	var snapshotErrs []error
 	for _, found := range snapshots {
 		_, content, err := storage.Snapshots.Open(found.ID)
 		if err == nil {
@@ -167,10 +167,10 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 			last = logPosition{index: found.Index, term: found.Term}
 			break
 		}
-		damaged = append(damaged, err)
+		snapshotErrs = append(snapshotErrs, err)
 	}
-	if last.index == 0 && len(damaged) > 0 {
-		return last, fmt.Errorf("no snapshot can be read: %w", errors.Join(damaged...))
+	if last.index == 0 && len(snapshotErrs) > 0 {
+		return last, fmt.Errorf("no snapshot can be read: %w", errors.Join(snapshotErrs...))
 	}
 	end, err := storage.Logs.LastIndex()
 	if err != nil {
@@ -305,7 +305,7 @@ func writeSnapshot(m *state.Machine, storage *consensus.Storage, term uint64, se
 	if err := (fsm.Snapshot{Frozen: frozen}).Persist(sink); err != nil {
 		return err
 	}
-	if before, err := storage.Stable.GetUint64([]byte("CurrentTerm")); err != nil || before < term {
+	if storedTerm, err := storage.Stable.GetUint64([]byte("CurrentTerm")); err != nil || storedTerm < term {
 		if err := storage.Stable.SetUint64([]byte("CurrentTerm"), term); err != nil { // New entries must not have an older term than the snapshot.
 			return err
 		}
@@ -360,16 +360,16 @@ func (r *Options) startTimeline(
 	if err != nil {
 		return fmt.Errorf("read the store: %w", err)
 	}
-	before, now := logarchive.Timeline(m.LogArchive().GetTimeline()), time.Now()
-	newer := listing.LastIndex(before.Cluster()) > last.index
-	if before == "" && r.Backup != nil { // The cluster may have been upgraded after the backup.
+	previous, now := logarchive.Timeline(m.LogArchive().GetTimeline()), time.Now()
+	newer := listing.LastIndex(previous.Cluster()) > last.index
+	if previous == "" && r.Backup != nil { // The cluster may have been upgraded after the backup.
 		stream, err := listing.Select(logarchive.KeyName(pki.Digest(r.Backup.About.Cluster)), "")
-		before, newer = stream.Timeline, err == nil
+		previous, newer = stream.Timeline, err == nil
 	}
 	recovery.Incarnation = max(m.Incarnation(), listing.Incarnation()) + 1
 	runFloor, versionFloor := evidence.Floors(m, listing)
 	reservation := logarchive.Reservation{
-		Timeline: logarchive.NewTimeline(before.Cluster(), recovery.Incarnation),
+		Timeline: logarchive.NewTimeline(previous.Cluster(), recovery.Incarnation),
 		Runs:     runFloor + state.RunBlock, Versions: versionFloor + state.VersionBlock,
 	}
 	recovery.VersionFloor, recovery.Numbers = versionFloor, &weirv1.ReserveNumbers{
@@ -413,7 +413,7 @@ func skippedFirings(m *state.Machine, now time.Time) (skipped []string) {
 	for _, s := range m.Schedules("") {
 		count := uint64(len(s.Waiting))
 		if clock, err := workflow.NewClock(s.Starts); err == nil && len(clock) > 0 && !s.Paused {
-			if instant, missed := clock.Last(s.Decided.AsTime(), now); !instant.IsZero() {
+			if firing, missed := clock.Last(s.Decided.AsTime(), now); !firing.IsZero() {
 				count += 1 + missed
 			}
 		}

@@ -2,8 +2,8 @@
 // checkpoints and the files of expired and removed runs, and runs the garbage collector (package gc), which also enforces
 // the teams' storage quotas.
 //
-// Manager exists once per term. RunMemory runs on every coordinator, so that a new leader knows which runs have left a
-// state that has no archive.
+// Manager exists once per term. RunTracker runs on every coordinator, so that a new leader knows which runs were
+// evicted from the replicated state in a cluster that has no run archive.
 package retention
 
 import (
@@ -40,15 +40,15 @@ type Manager struct {
 	term      *leader.Term
 	store     *fsm.Store
 	runs      lookup.View
-	memory    *RunMemory
+	tracker   *RunMemory
 	collector *gc.Collector
 	sources   gc.Sources
 }
 
 // New returns the manager for a term.
-func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, memory *RunMemory) *Manager {
-	mgr := &Manager{term: t, store: store, runs: finder.For(t), memory: memory}
-	mgr.collector = gc.New(t.Blobs(), collectedCluster{mgr}, t.Config().Keep, t.Logger())
+func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, tracker *RunMemory) *Manager {
+	mgr := &Manager{term: t, store: store, runs: finder.For(t), tracker: tracker}
+	mgr.collector = gc.New(t.Blobs(), gcCluster{mgr}, t.Config().Keep, t.Logger())
 	return mgr
 }
 
@@ -64,10 +64,10 @@ func (mgr *Manager) Run(ctx context.Context) {
 // Collector returns the garbage collector, to request a pass or check a quota.
 func (mgr *Manager) Collector() *gc.Collector { return mgr.collector }
 
-// collectedCluster implements gc.Cluster.
-type collectedCluster struct{ mgr *Manager }
+// gcCluster implements gc.Cluster.
+type gcCluster struct{ mgr *Manager }
 
-func (c collectedCluster) State(ctx context.Context) (*weirv1.ClusterState, error) {
+func (c gcCluster) State(ctx context.Context) (*weirv1.ClusterState, error) {
 	if err := c.mgr.term.Read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, err
 	}
@@ -83,11 +83,11 @@ func (c collectedCluster) State(ctx context.Context) (*weirv1.ClusterState, erro
 	return copied, proto.Unmarshal(encoded.Bytes(), copied)
 }
 
-func (c collectedCluster) ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
+func (c gcCluster) ScanArchive(ctx context.Context, archive *weirv1.RunArchive, visit func(*weirv1.RunBatch) error) error {
 	return c.mgr.term.Archive().Scan(ctx, runs.Head{Number: archive.GetBatches(), Digest: archive.GetDigest()}, visit)
 }
 
-func (c collectedCluster) AwaitDurable(ctx context.Context) error {
+func (c gcCluster) AwaitDurable(ctx context.Context) error {
 	if err := c.mgr.flushLogArchive(ctx); err != nil {
 		return err
 	}
@@ -106,16 +106,16 @@ func (mgr *Manager) flushLogArchive(ctx context.Context) error {
 	if mgr.term.LogArchive() == nil {
 		return nil
 	}
-	limited, cancel := context.WithTimeout(ctx, flushTimeout)
+	flushCtx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	if err := mgr.term.LogArchive().Flush(limited); err != nil {
+	if err := mgr.term.LogArchive().Flush(flushCtx); err != nil {
 		return cmp.Or(ctx.Err(), status.Errorf(codes.FailedPrecondition,
 			"nothing was deleted, because the log archive is behind: %v; see 'weir doctor'", err))
 	}
 	return nil
 }
 
-func (c collectedCluster) Quotas() (quotas map[string]uint64) {
+func (c gcCluster) Quotas() (quotas map[string]uint64) {
 	c.mgr.term.View(func(m *state.Machine) { quotas = m.StoreQuotas() })
 	return quotas
 }
@@ -195,11 +195,11 @@ const SweepInterval = time.Minute
 func (mgr *Manager) sweep(ctx context.Context) {
 	swept := make(map[string][]string) // the manifests that each training job's last sweep kept
 	for {
-		kept, ofCommands := make(map[string][]string), make(map[string][]*weirv1.Checkpoint)
+		kept, commandCheckpoints := make(map[string][]string), make(map[string][]*weirv1.Checkpoint)
 		mgr.term.View(func(m *state.Machine) {
 			for _, c := range m.Checkpoints("") {
 				if c.File != "" {
-					ofCommands[c.Training] = append(ofCommands[c.Training], c)
+					commandCheckpoints[c.Training] = append(commandCheckpoints[c.Training], c)
 				}
 				kept[c.Training] = append(kept[c.Training], c.Manifest)
 			}
@@ -208,8 +208,8 @@ func (mgr *Manager) sweep(ctx context.Context) {
 			return
 		}
 		for training, manifests := range kept {
-			if ofCommands[training] != nil {
-				if !slices.Equal(manifests, swept[training]) && mgr.sweepCommand(ctx, training, ofCommands[training]) {
+			if commandCheckpoints[training] != nil {
+				if !slices.Equal(manifests, swept[training]) && mgr.sweepCommand(ctx, training, commandCheckpoints[training]) {
 					swept[training] = manifests
 				}
 				continue
@@ -218,9 +218,9 @@ func (mgr *Manager) sweep(ctx context.Context) {
 				swept[training] = manifests
 			}
 		}
-		for _, id := range mgr.forgottenRuns() {
+		for _, id := range mgr.evictedRuns() {
 			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/") { // Exported models stay.
-				mgr.memory.drop(id)
+				mgr.tracker.forget(id)
 			}
 		}
 		if err := mgr.purgeRemoved(ctx); err != nil && ctx.Err() == nil {
@@ -233,21 +233,21 @@ func (mgr *Manager) sweep(ctx context.Context) {
 	}
 }
 
-// forgottenRuns returns the runs that the state has evicted without a record. With an archive there are none.
-func (mgr *Manager) forgottenRuns() []string {
+// evictedRuns returns the runs that the state has evicted without a record. With an archive there are none.
+func (mgr *Manager) evictedRuns() []string {
 	if mgr.term.Has(state.RuleArchive) {
 		return nil
 	}
-	return mgr.memory.forgotten(time.Now(), func() []string { return runIDs(mgr.store) })
+	return mgr.tracker.evicted(time.Now(), func() []string { return runIDs(mgr.store) })
 }
 
 // isInUse reports whether the state still lists a checkpoint. A job's newest checkpoint is dropped only if it is
 // corrupt. The job then rewrites the files of later versions, which a sweep with the stale list would delete.
-func (mgr *Manager) isInUse(manifest string) (known bool) {
+func (mgr *Manager) isInUse(manifest string) (inUse bool) {
 	mgr.term.View(func(m *state.Machine) {
-		known = slices.ContainsFunc(m.Checkpoints(""), func(c *weirv1.Checkpoint) bool { return c.Manifest == manifest })
+		inUse = slices.ContainsFunc(m.Checkpoints(""), func(c *weirv1.Checkpoint) bool { return c.Manifest == manifest })
 	})
-	return known
+	return inUse
 }
 
 // sweepTraining deletes the dropped checkpoints of a training job. It returns false if it should be retried.
@@ -273,12 +273,12 @@ func (mgr *Manager) sweepCommand(ctx context.Context, step string, kept []*weirv
 }
 
 // deletePrefixes deletes a run's directory below each prefix, and reports whether it succeeded.
-func (mgr *Manager) deletePrefixes(ctx context.Context, id string, prefixes ...string) (gone bool) {
-	gone = true
+func (mgr *Manager) deletePrefixes(ctx context.Context, id string, prefixes ...string) (deleted bool) {
+	deleted = true
 	for _, dir := range prefixes {
-		gone = mgr.deleteAll(ctx, id, dir+id+"/") && gone
+		deleted = mgr.deleteAll(ctx, id, dir+id+"/") && deleted
 	}
-	return gone
+	return deleted
 }
 
 // deleteAll deletes one directory of a run, and reports whether it succeeded.
@@ -307,14 +307,14 @@ func (mgr *Manager) expireFiles(ctx context.Context) error {
 	}
 	limit := time.Now().Add(-mgr.term.Config().Keep)
 	var from time.Time
-	var before, live []string
-	mgr.term.View(func(m *state.Machine) { from, before = m.Expiry() })
+	var previouslySpared, live []string
+	mgr.term.View(func(m *state.Machine) { from, previouslySpared = m.Expiry() })
 	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, maxExpiredPerSweep)
 	if err != nil {
 		return err
 	}
 	mgr.term.View(func(m *state.Machine) { live = m.EndedBetween(from, until) })
-	candidates := slices.Concat(before, ended, live)
+	candidates := slices.Concat(previouslySpared, ended, live)
 	slices.Sort(candidates)
 	var spared []string
 	for _, id := range slices.Compact(candidates) {
@@ -326,7 +326,7 @@ func (mgr *Manager) expireFiles(ctx context.Context) error {
 			spared = append(spared, id)
 		}
 	}
-	if len(ended)+len(live) == 0 && slices.Equal(spared, before) {
+	if len(ended)+len(live) == 0 && slices.Equal(spared, previouslySpared) {
 		return nil
 	}
 	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared}
@@ -403,7 +403,7 @@ func (mgr *Manager) purgeRemoved(ctx context.Context) error {
 	return errors.Join(failed, err)
 }
 
-// RunMemory remembers which runs were in the state, so that their files can be deleted after eviction. Every
+// RunTracker remembers which runs were in the state, so that their files can be deleted after eviction. Every
 // coordinator keeps one, so a new leader can continue the cleanup.
 type RunMemory struct {
 	mu   sync.Mutex           // guards seen
@@ -426,9 +426,9 @@ func (r *RunMemory) record(runs []string, now time.Time) {
 	maps.DeleteFunc(r.seen, func(_ string, last time.Time) bool { return now.Sub(last) > rememberFor })
 }
 
-// forgotten returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs
+// evicted returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs
 // after reading seen, so that a run submitted in between is not mistaken for an evicted one.
-func (r *RunMemory) forgotten(now time.Time, runs func() []string) []string {
+func (r *RunMemory) evicted(now time.Time, runs func() []string) []string {
 	r.mu.Lock()
 	var ids []string
 	for id, last := range r.seen {
@@ -446,8 +446,8 @@ func (r *RunMemory) forgotten(now time.Time, runs func() []string) []string {
 	return ids
 }
 
-// drop forgets a run whose files are gone.
-func (r *RunMemory) drop(id string) {
+// forget forgets a run whose files are gone.
+func (r *RunMemory) forget(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.seen, id)

@@ -132,16 +132,16 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 
 // autoscale adjusts replica counts to the load.
 func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
-	var ranges []state.Autoscaled
-	ctl.term.View(func(m *state.Machine) { ranges = m.Autoscaled() })
+	var targets []state.Autoscaled
+	ctl.term.View(func(m *state.Machine) { targets = m.Autoscaled() })
 	scales := new(weirv1.DeploymentScales)
-	for _, e := range ranges {
-		wanted, reason := ctl.loads.scale(e.Name, traffic.Range{Min: e.Least, Max: e.Most}, e.Replicas, now)
-		if wanted == e.Replicas {
+	for _, target := range targets {
+		desired, reason := ctl.loads.scale(target.Name, traffic.Range{Min: target.Least, Max: target.Most}, target.Replicas, now)
+		if desired == target.Replicas {
 			continue
 		}
-		ctl.term.Logger().Info("autoscaling replicas", "deployment", e.Name, "from", e.Replicas, "to", wanted, "reason", reason)
-		scales.Scales = append(scales.Scales, &weirv1.DeploymentScale{Deployment: e.Name, Replicas: wanted})
+		ctl.term.Logger().Info("autoscaling replicas", "deployment", target.Name, "from", target.Replicas, "to", desired, "reason", reason)
+		scales.Scales = append(scales.Scales, &weirv1.DeploymentScale{Deployment: target.Name, Replicas: desired})
 	}
 	if len(scales.Scales) == 0 {
 		return
@@ -171,11 +171,11 @@ type verdictCache struct {
 
 // feedbackRead is the cached feedback of a rollout at its current traffic share.
 type feedbackRead struct {
-	share  uint32
-	start  time.Time     // start of the latest read
-	busy   bool          // a read is in progress
-	first  chan struct{} // closed after the first read
-	result feedbackResult
+	share      uint32
+	start      time.Time     // start of the latest read
+	inProgress bool          // a read is in progress
+	firstDone  chan struct{} // closed after the first read
+	result     feedbackResult
 }
 
 // feedbackResult is the outcome of reading a rollout's feedback.
@@ -195,19 +195,19 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 	v.mu.Lock()
 	r := v.byID[d.Trial.Id]
 	if r == nil || r.share != d.Trial.Share {
-		r = &feedbackRead{share: d.Trial.Share, first: make(chan struct{}), result: feedbackResult{err: errUnread}}
+		r = &feedbackRead{share: d.Trial.Share, firstDone: make(chan struct{}), result: feedbackResult{err: errUnread}}
 		if v.byID == nil {
 			v.byID = make(map[string]*feedbackRead)
 		}
 		v.byID[d.Trial.Id] = r
 	}
-	if !r.busy && now.Sub(r.start) >= verdictInterval {
-		r.busy, r.start = true, now
+	if !r.inProgress && now.Sub(r.start) >= verdictInterval {
+		r.inProgress, r.start = true, now
 		ctl.term.Go(func() { ctl.readFeedback(r, d.Trial, now) })
 	}
 	v.mu.Unlock()
 	if timeout > 0 {
-		wait.Until(ctx, r.first, now.Add(timeout)) // The deadline is shared, so a request for many rollouts waits only once.
+		wait.Until(ctx, r.firstDone, now.Add(timeout)) // The deadline is shared, so a request for many rollouts waits only once.
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -230,9 +230,9 @@ func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now ti
 	}
 	ctl.verdicts.mu.Lock()
 	defer ctl.verdicts.mu.Unlock()
-	r.result, r.busy = found, false
-	if !wait.IsClosed(r.first) {
-		close(r.first)
+	r.result, r.inProgress = found, false
+	if !wait.IsClosed(r.firstDone) {
+		close(r.firstDone)
 	}
 }
 

@@ -41,24 +41,24 @@ func TestSlowStoreDoesNotBlockDecisions(t *testing.T) {
 		}
 		release := make(chan struct{})
 		deps := leader.Deps{Node: new(consensus.Node), Blobs: &blob.Watched{Store: blockingStore{store, release}}, Logger: slog.New(slog.DiscardHandler)}
-		l := New(leader.New(t.Context(), leader.Config{}, deps), nil)
+		ctl := New(leader.New(t.Context(), leader.Config{}, deps), nil)
 		d := &weirv1.Deployment{Name: "price", Model: "price", Version: 1, Trial: &weirv1.Trial{
 			Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2}, Ready: true, Share: 5000,
 			Plan: `{"test":{"metric":"sold"}}`, ShareAt: timestamppb.Now(),
 		}}
 		start := time.Now()
-		if decision, _ := l.decideRollout(t.Context(), d, time.Now(), 0); decision.Action != traffic.Continue || time.Since(start) != 0 {
+		if decision, _ := ctl.decideRollout(t.Context(), d, time.Now(), 0); decision.Action != traffic.Continue || time.Since(start) != 0 {
 			t.Errorf("%+v after %s", decision, time.Since(start))
 		}
-		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.Contains(text, errUnread.Error()) || time.Since(start) != feedbackTimeout {
+		if text, _ := ctl.describeRollout(t.Context(), d, time.Now()); !strings.Contains(text, errUnread.Error()) || time.Since(start) != feedbackTimeout {
 			t.Errorf("%q after %s", text, time.Since(start))
 		}
 		close(release)
 		synctest.Wait()
-		if text, _ := l.describeRollout(t.Context(), d, time.Now()); !strings.HasPrefix(text, "No verdict yet: no routing keys (users) have been counted") {
+		if text, _ := ctl.describeRollout(t.Context(), d, time.Now()); !strings.HasPrefix(text, "No verdict yet: no routing keys (users) have been counted") {
 			t.Errorf("%q", text)
 		}
-		if l.verdicts.retain(nil); len(l.verdicts.byID) != 0 {
+		if ctl.verdicts.retain(nil); len(ctl.verdicts.byID) != 0 {
 			t.Error("a finished rollout is still cached")
 		}
 	})
@@ -67,11 +67,11 @@ func TestSlowStoreDoesNotBlockDecisions(t *testing.T) {
 // The warnings of an A/B test follow its verdict, whether or not the verdict is decisive.
 func TestExplanationIncludesWarnings(t *testing.T) {
 	v := &traffic.Verdict{Text: "Too early to say.", Notes: []string{"Two people have no key."}}
-	for _, c := range []struct{ why, want string }{
+	for _, c := range []struct{ reason, want string }{
 		{v.Text, "Too early to say.\nTwo people have no key."},
 		{"It gets 10%.", "It gets 10%.\nToo early to say.\nTwo people have no key."},
 	} {
-		if got := explainDecision(traffic.Decision{Why: c.why}, v); got != c.want {
+		if got := explainDecision(traffic.Decision{Why: c.reason}, v); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}

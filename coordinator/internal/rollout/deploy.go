@@ -102,26 +102,26 @@ const followInterval = 10 * time.Second
 func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	for ctx.Err() == nil {
 		var checks, followers []state.DeployCheck
-		var later bool
+		var hasMore bool
 		changed := ctl.term.Watch(fsm.TopicDeploySteps, func(m *state.Machine) {
 			checks = m.DeployChecks()
-			followers, later = m.FollowerUpdates()
+			followers, hasMore = m.FollowerUpdates()
 		})
 		if len(checks)+len(followers) == 0 {
 			var retryAt time.Time
-			if later {
+			if hasMore {
 				retryAt = time.Now().Add(followInterval)
 			}
 			wait.Until(ctx, changed, retryAt)
 			continue
 		}
 		deploys := new(weirv1.Deploys)
-		for _, q := range checks {
-			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{RunId: q.RunID, Step: q.Step, Attempt: q.Attempt})
+		for _, check := range checks {
+			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{RunId: check.RunID, Step: check.Step, Attempt: check.Attempt})
 		}
-		for _, q := range followers {
-			checks = append(checks, q)
-			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Config: EncodeConfig(q.Config), Alias: q.Alias})
+		for _, check := range followers {
+			checks = append(checks, check)
+			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Config: EncodeConfig(check.Config), Alias: check.Alias})
 		}
 		CheckDeployments(ctx, ctl.term, checks, deploys.Deployments)
 		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}); err != nil {
@@ -136,35 +136,35 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.DeployCheck, deploys []*weirv1.Deploying) {
 	var readers errgroup.Group
 	readers.SetLimit(maxComparisons)
-	for i, q := range checks {
+	for i, check := range checks {
 		d := deploys[i]
 		var rejection error
-		t.View(func(m *state.Machine) { rejection = m.CheckDeployedModel(q.RunID, &q.Config) })
+		t.View(func(m *state.Machine) { rejection = m.CheckDeployedModel(check.RunID, &check.Config) })
 		if rejection != nil {
-			d.Problem, d.Compared = rejection.Error(), q.Current.GetDigest()
+			d.Problem, d.Compared = rejection.Error(), check.Current.GetDigest()
 			continue
 		}
-		if q.Config.Model.Runtime == foreign.Kept {
-			d.Problem = unservableReason(ctx, t, q.Config.Model)
+		if check.Config.Model.Runtime == foreign.Kept {
+			d.Problem = unservableReason(ctx, t, check.Config.Model)
 			continue
 		}
-		if q.Config.Tried() {
+		if check.Config.Tried() {
 			d.Secret = make([]byte, 16)
 			_, _ = rand.Read(d.Secret) // never fails
 		}
-		d.Compared = q.Current.GetDigest()
-		compares := q.Current != nil && !q.Config.ChangeInputs && q.Current.Digest != q.Config.Model.Digest
-		if !compares && q.Config.Measures() == nil {
+		d.Compared = check.Current.GetDigest()
+		shouldCompare := check.Current != nil && !check.Config.ChangeInputs && check.Current.Digest != check.Config.Model.Digest
+		if !shouldCompare && check.Config.Measures() == nil {
 			continue
 		}
 		readers.Go(func() error {
-			if compares {
-				d.Problem = compareSignatures(ctx, t, q)
+			if shouldCompare {
+				d.Problem = compareSignatures(ctx, t, check)
 			}
 			if d.Problem == "" {
-				d.Problem = checkMeasures(ctx, t, &q.Config)
+				d.Problem = checkMeasures(ctx, t, &check.Config)
 				// Metrics and slices that the deploy did not name must not prevent it. Their removal is reported.
-				if config := &checks[i].Config; d.Problem != "" && q.Alias == "" && config.DropKeptMeasures() {
+				if config := &checks[i].Config; d.Problem != "" && check.Alias == "" && config.DropKeptMeasures() {
 					d.Problem, d.Config = checkMeasures(ctx, t, config), EncodeConfig(*config)
 				}
 			}
@@ -185,22 +185,22 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 
 // compareSignatures returns why the new version is incompatible with clients of the current one, or "". An unreadable
 // signature passes, because loading the version reports that error later.
-func compareSignatures(ctx context.Context, t *leader.Term, q state.DeployCheck) string {
-	before, err := readSignature(ctx, t, q.Current.Prefix)
+func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCheck) string {
+	current, err := readSignature(ctx, t, check.Current.Prefix)
 	if err != nil {
-		t.Logger().Warn("cannot compare model versions", "deployment", q.Config.Name, "error", err)
+		t.Logger().Warn("cannot compare model versions", "deployment", check.Config.Name, "error", err)
 		return ""
 	}
-	after, err := readSignature(ctx, t, q.Config.Model.Prefix)
+	candidate, err := readSignature(ctx, t, check.Config.Model.Prefix)
 	if err != nil {
 		return ""
 	}
-	difference := before.Difference(after)
+	difference := current.Difference(candidate)
 	if difference == "" {
 		return ""
 	}
 	return fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
-		q.Current.Version, q.Config.Model.Version, difference)
+		check.Current.Version, check.Config.Model.Version, difference)
 }
 
 // checkMeasures returns a problem if the metrics or slices settings name a column that the version lacks, or "".

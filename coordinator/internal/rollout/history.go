@@ -57,7 +57,7 @@ type loadSeries struct {
 	counts
 }
 
-func intervalOf(at time.Time) uint64 { return uint64(at.Unix()) / uint64(loadInterval/time.Second) }
+func intervalOf(t time.Time) uint64 { return uint64(t.Unix()) / uint64(loadInterval/time.Second) }
 
 // record adds what the gateway of a node reports.
 func (h *loadHistory) record(report *weirv1.ServingLoad, now time.Time) {
@@ -150,7 +150,7 @@ func (h *loadHistory) block(number uint64) *weirv1.LoadBlock {
 	defer h.mu.Unlock()
 	block := &weirv1.LoadBlock{}
 	for key, s := range h.series {
-		series := &weirv1.LoadSeries{Deployment: key.deployment, Version: &weirv1.ServedVersion{Version: key.version, Digest: key.digest}, Shadow: key.shadow}
+		series := &weirv1.LoadSeries{Deployment: key.deployment, Version: &weirv1.ServedVersion{Version: key.version, Digest: key.digest}, Shadow: key.isShadow}
 		for _, p := range s.points {
 			if p.Interval/blockIntervals == number && p.Interval >= s.firstOwn {
 				series.Points = append(series.Points, p)
@@ -194,7 +194,7 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 	defer h.mu.Unlock()
 	first, end := intervalOf(from), intervalOf(until) // The last interval is incomplete and excluded.
 	points := make(map[versionKey][]*weirv1.LoadPoint)
-	begin := end
+	start := end
 	for key, s := range h.series {
 		if key.deployment != deployment {
 			continue
@@ -203,18 +203,18 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 		i, _ := slices.BinarySearchFunc(s.points, first, func(p *weirv1.LoadPoint, interval uint64) int { return cmp.Compare(p.Interval, interval) })
 		if i < len(s.points) {
 			points[key.versionKey] = s.points[i:]
-			begin = min(begin, s.points[i].Interval)
+			start = min(start, s.points[i].Interval)
 		}
 	}
 	seconds := uint64(loadInterval / time.Second)
-	for interval := begin; interval < end; interval++ {
+	for interval := start; interval < end; interval++ {
 		times = append(times, (interval+1)*seconds)
 	}
 	curves = make(map[versionKey]*weirv1.VersionLoads)
 	for key, list := range points {
 		n := len(times)
 		c := &weirv1.VersionLoads{
-			Version: key.version, Digest: key.digest, Shadow: key.shadow, RequestsPerSecond: make([]float64, n),
+			Version: key.version, Digest: key.digest, Shadow: key.isShadow, RequestsPerSecond: make([]float64, n),
 			Failed: make([]float64, n), Refused: make([]float64, n), MedianSeconds: make([]float64, n), P99Seconds: make([]float64, n),
 			Rejected: make([]float64, n),
 		}
@@ -223,7 +223,7 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 				break
 			}
 			requests := p.Answered + p.Failed + p.Refused + p.Rejected
-			i, all := p.Interval-begin, float64(max(requests, 1))
+			i, all := p.Interval-start, float64(max(requests, 1))
 			c.RequestsPerSecond[i] = float64(requests) / float64(seconds)
 			c.Failed[i], c.Refused[i], c.Rejected[i] = float64(p.Failed)/all, float64(p.Refused)/all, float64(p.Rejected)/all
 			c.MedianSeconds[i], c.P99Seconds[i] = float64(p.Median)/1e6, float64(p.P99)/1e6

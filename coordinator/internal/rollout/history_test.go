@@ -10,10 +10,10 @@ import (
 )
 
 // loadReport returns a gateway report for one deployment.
-func loadReport(name string, version, answered, failed uint64) *weirv1.ServingLoad {
+func loadReport(name string, version, served, failed uint64) *weirv1.ServingLoad {
 	times := make([]uint64, 20)
-	times[19] = answered
-	return &weirv1.ServingLoad{Deployments: []*weirv1.DeploymentLoad{{Name: name, Versions: []*weirv1.VersionLoad{{Version: version, Digest: "d", Answered: answered, Failed: failed, Times: times}}}}}
+	times[19] = served
+	return &weirv1.ServingLoad{Deployments: []*weirv1.DeploymentLoad{{Name: name, Versions: []*weirv1.VersionLoad{{Version: version, Digest: "d", Answered: served, Failed: failed, Times: times}}}}}
 }
 
 func TestLoadHistorySurvivesLeaderChange(t *testing.T) {

@@ -18,12 +18,12 @@ const (
 
 // loadTracker aggregates the load reports of all gateways. Idle deployments are evicted.
 type loadTracker struct {
-	mu      sync.Mutex // guards the fields below
-	byName  map[string]*deploymentLoad
-	cleared time.Time
-	// reported is the time of each node's last report. Reports omit idle deployments, so older gauges of the node are
+	mu        sync.Mutex // guards the fields below
+	byName    map[string]*deploymentLoad
+	clearedAt time.Time
+	// reportedAt is the time of each node's last report. Reports omit idle deployments, so older gauges of the node are
 	// stale.
-	reported map[string]time.Time
+	reportedAt map[string]time.Time
 }
 
 // deploymentLoad is the load of one deployment.
@@ -31,10 +31,10 @@ type deploymentLoad struct {
 	// current and previous hold the counts of the last two windows, by version.
 	current, previous period
 	// gauges holds the latest in-flight load by node. arrived and answered count since the last autoscaling decision.
-	gauges            map[string]gauge
-	arrived, answered uint64
-	decided           time.Time
-	scaler            traffic.Scaler
+	gauges             map[string]gauge
+	arrived, completed uint64
+	decidedAt          time.Time
+	scaler             traffic.Scaler
 	// rollout holds this leader's observations of the rollout at its current traffic share.
 	rollout *rolloutLoad
 }
@@ -62,13 +62,13 @@ func (c *counts) requests() uint64 { return c.Answered + c.Failed + c.refused + 
 
 // versionKey identifies a served version, and distinguishes it from a shadow of the same version.
 type versionKey struct {
-	digest  string
-	version uint64
-	shadow  bool
+	digest   string
+	version  uint64
+	isShadow bool
 }
 
 type gauge struct {
-	at                     time.Time
+	reportedAt             time.Time
 	waiting, working, busy float64
 }
 
@@ -81,14 +81,14 @@ type rolloutLoad struct {
 }
 
 func newLoadTracker() *loadTracker {
-	return &loadTracker{byName: make(map[string]*deploymentLoad), reported: make(map[string]time.Time)}
+	return &loadTracker{byName: make(map[string]*deploymentLoad), reportedAt: make(map[string]time.Time)}
 }
 
 // record adds the load that a node's gateway has seen since its last report.
 func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.reported[node] = now
+	l.reportedAt[node] = now
 	for _, d := range report.GetDeployments() {
 		dl := l.byName[d.GetName()]
 		if dl == nil {
@@ -97,13 +97,13 @@ func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.T
 		}
 		dl.record(node, d, now)
 	}
-	if now.Sub(l.cleared) < statsPeriod {
+	if now.Sub(l.clearedAt) < statsPeriod {
 		return
 	}
-	l.cleared = now
-	maps.DeleteFunc(l.reported, func(_ string, at time.Time) bool { return now.Sub(at) > loadTTL })
+	l.clearedAt = now
+	maps.DeleteFunc(l.reportedAt, func(_ string, reportedAt time.Time) bool { return now.Sub(reportedAt) > loadTTL })
 	for name, dl := range l.byName {
-		if now.Sub(dl.current.start) > 3*statsPeriod && now.Sub(dl.decided) > statsPeriod && dl.rollout == nil {
+		if now.Sub(dl.current.start) > 3*statsPeriod && now.Sub(dl.decidedAt) > statsPeriod && dl.rollout == nil {
 			delete(l.byName, name)
 		}
 	}
@@ -133,7 +133,7 @@ func (dl *deploymentLoad) record(node string, d *weirv1.DeploymentLoad, now time
 			t.treatment.Add(v)
 		}
 		if !v.GetShadow() {
-			dl.answered += v.GetAnswered()
+			dl.completed += v.GetAnswered()
 		}
 	}
 }
@@ -194,11 +194,11 @@ func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVers
 }
 
 func newDeploymentLoad(now time.Time) *deploymentLoad {
-	return &deploymentLoad{gauges: make(map[string]gauge), current: newPeriod(now), decided: now}
+	return &deploymentLoad{gauges: make(map[string]gauge), current: newPeriod(now), decidedAt: now}
 }
 
 // scale returns the desired number of replicas of a deployment. It is called about once a second.
-func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32, now time.Time) (wanted uint32, reason string) {
+func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32, now time.Time) (desired uint32, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	dl := l.byName[deployment]
@@ -209,14 +209,14 @@ func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32,
 		dl = newDeploymentLoad(now)
 		l.byName[deployment] = dl
 	}
-	d := traffic.Demand{Period: now.Sub(dl.decided), Arrived: dl.arrived, Answered: dl.answered}
+	d := traffic.Demand{Period: now.Sub(dl.decidedAt), Arrived: dl.arrived, Answered: dl.completed}
 	for node, g := range dl.gauges {
-		if now.Sub(g.at) > loadTTL || g.at.Before(l.reported[node]) {
+		if now.Sub(g.reportedAt) > loadTTL || g.reportedAt.Before(l.reportedAt[node]) {
 			delete(dl.gauges, node)
 			continue
 		}
 		d.Waiting, d.Working, d.Busy = d.Waiting+g.waiting, d.Working+g.working, d.Busy+g.busy
 	}
-	dl.arrived, dl.answered, dl.decided = 0, 0, now
+	dl.arrived, dl.completed, dl.decidedAt = 0, 0, now
 	return dl.scaler.Decide(r, replicas, d, now)
 }

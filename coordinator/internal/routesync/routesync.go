@@ -17,12 +17,12 @@ const Grace = time.Second
 // Tracker holds the newest routing table's index and the gateways' confirmations. Create it with New.
 type Tracker struct {
 	mu sync.Mutex // guards the fields below, and those of all gateways
-	// built is the log index up to which entries are reflected in the table.
-	built progress
-	// table is the index of the newest table, and published is when it was built.
-	table     uint64
-	published time.Time
-	gateways  map[*Gateway]bool
+	// builtIndex is the log index up to which entries are reflected in the table.
+	builtIndex progress
+	// table is the index of the newest table, and publishedAt is when it was built.
+	table       uint64
+	publishedAt time.Time
+	gateways    map[*Gateway]bool
 }
 
 // Gateway is the gateway of one connected node.
@@ -30,8 +30,8 @@ type Gateway struct {
 	tracker *Tracker
 	node    string
 	applied progress
-	// confirms is set once the agent has sent a confirmation.
-	confirms bool
+	// hasConfirmed is set once the agent has sent a confirmation.
+	hasConfirmed bool
 }
 
 // progress is a log index that callers can wait for.
@@ -57,9 +57,9 @@ func (t *Tracker) Built(entry, table uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if table != t.table {
-		t.table, t.published = table, time.Now()
+		t.table, t.publishedAt = table, time.Now()
 	}
-	t.built.set(entry)
+	t.builtIndex.set(entry)
 }
 
 // Connect adds the gateway of a node, until Disconnect is called.
@@ -75,7 +75,7 @@ func (t *Tracker) Connect(node string) *Gateway {
 func (g *Gateway) Applied(index uint64) {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
-	g.confirms = true
+	g.hasConfirmed = true
 	g.applied.set(index)
 }
 
@@ -90,14 +90,14 @@ func (g *Gateway) Disconnect() {
 // Await blocks until all connected gateways use a table that reflects the entry with this index, or until ctx is
 // canceled. It returns the sorted names of the nodes whose gateways lag.
 func (t *Tracker) Await(ctx context.Context, entry uint64) (lagging []string) {
-	built := t.waitFor(ctx, &t.built, entry)
+	built := t.waitFor(ctx, &t.builtIndex, entry)
 	t.mu.Lock()
-	table, graceEnds, gateways := t.table, t.published.Add(Grace), slices.Collect(maps.Keys(t.gateways))
+	table, graceEnds, gateways := t.table, t.publishedAt.Add(Grace), slices.Collect(maps.Keys(t.gateways))
 	t.mu.Unlock()
-	grace, cancel := context.WithDeadline(ctx, graceEnds)
+	graceCtx, cancel := context.WithDeadline(ctx, graceEnds)
 	defer cancel()
 	for _, g := range gateways {
-		if built && (t.waitFor(grace, &g.applied, table) || g.isAssumedCurrent(graceEnds) || t.waitFor(ctx, &g.applied, table)) {
+		if built && (t.waitFor(graceCtx, &g.applied, table) || g.isAssumedCurrent(graceEnds) || t.waitFor(ctx, &g.applied, table)) {
 			continue
 		}
 		lagging = append(lagging, g.node)
@@ -110,7 +110,7 @@ func (t *Tracker) Await(ctx context.Context, entry uint64) (lagging []string) {
 func (g *Gateway) isAssumedCurrent(graceEnds time.Time) bool {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
-	return !g.confirms && !time.Now().Before(graceEnds)
+	return !g.hasConfirmed && !time.Now().Before(graceEnds)
 }
 
 // waitFor reports whether p reaches index before ctx is canceled.

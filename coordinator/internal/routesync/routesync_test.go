@@ -13,28 +13,28 @@ func TestAwait(t *testing.T) {
 	after := func(d time.Duration, f func()) { time.AfterFunc(d, f) }
 	for name, c := range map[string]struct {
 		// events runs when gateways a and b use table 5, and entry 9 is awaited.
-		events  func(tracker *Tracker, a, b *Gateway)
-		took    time.Duration
-		lagging []string
+		events      func(tracker *Tracker, a, b *Gateway)
+		wantElapsed time.Duration
+		lagging     []string
 	}{
 		"the entry changes no route": {events: func(tracker *Tracker, _, _ *Gateway) { tracker.Built(9, 5) }},
 		"the table is not built":     {func(*Tracker, *Gateway, *Gateway) {}, timeout, []string{"a", "b"}},
 		"the slowest gateway counts": {events: func(tracker *Tracker, a, b *Gateway) {
 			after(time.Millisecond, func() { tracker.Built(9, 8); b.Applied(8) })
 			after(2*time.Second, func() { a.Applied(12) })
-		}, took: 2 * time.Second},
+		}, wantElapsed: 2 * time.Second},
 		"a stuck gateway is named": {func(tracker *Tracker, a, _ *Gateway) { tracker.Built(9, 9); a.Applied(9) }, timeout, []string{"b"}},
 		"a node disconnects": {events: func(tracker *Tracker, a, b *Gateway) {
 			tracker.Built(9, 9)
 			a.Applied(9)
 			after(time.Millisecond, b.Disconnect)
-		}, took: time.Millisecond},
+		}, wantElapsed: time.Millisecond},
 		"an earlier release cannot confirm": {events: func(tracker *Tracker, a, b *Gateway) {
 			tracker.Connect("old")
 			tracker.Built(9, 9)
 			a.Applied(9)
 			b.Applied(9)
-		}, took: Grace},
+		}, wantElapsed: Grace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -47,8 +47,8 @@ func TestAwait(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
 				start := time.Now()
-				if lagging := tracker.Await(ctx, 9); !slices.Equal(lagging, c.lagging) || time.Since(start) != c.took {
-					t.Errorf("lagging %v after %v, want %v after %v", lagging, time.Since(start), c.lagging, c.took)
+				if lagging := tracker.Await(ctx, 9); !slices.Equal(lagging, c.lagging) || time.Since(start) != c.wantElapsed {
+					t.Errorf("lagging %v after %v, want %v after %v", lagging, time.Since(start), c.lagging, c.wantElapsed)
 				}
 			})
 		})

@@ -28,9 +28,9 @@ func TestStepWaitsUntilTheGatewayConfirmsOrTimesOut(t *testing.T) {
 					return tracker.Await(ctx, 9)
 				})
 			}
-			took := time.Since(start)
-			if took != min(delay, routesync.StepTimeout) || strings.Contains(ended[0].Problem, "n1") != (delay > took) {
-				t.Errorf("a gateway that needs %v: %v ended after %v", delay, ended, took)
+			elapsed := time.Since(start)
+			if elapsed != min(delay, routesync.StepTimeout) || strings.Contains(ended[0].Problem, "n1") != (delay > elapsed) {
+				t.Errorf("a gateway that needs %v: %v ended after %v", delay, ended, elapsed)
 			}
 		})
 	}

@@ -29,32 +29,33 @@ import (
 type Manager struct {
 	term  *leader.Term
 	store *fsm.Store
-	// reported wakes Run, for example after a status report.
-	reported chan struct{}
+	// wake wakes Run, for example after a status report.
+	wake chan struct{}
 	// gateways tracks which routing table each gateway uses.
 	gateways *routesync.Tracker
 
 	mu     sync.Mutex // guards the fields below
 	routes routeTable
 	pools  map[string]*state.ServingPool // by name
-	// holds has the load requests of each deployment, and placed the task ids of the processes assigned to them.
-	holds       map[string][]state.LoadRequest
-	placed      map[string][]string
-	processes   map[string]*process      // by task id
-	moved       map[string]bool          // pools whose processes have changed, for rebalance
-	loading     []string                 // deployments that wait for a version to load
-	crashes     map[modelKey]crashRecord // see recordCrash
-	complete    bool                     // all deployments have been placed once
-	access      *weirv1.Doors            // the rules that serving processes last received
-	lastRequest time.Time                // latest request for a version without a deployment
+	// loadRequests has the load requests of each deployment, and assigned has the task ids of the processes that serve
+	// them.
+	loadRequests map[string][]state.LoadRequest
+	assigned     map[string][]string
+	processes    map[string]*process      // by task id
+	changedPools map[string]bool          // pools whose processes have changed, for rebalance
+	loading      []string                 // deployments that wait for a version to load
+	crashes      map[modelKey]crashRecord // see recordCrash
+	initialized  bool                     // all deployments have been placed once
+	access       *weirv1.Doors            // the rules that serving processes last received
+	lastRequest  time.Time                // latest request for a version without a deployment
 }
 
 // New returns a manager that has no routes until Run has read the state.
 func New(t *leader.Term, store *fsm.Store) *Manager {
 	return &Manager{
-		term: t, store: store, reported: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*state.ServingPool),
-		holds: make(map[string][]state.LoadRequest), placed: make(map[string][]string), processes: make(map[string]*process),
-		moved: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
+		term: t, store: store, wake: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*state.ServingPool),
+		loadRequests: make(map[string][]state.LoadRequest), assigned: make(map[string][]string), processes: make(map[string]*process),
+		changedPools: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
 	}
 }
 
@@ -94,9 +95,9 @@ func (s *Manager) Run(ctx context.Context) {
 				wakeAt = start.Add(time.Second)
 			}
 		}
-		took := time.Since(start)
+		elapsed := time.Since(start)
 		s.wait(ctx, changed, wakeAt)
-		wait.Throttle(ctx, start, took)
+		wait.Throttle(ctx, start, elapsed)
 	}
 }
 
@@ -108,20 +109,20 @@ func (s *Manager) accessChanged() bool {
 	if policy == nil {
 		return false
 	}
-	before := s.access
+	prev := s.access
 	s.access = &weirv1.Doors{Closed: policy.Closed, OneTeam: policy.OneTeam, Secrets: policy.Secrets}
-	return before != nil && !proto.Equal(before, s.access)
+	return prev != nil && !proto.Equal(prev, s.access)
 }
 
 // wait blocks until the state changes, a process reports, the deadline passes or ctx is canceled.
-func (s *Manager) wait(ctx context.Context, changed <-chan struct{}, until time.Time) {
+func (s *Manager) wait(ctx context.Context, changed <-chan struct{}, deadline time.Time) {
 	var timeout <-chan time.Time
-	if !until.IsZero() {
-		timeout = time.After(time.Until(until))
+	if !deadline.IsZero() {
+		timeout = time.After(time.Until(deadline))
 	}
 	select {
 	case <-changed:
-	case <-s.reported:
+	case <-s.wake:
 	case <-timeout:
 	case <-ctx.Done():
 	}
@@ -142,20 +143,20 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		changes.Pools[route.DedicatedPool(name)] = true
 	}
 	for name := range changes.Pools {
-		before, now := s.pools[name], m.Pool(name)
-		if now == nil {
+		prev, current := s.pools[name], m.Pool(name)
+		if current == nil {
 			delete(s.pools, name)
 		} else {
-			s.pools[name] = now
+			s.pools[name] = current
 		}
-		if before == nil && now == nil || before != nil && now != nil && proto.Equal(before.Pool, now.Pool) && proto.Equal(before.Resources, now.Resources) {
+		if prev == nil && current == nil || prev != nil && current != nil && proto.Equal(prev.Pool, current.Pool) && proto.Equal(prev.Resources, current.Resources) {
 			continue
 		}
-		s.moved[name] = true
-		for _, gone := range before.Without(now) {
-			s.recordCrash(gone, changes.Exits[gone], before)
+		s.changedPools[name] = true
+		for _, removed := range prev.Without(current) {
+			s.recordCrash(removed, changes.Exits[removed], prev)
 		}
-		s.routes.put(part, name, now)
+		s.routes.put(part, name, current)
 	}
 	for name := range changes.Models {
 		s.routes.putModel(part, name, m.ServedModel(name))
@@ -163,8 +164,8 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	for name := range changes.Deployments {
 		served, _ := m.Served(name)
 		s.routes.putRoute(part, name, served.Route)
-		if s.holds[name] = served.Loads; len(served.Loads) == 0 {
-			delete(s.holds, name)
+		if s.loadRequests[name] = served.Loads; len(served.Loads) == 0 {
+			delete(s.loadRequests, name)
 		}
 		if !changes.All {
 			s.place(name)
@@ -185,7 +186,7 @@ const gatewayWait = 3 * time.Second
 func (s *Manager) AwaitGateways(ctx context.Context, index uint64) []string {
 	ctx, cancel := context.WithTimeout(ctx, gatewayWait)
 	defer cancel()
-	wait.Notify(s.reported) // The last entry may not affect serving, in which case nothing else wakes Run.
+	wait.Notify(s.wake) // The last entry may not affect serving, in which case nothing else wakes Run.
 	return s.gateways.Await(ctx, index)
 }
 
@@ -209,7 +210,7 @@ func (s *Manager) Register(taskID string) (updates <-chan struct{}, unregister f
 func (s *Manager) Orders(taskID string) []*weirv1.TaskOrder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if proc := s.processes[taskID]; proc != nil && s.complete {
+	if proc := s.processes[taskID]; proc != nil && s.initialized {
 		return proc.orders()
 	}
 	return nil
@@ -220,20 +221,20 @@ func (s *Manager) RecordStatuses(taskID string, statuses []*weirv1.HeldStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.process(taskID).recordStatuses(statuses)
-	wait.Notify(s.reported)
+	wait.Notify(s.wake)
 }
 
 // RoutesAfter returns the updates to the table with this index, and a channel that is closed when there are more.
 func (s *Manager) RoutesAfter(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.routes.after(index)
+	return s.routes.updatesAfter(index)
 }
 
 // FillReplicas adds to a deployment, for display, its processes and the version that each has ready.
 func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 	s.mu.Lock()
-	shared := s.placed[d.Name]
+	shared := s.assigned[d.Name]
 	s.mu.Unlock()
 	if d.Pool != "" {
 		d.Tasks, d.ReadyVersions = nil, nil
@@ -283,7 +284,7 @@ func (s *Manager) NoteRequests(load *weirv1.ServingLoad, now time.Time) {
 			continue
 		}
 		if s.lastRequest = now; s.pools[route.Shared] == nil || len(s.pools[route.Shared].Processes) == 0 {
-			wait.Notify(s.reported)
+			wait.Notify(s.wake)
 		}
 	}
 }
@@ -310,15 +311,15 @@ func (s *Manager) ReplicaCounts() map[string]ReplicaCount {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	counts := make(map[string]ReplicaCount)
-	for name, holds := range s.holds {
-		last := holds[len(holds)-1]
+	for name, requests := range s.loadRequests {
+		last := requests[len(requests)-1]
 		version := route.Route(s.routes.current, name).GetVersion()
 		if version == nil {
 			version = last.Versions[0]
 		}
 		ready, _ := s.readiness(name, last, version)
 		count := ReplicaCount{last.Processes, min(ready, last.Processes)}
-		if len(s.holds) > maxCounted && (count.Ready == count.Wanted || len(counts) >= maxCounted) {
+		if len(s.loadRequests) > maxCounted && (count.Ready == count.Wanted || len(counts) >= maxCounted) {
 			continue
 		}
 		counts[name] = count
@@ -331,15 +332,15 @@ func (s *Manager) ReplicaCounts() map[string]ReplicaCount {
 func (s *Manager) rebalance() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.moved) == 0 && (s.complete || s.routes.current == nil) {
+	if len(s.changedPools) == 0 && (s.initialized || s.routes.current == nil) {
 		return
 	}
-	for name, holds := range s.holds {
-		if slices.ContainsFunc(holds, func(proc state.LoadRequest) bool { return s.moved[proc.Pool] }) {
+	for name, requests := range s.loadRequests {
+		if slices.ContainsFunc(requests, func(proc state.LoadRequest) bool { return s.changedPools[proc.Pool] }) {
 			s.place(name)
 		}
 	}
-	clear(s.moved)
+	clear(s.changedPools)
 	live := make(map[string]bool)
 	for _, pool := range s.pools {
 		for _, process := range pool.Processes {
@@ -353,42 +354,42 @@ func (s *Manager) rebalance() {
 		if !live[id] && proc.streams == 0 {
 			delete(s.processes, id)
 		}
-		if !s.complete {
+		if !s.initialized {
 			wait.Notify(proc.updates) // It waits for its first order, even an empty one.
 		}
 	}
-	s.complete = true
+	s.initialized = true
 }
 
 // place assigns the versions of a deployment to processes. The caller holds mu.
 func (s *Manager) place(deployment string) {
 	desired := make(map[string][]*weirv1.ServedVersion)
 	var measures *weirv1.Measures
-	for _, hold := range s.holds[deployment] {
-		measures = hold.Measures // the same for all
-		pool := s.pools[hold.Pool]
+	for _, request := range s.loadRequests[deployment] {
+		measures = request.Measures // the same for all
+		pool := s.pools[request.Pool]
 		if pool == nil {
 			continue
 		}
-		for _, process := range route.Holders(deployment, hold.Processes, pool.Processes) {
+		for _, process := range route.Holders(deployment, request.Processes, pool.Processes) {
 			if process.Frames {
-				desired[process.TaskId] = append(desired[process.TaskId], hold.Versions...)
+				desired[process.TaskId] = append(desired[process.TaskId], request.Versions...)
 			}
 		}
 	}
-	for _, id := range s.placed[deployment] {
+	for _, id := range s.assigned[deployment] {
 		if desired[id] == nil {
 			s.process(id).setDesired(deployment, nil, nil)
 		}
 	}
-	placed := make([]string, 0, len(desired))
+	assigned := make([]string, 0, len(desired))
 	for id, versions := range desired {
-		placed = append(placed, id)
+		assigned = append(assigned, id)
 		s.process(id).setDesired(deployment, versions, measures)
 	}
-	slices.Sort(placed)
-	if s.placed[deployment] = placed; len(placed) == 0 {
-		delete(s.placed, deployment)
+	slices.Sort(assigned)
+	if s.assigned[deployment] = assigned; len(assigned) == 0 {
+		delete(s.assigned, deployment)
 	}
 }
 

@@ -91,13 +91,13 @@ func (s *harness) settle() {
 // deploy deploys a model version whose digest is its number.
 func (s *harness) deploy(name string, version int, settings string) {
 	s.Helper()
-	before := ""
+	prev := ""
 	if r := route.Route(s.table, name); r != nil {
-		before = r.Version.Digest
+		prev = r.Version.Digest
 	}
 	config := fmt.Sprintf(`{"name": %q, "model": {"name": "m", "version": %d, "prefix": "m/%[2]d", "digest": "%[2]d"}, "replicas": 1%s}`, name, version, settings)
 	if err := s.apply(&weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{
-		Deployments: []*weirv1.Deploying{{Config: config, Compared: before}},
+		Deployments: []*weirv1.Deploying{{Config: config, Compared: prev}},
 	}}}); err != nil {
 		s.Fatal(err)
 	}
@@ -209,13 +209,13 @@ func TestDedicatedProcessGrowsAfterOOM(t *testing.T) {
 	s := newHarness(t, 4<<30)
 	s.deploy("large", 1, `, "isolated": true`)
 	s.settle()
-	before := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes
+	prev := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
 		TaskId: "deployment/large/1/serve/0/1", State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{OutOfMemory: true},
 	}}})
 	s.settle()
-	if after := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes; after != 2*before {
-		t.Errorf("the next process has %d MiB, want twice %d", after>>20, before>>20)
+	if after := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes; after != 2*prev {
+		t.Errorf("the next process has %d MiB, want twice %d", after>>20, prev>>20)
 	}
 	s.report("deployment/large/1/serve/0/2", "large", 1, 1<<20, "")
 	s.settle()
@@ -238,7 +238,7 @@ func TestLargeTablesAreSplit(t *testing.T) {
 			change.Gone.Routes = []string{"d03000"}
 		}
 		table.add(change)
-		parts, _ := table.after(merged.GetIndex())
+		parts, _ := table.updatesAfter(merged.GetIndex())
 		for i, part := range parts {
 			next, err := route.Merge(merged, part)
 			if err != nil || next.More != (i < len(parts)-1) || proto.Size(part) > 2*maxPartBytes {
@@ -280,7 +280,7 @@ func TestPlacementFollowsPoolSize(t *testing.T) {
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: scale}})
 	s.settle()
 	check(2)
-	if ids := s.placed["wide"]; len(ids) != 2 || !slices.IsSorted(ids) {
+	if ids := s.assigned["wide"]; len(ids) != 2 || !slices.IsSorted(ids) {
 		t.Errorf("the largest deployment is placed on %v", ids)
 	}
 }

@@ -46,10 +46,10 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range s.loading {
-		for _, hold := range s.holds[name] {
-			for _, version := range hold.Awaited {
-				ready, problem := s.readiness(name, hold, version)
-				if ready >= hold.Processes || problem != "" {
+		for _, request := range s.loadRequests[name] {
+			for _, version := range request.Awaited {
+				ready, problem := s.readiness(name, request, version)
+				if ready >= request.Processes || problem != "" {
 					outcomes = append(outcomes, &weirv1.Serving{Deployment: name, Version: version.Version, Digest: version.Digest, Error: problem})
 				}
 			}
@@ -60,13 +60,13 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 
 // readiness returns how many processes of a pool have loaded a version of a deployment, and any load error. A lack of
 // memory is not an error here; see sizes.
-func (s *Manager) readiness(deployment string, hold state.LoadRequest, version *weirv1.ServedVersion) (ready int, problem string) {
-	pool := s.pools[hold.Pool]
+func (s *Manager) readiness(deployment string, request state.LoadRequest, version *weirv1.ServedVersion) (ready int, problem string) {
+	pool := s.pools[request.Pool]
 	if pool == nil {
 		return 0, ""
 	}
-	if crashed := s.crashes[modelKeyOf(deployment, version)]; crashed.count >= maxCrashes {
-		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashed.count, state.DescribeExit(crashed.last))
+	if crashes := s.crashes[modelKeyOf(deployment, version)]; crashes.count >= maxCrashes {
+		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashes.count, state.DescribeExit(crashes.last))
 	}
 	for _, process := range pool.Processes {
 		if !process.Frames {
@@ -117,14 +117,14 @@ func (s *Manager) recordCrash(taskID string, exit *weirv1.Exit, pool *state.Serv
 		return
 	}
 	for _, name := range s.loading {
-		for _, hold := range s.holds[name] {
-			for _, version := range hold.Awaited {
+		for _, request := range s.loadRequests[name] {
+			for _, version := range request.Awaited {
 				if proc.isLoading(name, version) {
-					d := crashRecord{count: s.crashes[modelKeyOf(name, version)].count + 1, last: exit}
-					if exit.GetOutOfMemory() && hold.Pool != route.Shared {
-						d.memory = 2 * pool.Resources.GetMemoryBytes()
+					record := crashRecord{count: s.crashes[modelKeyOf(name, version)].count + 1, last: exit}
+					if exit.GetOutOfMemory() && request.Pool != route.Shared {
+						record.memory = 2 * pool.Resources.GetMemoryBytes()
 					}
-					s.crashes[modelKeyOf(name, version)] = d
+					s.crashes[modelKeyOf(name, version)] = record
 				}
 			}
 		}
@@ -151,19 +151,19 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 	}
 	grown := make(map[string]bool)
 	for _, name := range s.loading {
-		for _, hold := range s.holds[name] {
-			pool := s.pools[hold.Pool]
-			if pool == nil || grown[hold.Pool] {
+		for _, request := range s.loadRequests[name] {
+			pool := s.pools[request.Pool]
+			if pool == nil || grown[request.Pool] {
 				continue
 			}
-			if size, needsResize := s.growAfterCrash(name, hold, pool); needsResize {
-				grown[hold.Pool] = true
+			if size, needsResize := s.growAfterCrash(name, request, pool); needsResize {
+				grown[request.Pool] = true
 				sizes = append(sizes, size)
 				continue
 			}
 			for _, process := range pool.Processes {
-				if size, needsResize := s.grow(name, hold, pool, process); needsResize && !grown[hold.Pool] {
-					grown[hold.Pool] = true
+				if size, needsResize := s.grow(name, request, pool, process); needsResize && !grown[request.Pool] {
+					grown[request.Pool] = true
 					sizes = append(sizes, size)
 				}
 			}
@@ -173,12 +173,12 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 }
 
 // grow returns the resize for a process that has reported too little memory for an awaited version.
-func (s *Manager) grow(deployment string, hold state.LoadRequest, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
+func (s *Manager) grow(deployment string, request state.LoadRequest, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
 	proc := s.processes[process.TaskId]
 	if proc == nil {
 		return size, false
 	}
-	for _, version := range hold.Awaited {
+	for _, version := range request.Awaited {
 		status := proc.loaded[modelKeyOf(deployment, version)]
 		if status == nil || status.Error == "" || status.MemoryBytes == 0 {
 			continue
@@ -187,9 +187,9 @@ func (s *Manager) grow(deployment string, hold state.LoadRequest, pool *state.Se
 		if memory <= pool.Resources.GetMemoryBytes() {
 			continue // already resized; the process will retry
 		}
-		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Desired), Resources: resized(pool.Resources, memory)}
-		if hold.Pool == route.Shared {
-			size.dedicated = &weirv1.PoolSize{Pool: route.DedicatedPool(deployment), Resources: resized(nil, memoryFor(status.MemoryBytes))}
+		size.PoolSize = &weirv1.PoolSize{Pool: request.Pool, Processes: uint32(pool.Desired), Resources: withMemory(pool.Resources, memory)}
+		if request.Pool == route.Shared {
+			size.dedicated = &weirv1.PoolSize{Pool: route.DedicatedPool(deployment), Resources: withMemory(nil, memoryFor(status.MemoryBytes))}
 			if status.MemoryBytes > maxSharedModel {
 				size.PoolSize, size.dedicated = size.dedicated, nil
 			}
@@ -203,13 +203,13 @@ func (s *Manager) grow(deployment string, hold state.LoadRequest, pool *state.Se
 
 // growAfterCrash returns the resize for a pool whose process ran out of memory while loading a version. The memory use
 // of third-party runtimes is not known in advance.
-func (s *Manager) growAfterCrash(deployment string, hold state.LoadRequest, pool *state.ServingPool) (size poolSize, needsResize bool) {
-	for _, version := range hold.Awaited {
+func (s *Manager) growAfterCrash(deployment string, request state.LoadRequest, pool *state.ServingPool) (size poolSize, needsResize bool) {
+	for _, version := range request.Awaited {
 		d := s.crashes[modelKeyOf(deployment, version)]
 		if d.count >= maxCrashes || d.memory <= pool.Resources.GetMemoryBytes() {
 			continue
 		}
-		size.PoolSize = &weirv1.PoolSize{Pool: hold.Pool, Processes: uint32(pool.Desired), Resources: resized(pool.Resources, d.memory)}
+		size.PoolSize = &weirv1.PoolSize{Pool: request.Pool, Processes: uint32(pool.Desired), Resources: withMemory(pool.Resources, d.memory)}
 		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
 			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process", state.DescribeExit(d.last), d.memory>>20)}
 		return size, true
@@ -217,7 +217,7 @@ func (s *Manager) growAfterCrash(deployment string, hold state.LoadRequest, pool
 	return size, false
 }
 
-func resized(r *weirv1.Resources, memory uint64) *weirv1.Resources {
+func withMemory(r *weirv1.Resources, memory uint64) *weirv1.Resources {
 	return &weirv1.Resources{CpuMillis: r.GetCpuMillis(), MemoryBytes: memory, Gpus: r.GetGpus(), Devices: r.GetDevices()}
 }
 

@@ -42,10 +42,10 @@ func (r *routeTable) put(part *weirv1.Routes, name string, pool *state.ServingPo
 }
 
 func (r *routeTable) putRoute(part *weirv1.Routes, name string, now *weirv1.Route) {
-	switch before := route.Route(r.current, name); {
-	case now != nil && !proto.Equal(before, now):
+	switch prev := route.Route(r.current, name); {
+	case now != nil && !proto.Equal(prev, now):
 		part.Routes = append(part.Routes, now)
-	case now == nil && before != nil:
+	case now == nil && prev != nil:
 		part.Gone.Routes = append(part.Gone.Routes, name)
 	}
 }
@@ -84,9 +84,9 @@ func (r *routeTable) add(part *weirv1.Routes) {
 	r.changed = make(chan struct{})
 }
 
-// after returns the messages that update the table with this index (0 for none), and a channel that is closed when
-// there are more.
-func (r *routeTable) after(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
+// updatesAfter returns the messages that update the table with this index (0 for none), and a channel that is closed
+// when there are more.
+func (r *routeTable) updatesAfter(index uint64) (parts []*weirv1.Routes, changed <-chan struct{}) {
 	if r.current == nil || r.current.Index == index {
 		return nil, r.changed
 	}
@@ -105,9 +105,9 @@ func split(table *weirv1.Routes) (parts []*weirv1.Routes) {
 	next := &weirv1.Routes{Index: table.Index, Since: table.Since, Gone: table.Gone, Doors: table.Doors}
 	for {
 		budget := maxPartBytes
-		next.Pools, rest.Pools = cut(rest.Pools, &budget)
-		next.Routes, rest.Routes = cut(rest.Routes, &budget)
-		next.Models, rest.Models = cut(rest.Models, &budget)
+		next.Pools, rest.Pools = splitAtBudget(rest.Pools, &budget)
+		next.Routes, rest.Routes = splitAtBudget(rest.Routes, &budget)
+		next.Models, rest.Models = splitAtBudget(rest.Models, &budget)
 		next.More = len(rest.Routes)+len(rest.Pools)+len(rest.Models) > 0
 		parts = append(parts, next)
 		if !next.More {
@@ -117,8 +117,9 @@ func split(table *weirv1.Routes) (parts []*weirv1.Routes) {
 	}
 }
 
-// cut splits list once budget is used up, and deducts the bytes taken. The last entry may overdraw the budget.
-func cut[E proto.Message](list []E, budget *int) (part, rest []E) {
+// splitAtBudget splits list once budget is used up, and deducts the bytes taken. The last entry may overdraw the
+// budget.
+func splitAtBudget[E proto.Message](list []E, budget *int) (part, rest []E) {
 	for i, entry := range list {
 		if *budget <= 0 {
 			return list[:i], list[i:]
@@ -192,9 +193,9 @@ func Summarize(d *weirv1.Deployment) string {
 	case plan.Test != nil:
 		phase = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
 	}
-	same := ""
+	sameModelNote := ""
 	if trial.Version.Digest != "" && trial.Version.Digest == current.Digest {
-		same = " Both are the same model, so this is an A/A test."
+		sameModelNote = " Both are the same model, so this is an A/A test."
 	}
-	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, phase, same)
+	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, phase, sameModelNote)
 }

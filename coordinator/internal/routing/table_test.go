@@ -34,10 +34,10 @@ func (r accessFixture) apply(entry *weirv1.Entry) {
 	}
 }
 
-func (r accessFixture) team(name, member string, right rbac.Role) {
+func (r accessFixture) team(name, member string, role rbac.Role) {
 	r.t.Helper()
 	r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: &weirv1.AccessChange{
-		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(right)}},
+		Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: name, Member: member, Right: weirv1.Right(role)}},
 	}}})
 }
 
@@ -95,10 +95,10 @@ func TestSummary(t *testing.T) {
 	}
 	shadow := trial(traffic.FullShare, "")
 	shadow.Shadow = true
-	serving := func(change func(d *weirv1.Deployment)) *weirv1.Deployment {
+	serving := func(mutate func(d *weirv1.Deployment)) *weirv1.Deployment {
 		d := &weirv1.Deployment{Name: "price", Model: "price", Version: 1}
-		if change != nil {
-			change(d)
+		if mutate != nil {
+			mutate(d)
 		}
 		return d
 	}

@@ -42,13 +42,13 @@ const (
 
 // Scheduler feeds a schedule.Queue from the state and commits its plans.
 type Scheduler struct {
-	term      *leader.Term
-	store     *fsm.Store
-	liveness  *liveness.Monitor
-	progress  *progress.Tracker
-	blocked   *progress.BlockedReasons
-	metrics   *metrics.Metrics
-	snapshots *snapshotHolder
+	term           *leader.Term
+	store          *fsm.Store
+	liveness       *liveness.Monitor
+	progress       *progress.Tracker
+	blockedReasons *progress.BlockedReasons
+	metrics        *metrics.Metrics
+	snapshots      *snapshotHolder
 
 	// Only Run uses the fields below.
 	queue   *schedule.Queue
@@ -74,7 +74,7 @@ type Scheduler struct {
 
 // New returns a scheduler with an empty queue.
 func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.BlockedReasons, m *metrics.Metrics) *Scheduler {
-	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blocked: blocked, metrics: m, snapshots: newSnapshotHolder(), queue: schedule.New()}
+	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blockedReasons: blocked, metrics: m, snapshots: newSnapshotHolder(), queue: schedule.New()}
 }
 
 // Run places waiting gangs whenever capacity may have become free or a backoff ends, until ctx is canceled.
@@ -85,20 +85,20 @@ func (s *Scheduler) Run(ctx context.Context) {
 	s.feed = feed
 	for ctx.Err() == nil {
 		start := time.Now()
-		changed, acted := s.round(ctx, start)
-		if acted {
+		changed, committed := s.runRound(ctx, start)
+		if committed {
 			continue
 		}
-		took := time.Since(start)
-		if !wait.Until(ctx, changed, s.nextRound) && took > time.Millisecond {
-			wait.Throttle(ctx, start, took)
+		elapsed := time.Since(start)
+		if !wait.Until(ctx, changed, s.nextRound) && elapsed > time.Millisecond {
+			wait.Throttle(ctx, start, elapsed)
 		}
 	}
 }
 
-// round computes and commits one plan, and reports whether that changed the state. If not, the channel is closed when
-// the next round is due.
-func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan struct{}, acted bool) {
+// runRound computes and commits one plan, and reports whether that changed the state. If not, the channel is closed
+// when the next round is due.
+func (s *Scheduler) runRound(ctx context.Context, now time.Time) (changed <-chan struct{}, acted bool) {
 	var update state.QueueUpdate
 	var lost []*weirv1.TaskStatus
 	var cacheCandidates []state.StepResult
@@ -130,9 +130,9 @@ func (s *Scheduler) round(ctx context.Context, now time.Time) (changed <-chan st
 	return changed, s.commit(ctx, plan, now)
 }
 
-func (s *Scheduler) wakeAt(at time.Time) {
-	if !at.IsZero() && (s.nextRound.IsZero() || at.Before(s.nextRound)) {
-		s.nextRound = at
+func (s *Scheduler) wakeAt(t time.Time) {
+	if !t.IsZero() && (s.nextRound.IsZero() || t.Before(s.nextRound)) {
+		s.nextRound = t
 	}
 }
 
@@ -264,7 +264,7 @@ type IndexedPlan struct {
 	index func() map[string]int
 }
 
-func indexed(plan *schedule.Plan) *IndexedPlan {
+func indexPlan(plan *schedule.Plan) *IndexedPlan {
 	return &IndexedPlan{plan, sync.OnceValue(func() map[string]int {
 		index := make(map[string]int, len(plan.Waiting))
 		for i := len(plan.Waiting) - 1; i >= 0; i-- {
@@ -293,7 +293,7 @@ func (v *Snapshot) reason(work string) string {
 }
 
 func newSnapshotHolder() *snapshotHolder {
-	empty := indexed(new(schedule.Plan))
+	empty := indexPlan(new(schedule.Plan))
 	return &snapshotHolder{snapshot: &Snapshot{newest: empty, Full: empty}}
 }
 
@@ -325,7 +325,7 @@ func (b *snapshotHolder) takeWaiters() (waiters []chan<- *Snapshot) {
 // publish stores a new snapshot, sends it to waiters, and wakes the watchers of runs whose wait reason changed.
 func (s *Scheduler) publish(plan *schedule.Plan, waiters []chan<- *Snapshot) {
 	b := s.snapshots
-	snapshot := &Snapshot{newest: indexed(plan), Full: b.current().Full}
+	snapshot := &Snapshot{newest: indexPlan(plan), Full: b.current().Full}
 	if !plan.Partial {
 		snapshot.Full = snapshot.newest
 	}
@@ -335,12 +335,12 @@ func (s *Scheduler) publish(plan *schedule.Plan, waiters []chan<- *Snapshot) {
 	b.mu.Lock()
 	b.snapshot = snapshot
 	b.mu.Unlock()
-	s.blocked.SetQueue(snapshot.reason)
+	s.blockedReasons.SetQueue(snapshot.reason)
 	for _, reply := range waiters {
 		reply <- snapshot
 	}
 	for _, key := range plan.Changed {
-		s.blocked.Notify(key)
+		s.blockedReasons.Notify(key)
 	}
 }
 
@@ -360,11 +360,11 @@ func (s *Scheduler) FreshSnapshot(ctx context.Context) (*Snapshot, error) {
 // ProbableEnd returns a function that extrapolates the end of a training job from its progress. It returns the zero
 // time for other allocations.
 func (s *Scheduler) ProbableEnd(now time.Time) func(*schedule.Allocation) time.Time {
-	return func(h *schedule.Allocation) time.Time {
-		run, step, _ := strings.Cut(h.Key, "/")
+	return func(allocation *schedule.Allocation) time.Time {
+		run, step, _ := strings.Cut(allocation.Key, "/")
 		for _, p := range s.progress.Reports(run) {
 			if p.Step == step && p.Version > 0 && p.TotalVersions >= p.Version {
-				took := now.Sub(h.Started) + h.Worked
+				took := now.Sub(allocation.Started) + allocation.Worked
 				return now.Add(time.Duration(float64(took) * float64(p.TotalVersions-p.Version) / float64(p.Version)))
 			}
 		}

@@ -48,7 +48,7 @@ func CheckUsable(team, name string, found *weirv1.Secret) error {
 
 // Open decrypts the secrets of a task into environment variables. A secret that cannot be decrypted has Problem set,
 // and the agent then does not start the task.
-func Open(t *leader.Term, task state.Task) (opened []*weirv1.TaskSecret) {
+func Open(t *leader.Term, task state.Task) (decrypted []*weirv1.TaskSecret) {
 	sealed := make([]*weirv1.Secret, len(task.Secrets))
 	t.View(func(m *state.Machine) {
 		for i, use := range task.Secrets {
@@ -65,9 +65,9 @@ func Open(t *leader.Term, task state.Task) (opened []*weirv1.TaskSecret) {
 		if err != nil {
 			secret.Problem = err.Error()
 		}
-		opened = append(opened, secret)
+		decrypted = append(decrypted, secret)
 	}
-	return opened
+	return decrypted
 }
 
 // Redact removes a task's secrets from its outputs and failure message before they enter the state. Agents do the same
@@ -169,18 +169,18 @@ func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRota
 		return nil, status.Error(codes.FailedPrecondition, "no admin has a token, so retiring the old secret would "+
 			"lock everyone out; create one with 'weir token create --user NAME --team everywhere --role admin' and log in with it")
 	}
-	before, err := pki.NewAuthority(t.Keyring().Current())
+	oldAuthority, err := pki.NewAuthority(t.Keyring().Current())
 	if err != nil {
 		return nil, err
 	}
 	secret := rand.Text() + rand.Text()
-	after, err := pki.NewAuthority(secret)
+	newAuthority, err := pki.NewAuthority(secret)
 	if err != nil {
 		return nil, err
 	}
-	to := string(after.Digest())
+	to := string(newAuthority.Digest())
 	return &weirv1.SecretRotation{
-		From: string(before.Digest()), To: to, Step: state.LearnSecret, Sealed: vault.New(before).Seal("", to, []byte(secret)),
+		From: string(oldAuthority.Digest()), To: to, Step: state.LearnSecret, Sealed: vault.New(oldAuthority).Seal("", to, []byte(secret)),
 	}, nil
 }
 
@@ -325,8 +325,8 @@ func (r *Rotator) reseal(ctx context.Context) error {
 		if secret.Lost || v.UsesNewestKey(secret.Sealed) {
 			continue
 		}
-		before := secret.Sealed
-		value, err := v.Open(secret.Team, secret.Name, before)
+		oldSealed := secret.Sealed
+		value, err := v.Open(secret.Team, secret.Name, oldSealed)
 		switch {
 		case errors.Is(err, vault.ErrLost):
 			secret.Lost = true
@@ -336,7 +336,7 @@ func (r *Rotator) reseal(ctx context.Context) error {
 		default:
 			secret.Sealed = v.Seal(secret.Team, secret.Name, value)
 		}
-		change.Set, change.Resealed = append(change.Set, secret), append(change.Resealed, before)
+		change.Set, change.Resealed = append(change.Set, secret), append(change.Resealed, oldSealed)
 	}
 	if len(change.Set) == 0 {
 		return nil

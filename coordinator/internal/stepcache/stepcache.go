@@ -60,14 +60,14 @@ type Lookups struct {
 }
 
 // Pending returns the steps of these runs that have not been looked up yet, and marks them as checked.
-func (r *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []state.StepResult) {
-	if r.checked == nil {
-		r.checked = make(map[string]map[string]bool)
+func (l *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []state.StepResult) {
+	if l.checked == nil {
+		l.checked = make(map[string]map[string]bool)
 	}
 	for _, run := range runs {
-		waiting, steps := m.CacheCandidates(run.Gangs, r.checked[run.Name])
-		if r.checked[run.Name] = waiting; len(waiting) == 0 {
-			delete(r.checked, run.Name)
+		waiting, steps := m.CacheCandidates(run.Gangs, l.checked[run.Name])
+		if l.checked[run.Name] = waiting; len(waiting) == 0 {
+			delete(l.checked, run.Name)
 		}
 		pending = append(pending, steps...)
 	}
@@ -143,9 +143,9 @@ func readEntries(ctx context.Context, t *leader.Term, key string) ([]cacheEntry,
 	if err != nil || json.Unmarshal(content, &newest) != nil {
 		return nil, err
 	}
-	earlier := newest.Earlier
+	older := newest.Earlier
 	newest.Earlier = nil
-	return append([]cacheEntry{newest}, earlier...), nil
+	return append([]cacheEntry{newest}, older...), nil
 }
 
 // isUsable reports whether everything that an entry references is stored and not about to expire.
@@ -184,15 +184,15 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 		if missing, err := objects.Missing(ctx, digests); err != nil || len(missing) > 0 {
 			return false, err
 		}
-		var inner []string
+		var nested []string
 		for _, digest := range digests {
 			chunks, others, err := objects.Needs(ctx, digest)
 			if err != nil {
 				return false, nil
 			}
-			inner = append(append(inner, chunks...), others...)
+			nested = append(append(nested, chunks...), others...)
 		}
-		digests = inner
+		digests = nested
 	}
 	return true, nil
 }

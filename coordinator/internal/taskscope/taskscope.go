@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	checkpoints = "checkpoints/"
-	models      = "models/"
+	checkpointsPrefix = "checkpoints/"
+	models            = "models/"
 	// maxModelBytes bounds a model value that is stored as an object. Its large fields are separate objects.
 	maxModelBytes = 1 << 20
 )
@@ -40,26 +40,26 @@ type Resolver struct {
 // Resolve returns the scope of a task without its buckets, or nil for a serving process. It reads the store only for a
 // task that takes a model in a cluster with several teams. An error is temporary.
 func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskScope, error) {
-	var limits *weirv1.TaskScope
-	r.View(func(m *state.Machine) { limits = m.ScopeOfTask(task.Spec.GetTaskId()) })
-	if limits == nil {
+	var scope *weirv1.TaskScope
+	r.View(func(m *state.Machine) { scope = m.ScopeOfTask(task.Spec.GetTaskId()) })
+	if scope == nil {
 		return nil, nil
 	}
 	run, _, _ := strings.Cut(task.Spec.GetTaskId(), "/")
-	limits.Writable = []string{checkpoints + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
+	scope.Writable = []string{checkpointsPrefix + run + "/", series.Prefix(run), model.TrainingsOf(task.Spec.GetRunNumber()) + "/"}
 	var settings map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(task.Spec.GetConfig()), &settings) // The operator reports invalid settings.
-	if limits.OnlyTeam {
-		limits.Readable, limits.Writable = []string{checkpoints}, append(limits.Writable, models)
-		return limits, nil
+	if scope.OnlyTeam {
+		scope.Readable, scope.Writable = []string{checkpointsPrefix}, append(scope.Writable, models)
+		return scope, nil
 	}
-	g := grants{r, limits, run}
+	g := scopeBuilder{r, scope, run}
 	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
 		g.allowExport(settings["name"])
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())
 	if operator == nil {
-		return limits, nil
+		return scope, nil
 	}
 	for _, setting := range operator.Settings.Settings {
 		if value := settings[setting.Name]; value != nil && setting.Type.Kind == workflow.Model {
@@ -68,25 +68,25 @@ func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskSco
 			}
 		}
 	}
-	return limits, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), limits.Team)
+	return scope, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), scope.Team)
 }
 
-// grants adds prefixes to the scope of one task.
-type grants struct {
+// scopeBuilder adds prefixes to the scope of one task.
+type scopeBuilder struct {
 	Resolver
-	limits *weirv1.TaskScope
-	run    string
+	scope *weirv1.TaskScope
+	run   string
 }
 
 // allowExport lets a task write the directory of a model whose name is free or belongs to its team.
-func (g grants) allowExport(setting json.RawMessage) {
+func (g scopeBuilder) allowExport(setting json.RawMessage) {
 	var name, owner string
 	if json.Unmarshal(setting, &name) != nil || name == "" {
 		return
 	}
 	g.View(func(m *state.Machine) { owner = m.Owner(state.Object{Kind: state.KindModel, Name: name}, nil).Team })
-	if owner == "" || owner == g.limits.Team {
-		g.limits.Writable = append(g.limits.Writable, models+name+"/")
+	if owner == "" || owner == g.scope.Team {
+		g.scope.Writable = append(g.scope.Writable, models+name+"/")
 	}
 }
 
@@ -98,17 +98,17 @@ type reference struct {
 }
 
 // allowModel lets a task read the checkpoint and the exported files of a model value, as far as its team may.
-func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
+func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) error {
 	var ref reference
 	_ = json.Unmarshal(value, &ref) // A value that is not a model gets nothing.
 	if cas.CheckDigest(ref.Object) == nil {
-		content, err := cas.New(scope.New(g.Blobs, g.limits)).Get(ctx, ref.Object, maxModelBytes)
+		content, err := cas.New(scope.New(g.Blobs, g.scope)).Get(ctx, ref.Object, maxModelBytes)
 		if err != nil {
 			return ignorePermanent(err)
 		}
 		_ = json.Unmarshal(content, &ref) // as above
 	}
-	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.limits.Team); err != nil {
+	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.scope.Team); err != nil {
 		return err
 	}
 	name := state.ModelOfPrefix(ref.Prefix)
@@ -120,7 +120,7 @@ func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
 	if !usable || blob.CheckKey(path.Join(ref.Prefix, model.DescriptionFile)) != nil {
 		return nil
 	}
-	g.limits.Readable = append(g.limits.Readable, ref.Prefix+"/")
+	g.scope.Readable = append(g.scope.Readable, ref.Prefix+"/")
 	// A warm start reads the optimizer state from the checkpoint that the model was exported from.
 	description, err := g.Blobs.Get(ctx, path.Join(ref.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
@@ -128,18 +128,18 @@ func (g grants) allowModel(ctx context.Context, value json.RawMessage) error {
 	}
 	var source reference
 	_ = json.Unmarshal(description, &source) // as above
-	return g.allowCheckpoint(ctx, source.Checkpoint, g.limits.Team, owner)
+	return g.allowCheckpoint(ctx, source.Checkpoint, g.scope.Team, owner)
 }
 
 // allowCheckpoint lets a task read a checkpoint if its run belongs to one of the teams.
-func (g grants) allowCheckpoint(ctx context.Context, manifest string, teams ...string) error {
+func (g scopeBuilder) allowCheckpoint(ctx context.Context, manifest string, teams ...string) error {
 	parts := strings.Split(manifest, "/") // checkpoints/RUN/STEP/FILE
-	if len(parts) != 4 || parts[0]+"/" != checkpoints || parts[1] == g.run || blob.CheckKey(manifest) != nil {
+	if len(parts) != 4 || parts[0]+"/" != checkpointsPrefix || parts[1] == g.run || blob.CheckKey(manifest) != nil {
 		return nil
 	}
 	team, err := g.TeamOfRun(ctx, parts[1])
 	if team != "" && slices.Contains(teams, team) {
-		g.limits.Readable = append(g.limits.Readable, manifest, path.Dir(manifest)+"/chunks/")
+		g.scope.Readable = append(g.scope.Readable, manifest, path.Dir(manifest)+"/chunks/")
 	}
 	return err
 }

@@ -83,21 +83,21 @@ func (tr *Tracker) Serve(ctx context.Context, request *weirv1.TrackRequest) (*we
 	call := auth.CallOf(ctx)
 	caller := call.Caller
 	// An unknown endpoint needs no role; the service responds that it does not exist.
-	_, need := tr.service.PermissionFor(request.GetMethod(), request.GetPath())
-	if need.Right > rbac.None {
-		err := caller.RequireInAnyTeam(need.Right)
-		if need.Creates {
-			err = caller.Require(need.Right, caller.Team)
+	_, permission := tr.service.PermissionFor(request.GetMethod(), request.GetPath())
+	if permission.Right > rbac.None {
+		err := caller.RequireInAnyTeam(permission.Right)
+		if permission.Creates {
+			err = caller.Require(permission.Right, caller.Team)
 		}
 		if err != nil {
 			return nil, status.Error(codes.PermissionDenied, err.Error())
 		}
 	}
 	if caller.Team == "" {
-		return nil, status.Error(codes.PermissionDenied, caller.Require(need.Right, "").Error())
+		return nil, status.Error(codes.PermissionDenied, caller.Require(permission.Right, "").Error())
 	}
 	caller.TeamSelected = true
-	call.Term = call.Term.For(caller, need.Right)
+	call.Term = call.Term.For(caller, permission.Right)
 	return tr.serviceOf(caller.Team).Handle(auth.WithCall(ctx, call), request)
 }
 
@@ -295,8 +295,8 @@ func (tr *Tracker) settleRun(ctx context.Context, id string) error {
 	}
 	tr.forget(id) // Before the read, so that a later value marks the run as unsettled again.
 	last, err := tr.finder.For(tr.term).LatestMetrics(ctx, id)
-	same := func(a, b *weirv1.LoggedMetric) bool { return proto.Equal(a, b) }
-	if err == nil && !maps.EqualFunc(last, run.GetLogged().GetMetrics(), same) {
+	equal := func(a, b *weirv1.LoggedMetric) bool { return proto.Equal(a, b) }
+	if err == nil && !maps.EqualFunc(last, run.GetLogged().GetMetrics(), equal) {
 		_, err = tr.finder.For(tr.term).Change(ctx, id, &weirv1.Entry{Command: &weirv1.Entry_LogRun{LogRun: &weirv1.RunLog{RunId: id, Metrics: last}}})
 	}
 	if err != nil {
@@ -358,16 +358,16 @@ func (tr *Tracker) SetAlias(ctx context.Context, name, alias string, version uin
 
 // RemoveModels removes versions and their aliases, unless any of the versions is in use.
 func (tr *Tracker) RemoveModels(ctx context.Context, versions []*weirv1.ModelVersion) error {
-	needed := ""
+	neededBy := ""
 	if err := tr.termOf(ctx).Read(ctx, func(m *state.Machine) {
 		for _, v := range versions {
-			needed = cmp.Or(needed, m.NeededBy(state.KindModel, v.Model, v.Version))
+			neededBy = cmp.Or(neededBy, m.NeededBy(state.KindModel, v.Model, v.Version))
 		}
 	}); err != nil {
 		return err
 	}
-	if needed != "" {
-		return status.Error(codes.FailedPrecondition, needed)
+	if neededBy != "" {
+		return status.Error(codes.FailedPrecondition, neededBy)
 	}
 	for _, v := range versions {
 		for _, alias := range v.Aliases {
@@ -419,29 +419,29 @@ func (tr *Tracker) AddModel(ctx context.Context, name string, files []mlflow.Fil
 
 // describeLogged determines the runtime, if any, that can serve a logged model.
 func (tr *Tracker) describeLogged(ctx context.Context, files []mlflow.File) (*foreign.Description, error) {
-	kept := &foreign.Description{Runtime: foreign.Kept, Files: make(map[string]cas.File)}
+	description := &foreign.Description{Runtime: foreign.Kept, Files: make(map[string]cas.File)}
 	hasONNX, bytes := false, int64(0)
 	for _, f := range files {
-		kept.Files[f.Path] = cas.File{Name: path.Base(f.Path), Digest: f.Digest, Bytes: f.Bytes}
+		description.Files[f.Path] = cas.File{Name: path.Base(f.Path), Digest: f.Digest, Bytes: f.Bytes}
 		hasONNX = hasONNX || strings.HasSuffix(f.Path, ".onnx") && !strings.Contains(f.Path, "/")
 		bytes += f.Bytes
 	}
 	if !hasONNX || bytes > maxInspectedBytes {
-		return kept, nil
+		return description, nil
 	}
 	dir, err := os.MkdirTemp("", "weir-logged-*")
 	if err != nil {
 		return nil, fmt.Errorf("inspect the model: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // best effort
-	if err := kept.Fetch(ctx, tr.term.Blobs(), dir); err != nil {
+	if err := description.Fetch(ctx, tr.term.Blobs(), dir); err != nil {
 		return nil, err
 	}
 	found, err := inspectLogged(ctx, dir)
 	if err != nil {
 		tr.term.Logger().Info("logged model stored, but it cannot be deployed", "reason", err)
-		kept.Reason = strings.ReplaceAll(err.Error(), dir+string(filepath.Separator), "")
-		return kept, nil
+		description.Reason = strings.ReplaceAll(err.Error(), dir+string(filepath.Separator), "")
+		return description, nil
 	}
 	found.Description.Files = make(map[string]cas.File)
 	for name, from := range found.Paths {
@@ -449,7 +449,7 @@ func (tr *Tracker) describeLogged(ctx context.Context, files []mlflow.File) (*fo
 		if err != nil {
 			return nil, err
 		}
-		found.Description.Files[name] = kept.Files[filepath.ToSlash(relative)]
+		found.Description.Files[name] = description.Files[filepath.ToSlash(relative)]
 	}
 	return &found.Description, nil
 }

@@ -37,14 +37,14 @@ func ParseDraft(text string) Draft {
 	switch {
 	case rest >= 0: // an unterminated quote
 		d.Finished, d.Prefix = text[:rest], strings.ReplaceAll(text[rest+1:], text[rest:rest+1]+text[rest:rest+1], text[rest:rest+1])
-	case len(tokens) > 0 && tokens[len(tokens)-1].kind == word && tokens[len(tokens)-1].after == len(text):
+	case len(tokens) > 0 && tokens[len(tokens)-1].kind == tokenWord && tokens[len(tokens)-1].end == len(text):
 		last := tokens[len(tokens)-1]
-		d.Finished, d.Prefix, tokens = text[:last.at], last.text, tokens[:len(tokens)-1]
+		d.Finished, d.Prefix, tokens = text[:last.start], last.text, tokens[:len(tokens)-1]
 	}
-	listed := false // inside (…)
+	inList := false // inside (…)
 	for _, t := range tokens {
 		is := func(words ...string) bool {
-			return t.kind != quoted && slices.ContainsFunc(words, func(text string) bool { return strings.EqualFold(t.text, text) })
+			return t.kind != tokenQuoted && slices.ContainsFunc(words, func(text string) bool { return strings.EqualFold(t.text, text) })
 		}
 		switch d.Expected {
 		case ExpectField:
@@ -56,7 +56,7 @@ func ParseDraft(text string) Draft {
 		case ExpectOrder:
 			d.readField(t.text, ExpectAfterOrder)
 		case ExpectOperator:
-			if t.kind == quoted { // the name of a field such as tags.`my team`
+			if t.kind == tokenQuoted { // the name of a field such as tags.`my team`
 				d.Field.Name = cmp.Or(d.Field.Name, t.text)
 				continue
 			}
@@ -69,16 +69,16 @@ func ParseDraft(text string) Draft {
 			}
 		case ExpectValue:
 			if is("(") {
-				listed = true
-			} else if !listed {
+				inList = true
+			} else if !inList {
 				d.Expected = ExpectMore
 			} else if is(")") {
-				listed, d.Expected = false, ExpectMore
+				inList, d.Expected = false, ExpectMore
 			}
 		case ExpectMore:
 			d.Expected = ExpectField // after "and" or "order"
 		case ExpectAfterOrder:
-			if t.kind == quoted {
+			if t.kind == tokenQuoted {
 				d.Field.Name = cmp.Or(d.Field.Name, t.text)
 			} else if is(",") {
 				d.Expected = ExpectOrder
@@ -93,15 +93,15 @@ func ParseDraft(text string) Draft {
 	return d
 }
 
-func (d *Draft) readField(text string, then Expected) {
+func (d *Draft) readField(text string, next Expected) {
 	if strings.HasSuffix(text, ".") { // The name follows in backticks.
 		if kind, ok := kinds[strings.ToLower(strings.TrimSuffix(text, "."))]; ok {
-			d.Field, d.Expected = Field{Kind: kind}, then
+			d.Field, d.Expected = Field{Kind: kind}, next
 			return
 		}
 	}
 	if field, err := ParseField(text); err == nil {
-		d.Field, d.Expected = field, then
+		d.Field, d.Expected = field, next
 	}
 }
 
@@ -113,14 +113,14 @@ func tokenize(text string) (tokens []token, open int) {
 			if _, ok := recovered.(*Error); !ok {
 				panic(recovered)
 			}
-			at := len(text) - len(strings.TrimLeft(text[p.at:], " \t\r\n"))
-			if at < len(text) && strings.IndexByte("'\"`", text[at]) >= 0 {
-				open = at
+			pos := len(text) - len(strings.TrimLeft(text[p.pos:], " \t\r\n"))
+			if pos < len(text) && strings.IndexByte("'\"`", text[pos]) >= 0 {
+				open = pos
 			}
 		}
 	}()
 	open = -1
-	for p.next(); p.token.kind != end; p.next() {
+	for p.next(); p.token.kind != tokenEnd; p.next() {
 		tokens = append(tokens, p.token)
 	}
 	return tokens, open
@@ -133,8 +133,8 @@ func ParsePartial(text string) (f Filter, parseErr error) {
 	}
 	tokens, _ := tokenize(text)
 	for _, t := range slices.Backward(tokens) {
-		if t.kind == word && (strings.EqualFold(t.text, "and") || strings.EqualFold(t.text, "order")) {
-			if f, err := Parse(text[:t.at]); err == nil {
+		if t.kind == tokenWord && (strings.EqualFold(t.text, "and") || strings.EqualFold(t.text, "order")) {
+			if f, err := Parse(text[:t.start]); err == nil {
 				return f, parseErr
 			}
 		}

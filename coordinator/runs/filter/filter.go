@@ -114,7 +114,7 @@ func IsAny(attribute string, values ...string) Condition {
 
 // Since returns the condition that a time attribute is after at.
 func Since(attribute string, at time.Time) Condition {
-	return Condition{Field{Attribute, attribute}, Greater, []Value{number(float64(at.UnixMilli()))}}
+	return Condition{Field{Attribute, attribute}, Greater, []Value{numberValue(float64(at.UnixMilli()))}}
 }
 
 // HasPrefix returns the condition that an attribute starts with text, which must not contain % or _.
@@ -227,7 +227,7 @@ func (c *Condition) normalize() error {
 			if err != nil {
 				return err
 			}
-			*v = number(float64(at.UnixMilli()))
+			*v = numberValue(float64(at.UnixMilli()))
 		case (c.Field.Name == Number || c.Field.Name == Duration) && !v.IsNumber:
 			return fmt.Errorf("%s requires a number, got %s", c.Field, v)
 		}
@@ -245,6 +245,6 @@ func parseTime(text string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("invalid time %q; use '2026-03-01' or '2026-03-01 14:30'", text)
 }
 
-func number(x float64) Value {
+func numberValue(x float64) Value {
 	return Value{Text: strconv.FormatFloat(x, 'g', -1, 64), Number: x, IsNumber: true}
 }

@@ -8,7 +8,7 @@ import (
 
 func TestParse(t *testing.T) {
 	text := func(s string) Value { return Value{Text: s, Quoted: true} }
-	for given, want := range map[string]Filter{
+	for input, want := range map[string]Filter{
 		"":     {},
 		"  \n": {},
 		"metrics.auc > 0.7 and params.rate = 0.1 and tags.team = 'ads'": {Conditions: []Condition{
@@ -28,14 +28,14 @@ func TestParse(t *testing.T) {
 			{Field{Param, "x"}, IsNotNull, nil},
 		}},
 		"started >= '1970-01-02'": {Conditions: []Condition{
-			{Field{Attribute, Started}, AtLeast, []Value{number(86400000)}},
+			{Field{Attribute, Started}, AtLeast, []Value{numberValue(86400000)}},
 		}},
 		"order by metrics.score-linear.accuracy desc, number": {Order: []Order{
 			{Field{Metric, "score-linear.accuracy"}, true}, {Field{Attribute, Number}, false},
 		}},
 	} {
-		if got, err := Parse(given); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s:\n got %+v, %v\nwant %+v", given, got, err, want)
+		if got, err := Parse(input); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s:\n got %+v, %v\nwant %+v", input, got, err, want)
 		}
 	}
 }
@@ -88,9 +88,9 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := Parse(first.String())
-		if err != nil || !reflect.DeepEqual(first, again) {
-			t.Fatalf("%q parses as %+v and formats as %q, which parses as %+v, %v", text, first, first.String(), again, err)
+		reparsed, err := Parse(first.String())
+		if err != nil || !reflect.DeepEqual(first, reparsed) {
+			t.Fatalf("%q parses as %+v and formats as %q, which parses as %+v, %v", text, first, first.String(), reparsed, err)
 		}
 	})
 }

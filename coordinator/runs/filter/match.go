@@ -61,9 +61,9 @@ func (c Condition) Matches(value any) bool {
 	case NotEqual, NotIn:
 		return !slices.ContainsFunc(c.Values, equal)
 	case Like:
-		return !isNumber && like(c.Values[0].Text, text)
+		return !isNumber && matchLike(c.Values[0].Text, text)
 	case ILike:
-		return !isNumber && like(strings.ToLower(c.Values[0].Text), strings.ToLower(text))
+		return !isNumber && matchLike(strings.ToLower(c.Values[0].Text), strings.ToLower(text))
 	}
 	order := strings.Compare(text, c.Values[0].Text)
 	if isNumber {
@@ -91,8 +91,8 @@ func (c Condition) Matches(value any) bool {
 	}
 }
 
-// like reports whether text matches an SQL LIKE pattern, in which % matches any string and _ any character.
-func like(pattern, text string) bool {
+// matchLike reports whether text matches an SQL LIKE pattern, in which % matches any string and _ any character.
+func matchLike(pattern, text string) bool {
 	expression := strings.NewReplacer("%", "(?s:.*)", "_", "(?s:.)").Replace(regexp.QuoteMeta(pattern))
 	found, err := regexp.MatchString("^"+expression+"$", text)
 	return err == nil && found

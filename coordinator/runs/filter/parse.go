@@ -37,21 +37,21 @@ func Parse(text string) (f Filter, err error) {
 }
 
 func (p *parser) filter() (f Filter) {
-	if !p.isWord("order") && p.token.kind != end {
+	if !p.isWord("order") && p.token.kind != tokenEnd {
 		f.Conditions = append(f.Conditions, p.condition())
 		for p.acceptWord("and") {
 			if len(f.Conditions) == maxConditions {
-				p.fail(p.token.at, "too many conditions: the limit is %d", maxConditions)
+				p.fail(p.token.start, "too many conditions: the limit is %d", maxConditions)
 			}
 			f.Conditions = append(f.Conditions, p.condition())
 		}
 	}
 	if p.isWord("or") {
-		p.fail(p.token.at, "'or' is not supported; join conditions with 'and', or match several values with: FIELD in ('a', 'b')")
+		p.fail(p.token.start, "'or' is not supported; join conditions with 'and', or match several values with: FIELD in ('a', 'b')")
 	}
 	if p.acceptWord("order") {
 		if !p.acceptWord("by") {
-			p.fail(p.token.at, "expected 'by' after 'order', as in: order by metrics.auc desc")
+			p.fail(p.token.start, "expected 'by' after 'order', as in: order by metrics.auc desc")
 		}
 		f.Order = p.order()
 	}
@@ -86,8 +86,8 @@ func parse(text string, read func(p *parser)) (err error) {
 		p.fail(0, "must be valid UTF-8 of at most %d bytes", maxBytes)
 	}
 	p.next()
-	if read(p); p.token.kind != end {
-		p.fail(p.token.at, "unexpected %s; join conditions with 'and', and put 'order by' last", p.token)
+	if read(p); p.token.kind != tokenEnd {
+		p.fail(p.token.start, "unexpected %s; join conditions with 'and', and put 'order by' last", p.token)
 	}
 	return nil
 }
@@ -95,7 +95,7 @@ func parse(text string, read func(p *parser)) (err error) {
 func (p *parser) order() (orders []Order) {
 	for {
 		if len(orders) == maxOrders {
-			p.fail(p.token.at, "too many sort fields: the limit is %d", maxOrders)
+			p.fail(p.token.start, "too many sort fields: the limit is %d", maxOrders)
 		}
 		o := Order{Field: p.field()}
 		if p.acceptWord("desc") {
@@ -110,22 +110,22 @@ func (p *parser) order() (orders []Order) {
 }
 
 func (p *parser) condition() Condition {
-	at := p.token.at
+	pos := p.token.start
 	c := Condition{Field: p.field()}
 	switch p.operator(&c); c.Operator {
 	case IsNull, IsNotNull:
 	case In, NotIn:
 		if !p.acceptSymbol("(") {
-			p.fail(p.token.at, "%s requires a list in parentheses, such as ('a', 'b')", c.Operator)
+			p.fail(p.token.start, "%s requires a list in parentheses, such as ('a', 'b')", c.Operator)
 		}
 		for first := true; first || p.acceptSymbol(","); first = false {
 			if len(c.Values) == maxValues {
-				p.fail(p.token.at, "too many values in the list: the limit is %d", maxValues)
+				p.fail(p.token.start, "too many values in the list: the limit is %d", maxValues)
 			}
 			c.Values = append(c.Values, p.value())
 		}
 		if !p.acceptSymbol(")") {
-			p.fail(p.token.at, "expected a comma or a closing parenthesis, got %s", p.token)
+			p.fail(p.token.start, "expected a comma or a closing parenthesis, got %s", p.token)
 		}
 	default:
 		c.Values = []Value{p.value()}
@@ -134,7 +134,7 @@ func (p *parser) condition() Condition {
 		return c
 	}
 	if err := c.normalize(); err != nil {
-		p.fail(at, "%v", err)
+		p.fail(pos, "%v", err)
 	}
 	return c
 }
@@ -142,27 +142,27 @@ func (p *parser) condition() Condition {
 // field parses "metrics.auc", "metrics.`a name`" or an attribute.
 func (p *parser) field() Field {
 	t := p.token
-	if t.kind != word {
-		p.fail(t.at, "expected a field such as metrics.auc, params.rate or tags.team, got %s", t)
+	if t.kind != tokenWord {
+		p.fail(t.start, "expected a field such as metrics.auc, params.rate or tags.team, got %s", t)
 	}
 	p.next()
-	before, name, dotted := strings.Cut(t.text, ".")
-	kind, known := kinds[strings.ToLower(before)]
-	if dotted && known && name == "" && p.token.kind == quoted && p.token.at == t.after {
+	prefix, name, hasDot := strings.Cut(t.text, ".")
+	kind, known := kinds[strings.ToLower(prefix)]
+	if hasDot && known && name == "" && p.token.kind == tokenQuoted && p.token.start == t.end {
 		name = p.token.text
 		p.next()
 	}
-	if !dotted && !known {
+	if !hasDot && !known {
 		kind, known, name = Attribute, true, t.text
 	}
 	switch {
 	case !known:
-		p.fail(t.at, "unknown prefix in %q; use metrics, params, tags or attributes", t.text)
+		p.fail(t.start, "unknown prefix in %q; use metrics, params, tags or attributes", t.text)
 	case name == "":
-		p.fail(t.at, "%s needs a name: %s.NAME", before, before)
+		p.fail(t.start, "%s needs a name: %s.NAME", prefix, prefix)
 	case kind == Attribute && p.attributes != nil:
 		if !slices.Contains(p.attributes, name) {
-			p.fail(t.at, "unknown attribute %q; use %s, or tags.NAME", name, strings.Join(p.attributes, ", "))
+			p.fail(t.start, "unknown attribute %q; use %s, or tags.NAME", name, strings.Join(p.attributes, ", "))
 		}
 	case kind == Attribute:
 		canonical, ok := p.aliases[strings.ToLower(name)]
@@ -170,7 +170,7 @@ func (p *parser) field() Field {
 			canonical, ok = attributes[strings.ToLower(name)]
 		}
 		if !ok {
-			p.fail(t.at, "unknown attribute %q; use metrics.%[1]s, params.%[1]s or tags.%[1]s, or one of %s", name, strings.Join(Attributes(), ", "))
+			p.fail(t.start, "unknown attribute %q; use metrics.%[1]s, params.%[1]s or tags.%[1]s, or one of %s", name, strings.Join(Attributes(), ", "))
 		}
 		name = canonical
 	}
@@ -193,17 +193,17 @@ func (p *parser) operator(c *Condition) {
 			c.Operator = IsNotNull
 		}
 		if !p.acceptWord("null") {
-			p.fail(p.token.at, "expected 'null' or 'not null' after 'is'")
+			p.fail(p.token.start, "expected 'null' or 'not null' after 'is'")
 		}
 	case p.acceptWord("not"):
 		if c.Operator = NotIn; !p.acceptWord("in") {
-			p.fail(p.token.at, "expected 'in' after 'not'")
+			p.fail(p.token.start, "expected 'in' after 'not'")
 		}
-	case ok && (t.kind == symbol || t.kind == word):
+	case ok && (t.kind == tokenSymbol || t.kind == tokenWord):
 		c.Operator = operator
 		p.next()
 	default:
-		p.fail(t.at, "expected a comparison after %s (= != < <= > >= like ilike in), got %s", c.Field, t)
+		p.fail(t.start, "expected a comparison after %s (= != < <= > >= like ilike in), got %s", c.Field, t)
 	}
 }
 
@@ -216,23 +216,23 @@ func (p *parser) value() Value {
 		x = 0
 	}
 	switch {
-	case t.kind == quoted && t.quote != '`':
+	case t.kind == tokenQuoted && t.quote != '`':
 		return Value{Text: t.text, Number: x, IsNumber: isNumber, Quoted: true}
-	case t.kind == word && isNumber:
+	case t.kind == tokenWord && isNumber:
 		return Value{Text: t.text, Number: x, IsNumber: true}
-	case t.kind == word && slices.Contains([]string{"true", "false"}, strings.ToLower(t.text)):
+	case t.kind == tokenWord && slices.Contains([]string{"true", "false"}, strings.ToLower(t.text)):
 		return Value{Text: strings.ToLower(t.text), Quoted: true}
-	case t.kind == word:
-		p.fail(t.at, "strings must be quoted: '%s'", t.text)
+	case t.kind == tokenWord:
+		p.fail(t.start, "strings must be quoted: '%s'", t.text)
 	}
-	p.fail(t.at, "expected a number or a quoted string, got %s", t)
+	p.fail(t.start, "expected a number or a quoted string, got %s", t)
 	return Value{}
 }
 
 // parser is a recursive-descent parser with one token of lookahead. It reports errors by panicking with an *Error.
 type parser struct {
 	text  string
-	at    int // offset at which to scan the next token
+	pos   int // offset at which to scan the next token
 	token token
 	// attributes, if not nil, replaces the attributes of runs.
 	attributes []string
@@ -243,32 +243,32 @@ type parser struct {
 type tokenKind int
 
 const (
-	end tokenKind = iota
-	word
-	quoted
-	symbol
+	tokenEnd tokenKind = iota
+	tokenWord
+	tokenQuoted
+	tokenSymbol
 )
 
 type token struct {
-	kind      tokenKind
-	text      string
-	quote     rune // the quote character of a quoted token
-	at, after int  // start and end offsets
+	kind       tokenKind
+	text       string
+	quote      rune // the quote character of a quoted token
+	start, end int  // start and end offsets
 }
 
 func (t token) String() string {
-	if t.kind == end {
+	if t.kind == tokenEnd {
 		return "end of input"
 	}
 	return strconv.Quote(t.text)
 }
 
-func (p *parser) fail(at int, format string, args ...any) {
-	panic(&Error{Column: utf8.RuneCountInString(p.text[:min(at, len(p.text))]) + 1, Message: fmt.Sprintf(format, args...)})
+func (p *parser) fail(pos int, format string, args ...any) {
+	panic(&Error{Column: utf8.RuneCountInString(p.text[:min(pos, len(p.text))]) + 1, Message: fmt.Sprintf(format, args...)})
 }
 
 func (p *parser) isWord(text string) bool {
-	return p.token.kind == word && strings.EqualFold(p.token.text, text)
+	return p.token.kind == tokenWord && strings.EqualFold(p.token.text, text)
 }
 
 func (p *parser) acceptWord(text string) bool {
@@ -280,7 +280,7 @@ func (p *parser) acceptWord(text string) bool {
 }
 
 func (p *parser) acceptSymbol(text string) bool {
-	if p.token.kind != symbol || p.token.text != text {
+	if p.token.kind != tokenSymbol || p.token.text != text {
 		return false
 	}
 	p.next()
@@ -297,16 +297,16 @@ func isPlainName(name string) bool {
 }
 
 func (p *parser) next() {
-	rest := strings.TrimLeftFunc(p.text[p.at:], unicode.IsSpace)
+	rest := strings.TrimLeftFunc(p.text[p.pos:], unicode.IsSpace)
 	at := len(p.text) - len(rest)
 	emit := func(kind tokenKind, bytes int) {
-		p.token = token{kind: kind, text: rest[:bytes], at: at, after: at + bytes}
-		p.at = at + bytes
+		p.token = token{kind: kind, text: rest[:bytes], start: at, end: at + bytes}
+		p.pos = at + bytes
 	}
 	first, _ := utf8.DecodeRuneInString(rest)
 	switch {
 	case rest == "":
-		emit(end, 0)
+		emit(tokenEnd, 0)
 	case strings.ContainsRune("'\"`", first):
 		p.scanQuoted(rest, at, first)
 	case isNameRune(first):
@@ -314,18 +314,18 @@ func (p *parser) next() {
 		if stop < 0 {
 			stop = len(rest)
 		}
-		emit(word, stop)
+		emit(tokenWord, stop)
 	case len(rest) > 1 && operators[rest[:2]] != "":
-		emit(symbol, 2)
+		emit(tokenSymbol, 2)
 	case strings.ContainsRune("=<>(),", first):
-		emit(symbol, 1)
+		emit(tokenSymbol, 1)
 	default:
 		p.fail(at, "unexpected %q", first)
 	}
 }
 
 // scanQuoted scans a quoted string, in which a quote is escaped by doubling it.
-func (p *parser) scanQuoted(rest string, at int, quote rune) {
+func (p *parser) scanQuoted(rest string, pos int, quote rune) {
 	var text strings.Builder
 	for i := 1; i < len(rest); i++ {
 		if rune(rest[i]) != quote {
@@ -337,9 +337,9 @@ func (p *parser) scanQuoted(rest string, at int, quote rune) {
 			i++
 			continue
 		}
-		p.token = token{kind: quoted, text: text.String(), quote: quote, at: at, after: at + i + 1}
-		p.at = at + i + 1
+		p.token = token{kind: tokenQuoted, text: text.String(), quote: quote, start: pos, end: pos + i + 1}
+		p.pos = pos + i + 1
 		return
 	}
-	p.fail(at, "unterminated string: missing closing %c", quote)
+	p.fail(pos, "unterminated string: missing closing %c", quote)
 }

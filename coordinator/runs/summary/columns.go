@@ -29,22 +29,22 @@ func Columns(runs []*weirv1.RunSummary, limit int) []filter.Field {
 	}
 	slices.SortStableFunc(found, func(a, b column) int { return cmp.Or(cmp.Compare(b.weight, a.weight), len(a.name)-len(b.name)) })
 	var fields []filter.Field
-	var taken []row
+	var selected []row
 	for _, c := range found {
-		if slices.ContainsFunc(taken, func(r row) bool { return duplicates(c.row, r) }) {
+		if slices.ContainsFunc(selected, func(r row) bool { return isDuplicate(c.row, r) }) {
 			continue // the same setting under another name
 		}
 		if len(fields) == limit {
 			break
 		}
-		taken = append(taken, c.row)
+		selected = append(selected, c.row)
 		fields = append(fields, filter.Field{Kind: filter.Param, Name: shortestName(c.name, runs)})
 	}
 	return fields
 }
 
-// duplicates reports whether r adds no information to other, as with a workflow input and the setting that reads it.
-func duplicates(r, other row) bool {
+// isDuplicate reports whether r adds no information to other, as with a workflow input and the setting that reads it.
+func isDuplicate(r, other row) bool {
 	for i, value := range r.values {
 		if value != "" && value != other.values[i] {
 			return false
@@ -57,11 +57,11 @@ func duplicates(r, other row) bool {
 // runs that have it. Seeds score 0, as do paths and long strings that differ in most runs.
 func distinctness(r row) float64 {
 	counts := make(map[string]int)
-	have := 0
+	present := 0
 	for _, value := range r.values {
 		if value != "" {
 			counts[value]++
-			have++
+			present++
 		}
 	}
 	if len(counts) < 2 || lastWord(r.name) == "seed" {
@@ -69,28 +69,28 @@ func distinctness(r row) float64 {
 	}
 	entropy, hasLongValue := 0.0, false
 	for value, count := range counts {
-		share := float64(count) / float64(have)
-		entropy -= share * math.Log2(share)
+		fraction := float64(count) / float64(present)
+		entropy -= fraction * math.Log2(fraction)
 		if value[0] == '[' || value[0] == '{' {
 			return 0 // Lists and objects do not fit in a column.
 		}
 		hasLongValue = hasLongValue || value[0] == '/' || len(value) > 40
 	}
-	if hasLongValue && len(counts) > have/2 {
+	if hasLongValue && len(counts) > present/2 {
 		return 0
 	}
 	// Cap the entropy at that of eight values. Round, so that ties are broken by name and not by floating-point noise.
-	return math.Round(100*min(entropy, 3)*float64(have)/float64(len(r.values))) / 100
+	return math.Round(100*min(entropy, 3)*float64(present)/float64(len(r.values))) / 100
 }
 
 // shortestName returns the shortest suffix of name that resolves to the same value in every run.
 func shortestName(name string, runs []*weirv1.RunSummary) string {
-	for at := strings.LastIndexByte(name, '.'); at > 0; at = strings.LastIndexByte(name[:at], '.') {
+	for dot := strings.LastIndexByte(name, '.'); dot > 0; dot = strings.LastIndexByte(name[:dot], '.') {
 		if !slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool {
-			found, ok := Find(run.GetParams(), name[at+1:])
+			found, ok := Find(run.GetParams(), name[dot+1:])
 			return run.GetParams()[found] != run.GetParams()[name] || !ok && run.GetParams()[name] != ""
 		}) {
-			return name[at+1:]
+			return name[dot+1:]
 		}
 	}
 	return name

@@ -50,9 +50,9 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	summaries := make([]*weirv1.RunSummary, len(runs))
 	for i, run := range runs {
 		summaries[i] = Of(run)
-		short := proto.CloneOf(summaries[i])
-		short.Params, short.Metrics = nil, nil
-		c.Runs = append(c.Runs, short)
+		trimmed := proto.CloneOf(summaries[i])
+		trimmed.Params, trimmed.Metrics = nil, nil
+		c.Runs = append(c.Runs, trimmed)
 	}
 	ambiguous, err := rankRuns(c, runs, summaries, o)
 	if err != nil {
@@ -80,8 +80,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 		}
 	}
 	if !o.All {
-		same := func(r row) bool { return !r.differs() }
-		settings, read = slices.DeleteFunc(settings, same), slices.DeleteFunc(read, same)
+		isConstant := func(r row) bool { return !r.differs() }
+		settings, read = slices.DeleteFunc(settings, isConstant), slices.DeleteFunc(read, isConstant)
 	}
 	shares, labels := importance(settings, scoresOf(c)), labelsOf(settings)
 	for i, r := range settings {
@@ -101,7 +101,7 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	c.Sweep = len(runs) > 2 && !slices.ContainsFunc(runs, func(run *weirv1.Run) bool {
 		return run.GetWorkflow() != runs[0].GetWorkflow() || run.GetSpecSha256() != runs[0].GetSpecSha256()
 	})
-	c.Sentence = sentence(c, summaries, metricLabel(c, runs))
+	c.Sentence = describeComparison(c, summaries, metricLabel(c, runs))
 	if len(ambiguous) > 0 {
 		c.Sentence = fmt.Sprintf("The runs are not ranked, because %s disagree on the best run; choose one metric to rank by. %s", strings.Join(ambiguous, " and "), c.Sentence)
 	}
@@ -113,23 +113,23 @@ func (r row) toProto(label string) *weirv1.ComparedSetting {
 	s := &weirv1.ComparedSetting{Name: r.name, Label: label, Values: r.values}
 	numbers := numbersOf(r.values)
 	if s.Numeric = numbers != nil; s.Numeric {
-		least, most := math.Inf(1), math.Inf(-1)
+		lo, hi := math.Inf(1), math.Inf(-1)
 		for _, x := range numbers {
 			if !math.IsNaN(x) {
-				least, most = min(least, x), max(most, x)
+				lo, hi = min(lo, x), max(hi, x)
 			}
 		}
-		s.Logarithmic = least > 0 && most >= logScaleRatio*least
+		s.Logarithmic = lo > 0 && hi >= logScaleRatio*lo
 	}
 	return s
 }
 
 // labelsOf returns the shortest unique suffix of each setting's name.
 func labelsOf(settings []row) []string {
-	ends := make(map[string]int)
+	suffixCounts := make(map[string]int)
 	for _, r := range settings {
 		for end := r.name; ; {
-			ends[end]++
+			suffixCounts[end]++
 			_, rest, more := strings.Cut(end, ".")
 			if !more {
 				break
@@ -140,7 +140,7 @@ func labelsOf(settings []row) []string {
 	labels := make([]string, len(settings))
 	for i, r := range settings {
 		label := lastPart(r.name)
-		for ends[label] > 1 && len(label) < len(r.name) {
+		for suffixCounts[label] > 1 && len(label) < len(r.name) {
 			label = r.name[strings.LastIndexByte(r.name[:len(r.name)-len(label)-1], '.')+1:]
 		}
 		labels[i] = label
@@ -155,7 +155,7 @@ const logScaleRatio = 50
 // missing.
 func numbersOf(values []string) []float64 {
 	numbers := make([]float64, len(values))
-	some := false
+	found := false
 	for i, value := range values {
 		x, err := strconv.ParseFloat(value, 64)
 		if value == "" {
@@ -164,9 +164,9 @@ func numbersOf(values []string) []float64 {
 		if err != nil || math.IsInf(x, 0) {
 			return nil
 		}
-		numbers[i], some = x, some || value != ""
+		numbers[i], found = x, found || value != ""
 	}
-	if !some {
+	if !found {
 		return nil
 	}
 	return numbers
@@ -184,7 +184,7 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 		return nil, err
 	}
 	for _, m := range c.Metrics {
-		owner := slices.IndexFunc(summaries, func(s *weirv1.RunSummary) bool { _, has := s.Metrics[m.Name]; return has })
+		owner := slices.IndexFunc(summaries, func(s *weirv1.RunSummary) bool { _, ok := s.Metrics[m.Name]; return ok })
 		direction, tiers := DirectionOf(runs[owner], m.Name), []int(nil)
 		if m.Name == sweep.metric {
 			direction, tiers = sweep.direction, sweep.tiers
@@ -196,15 +196,16 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 		}
 	}
 	if o.Metric == "" && o.Best == Unknown {
-		if ambiguous = disagreeing(c, runs, summaries); ambiguous != nil {
+		if ambiguous = disagreeingMetrics(c, runs, summaries); ambiguous != nil {
 			c.Metric, c.Ranking = "", nil
 		}
 	}
 	return ambiguous, nil
 }
 
-// disagreeing returns the chosen metric and an equally preferred one with other best runs, or nil if there is none.
-func disagreeing(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*weirv1.RunSummary) []string {
+// disagreeingMetrics returns the chosen metric and an equally preferred one with other best runs, or nil if there is
+// none.
+func disagreeingMetrics(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*weirv1.RunSummary) []string {
 	owner := slices.IndexFunc(summaries, func(s *weirv1.RunSummary) bool { return s.MainMetric == c.Metric })
 	chosen := slices.IndexFunc(c.Metrics, func(m *weirv1.ComparedMetric) bool { return m.Name == c.Metric })
 	if owner < 0 || chosen < 0 {
@@ -252,14 +253,14 @@ func metricRows(runs []*weirv1.RunSummary) []*weirv1.ComparedMetric {
 }
 
 // chooseMetric returns the name of the metric by which runs are compared.
-func chooseMetric(full []*weirv1.Run, runs []*weirv1.RunSummary, metrics []*weirv1.ComparedMetric, wanted string) (string, error) {
-	if wanted == "" {
+func chooseMetric(fullRuns []*weirv1.Run, runs []*weirv1.RunSummary, metrics []*weirv1.ComparedMetric, requested string) (string, error) {
+	if requested == "" {
 		anyKnown := slices.ContainsFunc(runs, func(run *weirv1.RunSummary) bool { return run.MainMetric != "" && !run.MainMetricDirectionUnknown })
 		votes, group := make(map[string]int), make(map[string]int)
 		for i, run := range runs {
 			if run.MainMetric != "" && (!anyKnown || !run.MainMetricDirectionUnknown) {
 				votes[run.MainMetric]++
-				group[run.MainMetric] = preference(withoutStep(full[i], run.MainMetric))[0]
+				group[run.MainMetric] = preferenceKey(withoutStep(fullRuns[i], run.MainMetric))[0]
 			}
 		}
 		chosen := ""
@@ -274,10 +275,10 @@ func chooseMetric(full []*weirv1.Run, runs []*weirv1.RunSummary, metrics []*weir
 	for _, m := range metrics {
 		names[m.Name] = m.Name
 	}
-	if name, ok := Find(names, wanted); ok {
+	if name, ok := Find(names, requested); ok {
 		return name, nil
 	}
-	return "", fmt.Errorf("metric %q is unknown or ambiguous; available metrics: %s", wanted, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
+	return "", fmt.Errorf("metric %q is unknown or ambiguous; available metrics: %s", requested, strings.Join(slices.Sorted(maps.Keys(names)), ", "))
 }
 
 // metricOrder is a sort key that puts the chosen metric first and counts last.
@@ -349,11 +350,11 @@ func (r row) without(given []row) row {
 				return slices.ContainsFunc(given, func(g row) bool { return lastPart(g.name) == field && g.values[i] == fmt.Sprint(value) })
 			})
 		}
-		left, err := json.Marshal(list)
+		encoded, err := json.Marshal(list)
 		if err != nil {
 			return r
 		}
-		rest.values[i] = string(left)
+		rest.values[i] = string(encoded)
 	}
 	return rest
 }
@@ -435,8 +436,8 @@ func softwareRows(runs []*weirv1.Run, all bool) []row {
 	for i, run := range runs {
 		versions[i] = versionsOf(run)
 	}
-	lined := rows(versions, func(v map[string]string) map[string]string { return v }, func(version string) string { return version })
-	return slices.DeleteFunc(lined, func(r row) bool {
+	aligned := rows(versions, func(v map[string]string) map[string]string { return v }, func(version string) string { return version })
+	return slices.DeleteFunc(aligned, func(r row) bool {
 		known := row{name: r.name}
 		for i, value := range r.values {
 			if r.name == pythonRow && value != "" || r.name != pythonRow && hasPackages(runs[i]) {

@@ -20,12 +20,12 @@ const (
 
 // Metrics whose direction is known, without qualifiers and separators: root_mean_squared_error is rootsquarederror.
 var (
-	minimized = strings.Fields(`loss logloss mlogloss crossentropy ce bce error errors err errorrate merror rmse mse mae mape smape
+	minimizedMetrics = strings.Fields(`loss logloss mlogloss crossentropy ce bce error errors err errorrate merror rmse mse mae mape smape
 		msle rmsle squarederror rootsquarederror absoluteerror absolutepercentageerror squaredlogerror rootsquaredlogerror
 		calibrationerror expectedcalibrationerror worderrorrate charerrorrate charactererrorrate editdistance l1loss l2loss
 		huberloss hingeloss hammingloss focalloss diceloss perplexity ppl wer cer brier deviance nll ece regret latency fid lpips
 		daviesbouldin`)
-	maximized = strings.Fields(`accuracy acc auc auroc rocauc aucroc aucpr prauc auprc groupauc f1 precision recall specificity
+	maximizedMetrics = strings.Fields(`accuracy acc auc auroc rocauc aucroc aucpr prauc auprc groupauc f1 precision recall specificity
 		reward r2 bleu sacrebleu rouge rougel rougelsum meteor iou miou dice map ndcg mrr mcc psnr ssim return exactmatch
 		silhouette explainedvariance neglogloss negbrier negsquarederror negrootsquarederror negabsoluteerror
 		negabsolutepercentageerror negsquaredlogerror negrootsquaredlogerror`)
@@ -44,8 +44,8 @@ var aggregates = []string{"mean", "avg", "average", "median", "total"}
 var qualifiers = slices.Concat(trainingWords, validationWords, aggregates, strings.Fields(`test holdout cv oof fold best final last
 	model epoch step batch episode macro micro weighted balanced binary multi multiclass multilabel categorical sparse at k top b`))
 
-// numbered are the words after which a number may precede the metric, as in validation_0-auc. 1-auc is no AUC.
-var numbered = []string{"valid", "validation", "top", "fold"}
+// numberedWords are the words after which a number may precede the metric, as in validation_0-auc. 1-auc is no AUC.
+var numberedWords = []string{"valid", "validation", "top", "fold"}
 
 var (
 	separators   = regexp.MustCompile(`[-_ @():/.]+`)
@@ -64,9 +64,9 @@ func isQualifier(word string) bool {
 	return stem(word) == "" || slices.Contains(qualifiers, stem(word))
 }
 
-// splitPath separates a name at slashes and dots. own is its last element that has more than qualifiers, and prefix
-// are the earlier such elements: metrics/val/loss/epoch has the prefix metrics, and own is loss.
-func splitPath(name string) (prefix []string, own string) {
+// splitPath separates a name at slashes and dots. base is its last element that has more than qualifiers, and prefix
+// are the earlier such elements: metrics/val/loss/epoch has the prefix metrics, and base is loss.
+func splitPath(name string) (prefix []string, base string) {
 	elements := strings.FieldsFunc(decimalPoint.ReplaceAllString(name, "${1}_$2"), func(r rune) bool { return r == '/' || r == '.' })
 	elements = slices.DeleteFunc(elements, func(element string) bool {
 		return !slices.ContainsFunc(wordsOf(element), func(word string) bool { return !isQualifier(word) })
@@ -77,15 +77,15 @@ func splitPath(name string) (prefix []string, own string) {
 	return elements[:len(elements)-1], elements[len(elements)-1]
 }
 
-// identify returns the known metric that a name consists of, apart from qualifiers and a path prefix, or "".
+// identifyMetric returns the known metric that a name consists of, apart from qualifiers and a path prefix, or "".
 // For val/roc_auc_macro it is rocauc.
-func identify(name string) string {
+func identifyMetric(name string) string {
 	_, own := splitPath(name)
 	words, metric := wordsOf(own), ""
 	for i, word := range words {
 		if !isQualifier(word) {
 			metric += word
-		} else if stem(word) == "" && metric == "" && (i == 0 || !slices.Contains(numbered, words[i-1])) {
+		} else if stem(word) == "" && metric == "" && (i == 0 || !slices.Contains(numberedWords, words[i-1])) {
 			return ""
 		}
 	}
@@ -95,26 +95,26 @@ func identify(name string) string {
 		return ""
 	}
 	for _, known := range []string{metric, stem(metric), strings.TrimSuffix(metric, "score")} {
-		if slices.Contains(minimized, known) || slices.Contains(maximized, known) {
+		if slices.Contains(minimizedMetrics, known) || slices.Contains(maximizedMetrics, known) {
 			return known
 		}
 	}
-	if known := strings.TrimSuffix(metric, "loss"); slices.Contains(minimized, known) { // as in mse_loss
+	if known := strings.TrimSuffix(metric, "loss"); slices.Contains(minimizedMetrics, known) { // as in mse_loss
 		return known
 	}
 	return ""
 }
 
-func hasAny(words []string, some ...string) bool {
-	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(some, word) })
+func hasAny(words []string, candidates ...string) bool {
+	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(candidates, word) })
 }
 
 // directionOfName returns the direction that the name of a metric implies.
 func directionOfName(name string) Direction {
-	switch metric := identify(name); {
+	switch metric := identifyMetric(name); {
 	case metric == "":
 		return Unknown
-	case slices.Contains(maximized, metric):
+	case slices.Contains(maximizedMetrics, metric):
 		return Highest
 	}
 	return Lowest

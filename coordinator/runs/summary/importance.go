@@ -37,8 +37,8 @@ func importance(settings []row, scores []float64) []float64 {
 	for _, rank := range residuals {
 		sum += rank
 	}
-	for at, rank := range residuals { // The baseline predicts the mean of the other runs.
-		residuals[at] -= (sum - rank) / float64(len(residuals)-1)
+	for pos, rank := range residuals { // The baseline predicts the mean of the other runs.
+		residuals[pos] -= (sum - rank) / float64(len(residuals)-1)
 	}
 	total := squaredError(residuals, make([]float64, len(residuals)))
 	if total == 0 {
@@ -65,8 +65,8 @@ func importance(settings []row, scores []float64) []float64 {
 			break
 		}
 		chosen[best] = true
-		for at := range residuals {
-			residuals[at] -= bestPredictions[at]
+		for pos := range residuals {
+			residuals[pos] -= bestPredictions[pos]
 		}
 	}
 	return shares
@@ -93,14 +93,14 @@ func predict(known []int, values []string, numbers, targets []float64) []float64
 		g := groups[values[i]]
 		groups[values[i]] = group{g.sum + targets[at], g.count + 1}
 	}
-	near := neighborMeans(known, numbers, targets)
+	neighbors := neighborMeans(known, numbers, targets)
 	predictions := make([]float64, len(known))
 	for at, i := range known {
 		switch g := groups[values[i]]; {
 		case g.count > 1:
 			predictions[at] = (g.sum - targets[at]) / float64(g.count-1)
-		case near != nil && !math.IsNaN(near[at]):
-			predictions[at] = near[at]
+		case neighbors != nil && !math.IsNaN(neighbors[at]):
+			predictions[at] = neighbors[at]
 		}
 	}
 	return predictions

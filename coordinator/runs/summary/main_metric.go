@@ -61,26 +61,26 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 			return []string{name}
 		}
 	}
-	main, first := []string(nil), []int(nil)
+	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
-		own := withoutStep(run, name)
-		if isCount(name) || notAResult.MatchString(own) && !IsScore(own) {
+		baseName := withoutStep(run, name)
+		if isCount(name) || notAResult.MatchString(baseName) && !IsScore(baseName) {
 			continue
 		}
-		if key := preference(own); main == nil || slices.Compare(key, first) < 0 {
-			main, first = []string{name}, key
-		} else if slices.Equal(key, first) {
+		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {
+			main, bestKey = []string{name}, key
+		} else if slices.Equal(key, bestKey) {
 			main = append(main, name)
 		}
 	}
 	return main
 }
 
-// preference returns the sort key of a candidate for the main metric. Metrics of unknown direction come last, and
+// preferenceKey returns the sort key of a candidate for the main metric. Metrics of unknown direction come last, and
 // those measured on training data before them. Of two metrics of one kind, the one on validation data comes first.
-func preference(name string) []int {
+func preferenceKey(name string) []int {
 	const heldOut, training, unknown = 0, 1, 2
-	word := identify(name)
+	word := identifyMetric(name)
 	if word == "" {
 		return []int{unknown}
 	}
@@ -92,7 +92,7 @@ func preference(name string) []int {
 		group = training
 	}
 	kind := slices.Index(usualMetrics, cmp.Or(synonyms[word], word))
-	if kind < 0 && slices.Contains(maximized, word) {
+	if kind < 0 && slices.Contains(maximizedMetrics, word) {
 		kind = slices.Index(usualMetrics, anyScore)
 	} else if kind < 0 {
 		kind = len(usualMetrics)

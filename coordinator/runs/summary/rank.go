@@ -40,8 +40,8 @@ func setDirection(m *weirv1.ComparedMetric, d Direction, tiers []int) []uint32 {
 	}
 	order := Rank(m)
 	slices.SortStableFunc(order, func(a, b uint32) int { return cmp.Compare(tiers[b], tiers[a]) })
-	worse := func(i uint32) bool { return m.Values[i] != m.Values[order[0]] || tiers[i] != tiers[order[0]] }
-	if n := slices.IndexFunc(order, worse); n > 0 {
+	isWorse := func(i uint32) bool { return m.Values[i] != m.Values[order[0]] || tiers[i] != tiers[order[0]] }
+	if n := slices.IndexFunc(order, isWorse); n > 0 {
 		m.Best = slices.Clone(order[:n])
 	}
 	return order

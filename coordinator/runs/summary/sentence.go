@@ -18,19 +18,19 @@ const (
 	maxNamedSettings = 3
 )
 
-// sentence summarizes a comparison in words: which run is best, and which settings made the difference.
-func sentence(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric string) string {
+// describeComparison summarizes a comparison in words: which run is best, and which settings made the difference.
+func describeComparison(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric string) string {
 	var parts []string
 	missing, diverged := 0, 0
 	for _, run := range runs {
-		if score, has := run.Metrics[c.Metric]; !has {
+		if score, ok := run.Metrics[c.Metric]; !ok {
 			missing++
 		} else if !isFinite(score) {
 			diverged++
 		}
 	}
 	if len(c.Warnings) == 0 && len(runs)-missing-diverged > 1 {
-		parts = append(parts, winner(c, scoresOf(c), metric))
+		parts = append(parts, describeWinner(c, scoresOf(c), metric))
 	}
 	if c.Metric != "" && missing > 0 {
 		parts = append(parts, fmt.Sprintf("%s no %s.", humanize.Plural(missing, "run has", "runs have"), metric))
@@ -52,7 +52,7 @@ func sentence(c *weirv1.CompareRunsResponse, runs []*weirv1.RunSummary, metric s
 	case len(c.Runs) < 2:
 	case len(important) > 0 && len(c.Warnings) == 0:
 		parts = append(parts, fmt.Sprintf("Share of the variation in the %s ranking that each parameter explains: %s.", metric, strings.Join(important, ", ")))
-	case len(differing) == 0 && !differ(c.Data):
+	case len(differing) == 0 && !anyDiffers(c.Data):
 		parts = append(parts, "The runs have the same parameters and data.")
 	case len(differing) == 0:
 		parts = append(parts, "The runs have the same parameters but different data.")
@@ -78,8 +78,8 @@ func displayLabel(s *weirv1.ComparedSetting) string {
 	return s.Label
 }
 
-// winner returns a sentence that names the best run.
-func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string {
+// describeWinner returns a sentence that names the best run.
+func describeWinner(c *weirv1.CompareRunsResponse, scores []float64, name string) string {
 	var m *weirv1.ComparedMetric
 	for _, m = range c.Metrics {
 		if m.Name == c.Metric {
@@ -103,7 +103,7 @@ func winner(c *weirv1.CompareRunsResponse, scores []float64, name string) string
 	return fmt.Sprintf("Run %d is the best of %d: %s %s.", c.Runs[first].GetNumber(), len(c.Runs), name, value)
 }
 
-func differ(rows []*weirv1.ComparedSetting) bool {
+func anyDiffers(rows []*weirv1.ComparedSetting) bool {
 	return slices.ContainsFunc(rows, func(r *weirv1.ComparedSetting) bool { return (row{r.Name, r.Values}).differs() })
 }
 

@@ -112,8 +112,8 @@ func addParams(params map[string]string, name string, value json.RawMessage, dep
 // isStepOutput reports whether an object is another step's output, such as a dataset, model or file, and thus not a
 // setting.
 func isStepOutput(fields map[string]json.RawMessage) bool {
-	marks := []string{"$object", "$file", "schema", "digest"}
-	return slices.ContainsFunc(marks, func(mark string) bool { return fields[mark] != nil })
+	markers := []string{"$object", "$file", "schema", "digest"}
+	return slices.ContainsFunc(markers, func(marker string) bool { return fields[marker] != nil })
 }
 
 // Find resolves name to a key of values: name itself, or a key that ends with it, so that rate can stand for
@@ -154,7 +154,7 @@ func FormatMetric(x float64) string { return strconv.FormatFloat(x, 'g', 6, 64) 
 
 // Attribute formats a run attribute (see package filter) for display. It returns "" if the run lacks it.
 func Attribute(run *weirv1.RunSummary, name string) string {
-	at := func(t *timestamppb.Timestamp) string {
+	formatTime := func(t *timestamppb.Timestamp) string {
 		if t == nil {
 			return ""
 		}
@@ -180,11 +180,11 @@ func Attribute(run *weirv1.RunSummary, name string) string {
 	case filter.Parent:
 		return run.GetParent()
 	case filter.Submitted:
-		return at(run.GetSubmittedAt())
+		return formatTime(run.GetSubmittedAt())
 	case filter.Started:
-		return at(run.GetStartedAt())
+		return formatTime(run.GetStartedAt())
 	case filter.Ended:
-		return at(run.GetEndedAt())
+		return formatTime(run.GetEndedAt())
 	case filter.Duration:
 		if run.GetStartedAt() != nil && run.GetEndedAt() != nil {
 			return strconv.FormatFloat(run.EndedAt.AsTime().Sub(run.StartedAt.AsTime()).Seconds(), 'f', 3, 64)

@@ -115,7 +115,7 @@ func scoredRun(number int, accuracy string, inputs map[string]string) *weirv1.Ru
 
 func TestComparisonNamesTheBest(t *testing.T) {
 	for _, c := range []struct {
-		what, want string
+		name, want string
 		runs       []*weirv1.Run
 	}{
 		{"two", "Run 2 is better: accuracy 0.9 vs. 0.8. Parameters that differ: rate (1 and 2).", []*weirv1.Run{
@@ -127,7 +127,7 @@ func TestComparisonNamesTheBest(t *testing.T) {
 		}},
 	} {
 		if got := compare(t, c.runs...).Sentence; got != c.want {
-			t.Errorf("%s: %s\nwant: %s", c.what, got, c.want)
+			t.Errorf("%s: %s\nwant: %s", c.name, got, c.want)
 		}
 	}
 	if _, err := Compare([]*weirv1.Run{scoredRun(1, "0.8", nil)}, Options{Metric: "f1"}); err == nil || !strings.Contains(err.Error(), "evaluate.accuracy") {
@@ -174,12 +174,12 @@ func TestMainMetric(t *testing.T) {
 	}
 	scored := step("evaluate", map[string]string{"records": "20", "accuracy": "0.9", "log_loss": "0.3"})
 	split := &weirv1.Step{Name: "split", Operator: "split", Outputs: map[string]string{"records": "3", "merged_values": "0"}}
-	tried := func(loss string) *weirv1.Child {
+	trial := func(loss string) *weirv1.Child {
 		return &weirv1.Child{State: weirv1.RunState_RUN_STATE_SUCCEEDED, Outputs: map[string]string{"evaluate.log_loss": loss}}
 	}
-	loop := &weirv1.Step{Name: "trial", Children: &weirv1.Children{Loop: true, Best: "lowest", Score: "evaluate.log_loss", List: []*weirv1.Child{tried("0.4"), tried("0.2")}}}
+	loop := &weirv1.Step{Name: "trial", Children: &weirv1.Children{Loop: true, Best: "lowest", Score: "evaluate.log_loss", List: []*weirv1.Child{trial("0.4"), trial("0.2")}}}
 	for _, c := range []struct {
-		what, want string
+		name, want string
 		lower      bool
 		steps      []*weirv1.Step
 	}{
@@ -194,7 +194,7 @@ func TestMainMetric(t *testing.T) {
 	} {
 		s := Of(&weirv1.Run{Steps: c.steps})
 		if s.MainMetric != c.want || s.MainMetricLower != c.lower {
-			t.Errorf("%s: %q (lower is better: %v), want %q", c.what, s.MainMetric, s.MainMetricLower, c.want)
+			t.Errorf("%s: %q (lower is better: %v), want %q", c.name, s.MainMetric, s.MainMetricLower, c.want)
 		}
 	}
 	if got := Of(&weirv1.Run{Steps: []*weirv1.Step{split, loop}}).Metrics["trial.evaluate.log_loss"]; got != 0.2 {
@@ -210,7 +210,7 @@ func TestInputValuesAreComparedOnce(t *testing.T) {
 		}}}
 	}
 	for _, c := range []struct {
-		what string
+		name string
 		runs []*weirv1.Run
 		want []string
 	}{
@@ -222,7 +222,7 @@ func TestInputValuesAreComparedOnce(t *testing.T) {
 			names = append(names, s.Name)
 		}
 		if slices.Sort(names); !slices.Equal(names, slices.Sorted(slices.Values(c.want))) {
-			t.Errorf("%s: the runs differ in %v, want %v", c.what, names, c.want)
+			t.Errorf("%s: the runs differ in %v, want %v", c.name, names, c.want)
 		}
 	}
 }

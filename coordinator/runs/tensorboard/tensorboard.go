@@ -47,30 +47,30 @@ func Begin(started time.Time, group string, settings map[string]string) []byte {
 	start = protowire.AppendString(protowire.AppendTag(start, startGroup, protowire.BytesType), group)
 	start = appendDouble(start, startTime, seconds(started))
 	file := appendRecord(nil, started, 0, version)
-	return appendRecord(file, started, 0, hparams("_hparams_/session_start_info", hparamsStart, start))
+	return appendRecord(file, started, 0, encodeHparams("_hparams_/session_start_info", hparamsStart, start))
 }
 
 // AppendPoint appends the metrics of one training step.
-func AppendPoint(file []byte, at time.Time, step uint64, values map[string]float64) []byte {
-	return appendRecord(file, at, step, scalars(values))
+func AppendPoint(file []byte, wallTime time.Time, step uint64, values map[string]float64) []byte {
+	return appendRecord(file, wallTime, step, encodeScalars(values))
 }
 
 // End returns the end of a file, with the run's final metrics and status.
-func End(ended time.Time, step uint64, metrics map[string]float64, hasSucceeded bool) []byte {
+func End(endedAt time.Time, step uint64, metrics map[string]float64, hasSucceeded bool) []byte {
 	var file []byte
 	if len(metrics) > 0 {
-		file = appendRecord(file, ended, step, scalars(metrics))
+		file = appendRecord(file, endedAt, step, encodeScalars(metrics))
 	}
 	state := uint64(failed)
 	if hasSucceeded {
 		state = succeeded
 	}
 	end := protowire.AppendVarint(protowire.AppendTag(nil, endState, protowire.VarintType), state)
-	return appendRecord(file, ended, step, hparams("_hparams_/session_end_info", hparamsEnd, appendDouble(end, endTime, seconds(ended))))
+	return appendRecord(file, endedAt, step, encodeHparams("_hparams_/session_end_info", hparamsEnd, appendDouble(end, endTime, seconds(endedAt))))
 }
 
-// scalars encodes the summary field of an event with one scalar per name.
-func scalars(values map[string]float64) []byte {
+// encodeScalars encodes the summary field of an event with one scalar per name.
+func encodeScalars(values map[string]float64) []byte {
 	var summary []byte
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		value := protowire.AppendString(protowire.AppendTag(nil, valueTag, protowire.BytesType), name)
@@ -80,8 +80,8 @@ func scalars(values map[string]float64) []byte {
 	return appendMessage(nil, eventSummary, summary)
 }
 
-// hparams encodes the summary field of an event with data for the hparams plugin.
-func hparams(tag string, kind protowire.Number, content []byte) []byte {
+// encodeHparams encodes the summary field of an event with data for the hparams plugin.
+func encodeHparams(tag string, kind protowire.Number, content []byte) []byte {
 	plugin := protowire.AppendString(protowire.AppendTag(nil, pluginName, protowire.BytesType), "hparams")
 	plugin = appendMessage(plugin, pluginContent, appendMessage(nil, kind, content))
 	value := protowire.AppendString(protowire.AppendTag(nil, valueTag, protowire.BytesType), tag)

@@ -84,9 +84,9 @@ func Run(ctx context.Context, setup Setup, jobs []Job) ([]Outcome, error) {
 	}
 	slices.SortStableFunc(arrivals, func(a, b int) int { return cmp.Compare(jobs[a].Submitted, jobs[b].Submitted) })
 	for number, i := range arrivals {
-		r.states[i] = jobState{number: uint64(number), left: jobs[i].RunTime}
+		r.states[i] = jobState{number: uint64(number), remaining: jobs[i].RunTime}
 		if jobs[i].Limit > 0 {
-			r.states[i].left = min(jobs[i].RunTime, jobs[i].Limit)
+			r.states[i].remaining = min(jobs[i].RunTime, jobs[i].Limit)
 		}
 		r.events = append(r.events, event{at: jobs[i].Submitted, job: i}) // a sorted slice is a valid heap
 	}
@@ -109,7 +109,7 @@ type replay struct {
 	jobs     []Job
 	queue    *schedule.Queue
 	now      time.Duration
-	events   events
+	events   eventHeap
 	states   []jobState
 	outcomes []Outcome
 	allocs   map[int]*schedule.Allocation
@@ -120,8 +120,8 @@ type jobState struct {
 	number uint64
 	// since is when the job was queued or began to work.
 	since time.Duration
-	// left is the remaining work and worked is the completed work, as of since.
-	left, worked time.Duration
+	// remaining is the remaining work and worked is the completed work, as of since.
+	remaining, worked time.Duration
 	// generation counts the job's starts and preemptions. Events of earlier generations are ignored.
 	generation int
 }
@@ -132,14 +132,14 @@ type event struct {
 	job, generation int
 }
 
-type events []event
+type eventHeap []event
 
-func (e events) Len() int           { return len(e) }
-func (e events) Less(i, j int) bool { return e[i].at < e[j].at }
-func (e events) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-func (e *events) Push(x any)        { *e = append(*e, x.(event)) }
+func (e eventHeap) Len() int           { return len(e) }
+func (e eventHeap) Less(i, j int) bool { return e[i].at < e[j].at }
+func (e eventHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
+func (e *eventHeap) Push(x any)        { *e = append(*e, x.(event)) }
 
-func (e *events) Pop() any {
+func (e *eventHeap) Pop() any {
 	last := (*e)[len(*e)-1]
 	*e = (*e)[:len(*e)-1]
 	return last
@@ -149,14 +149,14 @@ func (r *replay) handle(e event) {
 	if e.generation != r.states[e.job].generation {
 		return
 	}
-	h := r.allocs[e.job]
+	alloc := r.allocs[e.job]
 	delete(r.allocs, e.job)
-	if h == nil || h.Preemptibility == schedule.Leaving {
+	if alloc == nil || alloc.Preemptibility == schedule.Leaving {
 		r.enqueue(e.job)
 		return
 	}
 	r.outcomes[e.job].Done, r.outcomes[e.job].Ended = true, r.now
-	r.queue.Put(h.Key, nil, nil)
+	r.queue.Put(alloc.Key, nil, nil)
 }
 
 func (r *replay) enqueue(i int) {
@@ -212,22 +212,22 @@ func (r *replay) schedule() (wakeAt time.Duration) {
 
 func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 	i, now := Index(gang.Key), epoch.Add(r.now)
-	h := schedule.Allocation{
+	alloc := schedule.Allocation{
 		Key: gang.Key, Name: gang.Name, Team: gang.Team, User: gang.User, Priority: gang.Priority, Started: now, Saved: now,
 	}
 	if gang.Preemptible {
-		h.Preemptibility = schedule.UntilPreempted
+		alloc.Preemptibility = schedule.UntilPreempted
 	}
 	if gang.TimeLimit > 0 {
-		h.Ends = now.Add(gang.TimeLimit)
+		alloc.Ends = now.Add(gang.TimeLimit)
 	}
-	at := make(map[string]int) // index in Held, by node
+	nodeIndex := make(map[string]int) // index in Held, by node
 	for _, p := range placements {
-		if _, known := at[p.Node]; !known {
-			at[p.Node], h.Held = len(h.Held), append(h.Held, schedule.NodeUsage{Node: p.Node})
+		if _, known := nodeIndex[p.Node]; !known {
+			nodeIndex[p.Node], alloc.Held = len(alloc.Held), append(alloc.Held, schedule.NodeUsage{Node: p.Node})
 		}
-		h.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
-		held := &h.Held[at[p.Node]].Resources
+		alloc.AddMarks(p.BackfilledFor, p.Overdue, p.Guaranteed)
+		held := &alloc.Held[nodeIndex[p.Node]].Resources
 		*held = held.Plus(r.jobs[i].Groups[Index(p.TaskId)].Each).Plus(schedule.FromProto(p.Rest))
 	}
 	state, outcome := &r.states[i], &r.outcomes[i]
@@ -235,23 +235,23 @@ func (r *replay) start(gang *schedule.Gang, placements []*weirv1.Placement) {
 		outcome.Started = r.now
 	}
 	state.since = r.now + r.restartOf(i)
-	r.hold(i, h, state.since+state.left)
+	r.allocate(i, alloc, state.since+state.remaining)
 }
 
-func (r *replay) preempt(h schedule.Allocation) {
-	i := Index(h.Key)
+func (r *replay) preempt(alloc schedule.Allocation) {
+	i := Index(alloc.Key)
 	state, done := &r.states[i], max(r.now-r.states[i].since, 0)
-	state.left, state.worked = state.left-done, state.worked+done
+	state.remaining, state.worked = state.remaining-done, state.worked+done
 	r.outcomes[i].Preemptions++
-	h.Preemptibility = schedule.Leaving
-	r.hold(i, h, r.now+r.Handover)
+	alloc.Preemptibility = schedule.Leaving
+	r.allocate(i, alloc, r.now+r.Handover)
 }
 
-// hold gives job i an allocation until the given time.
-func (r *replay) hold(i int, h schedule.Allocation, until time.Duration) {
-	allocs := []schedule.Allocation{h}
+// allocate gives job i an allocation until the given time.
+func (r *replay) allocate(i int, alloc schedule.Allocation, until time.Duration) {
+	allocs := []schedule.Allocation{alloc}
 	r.allocs[i] = &allocs[0]
-	r.queue.Put(h.Key, nil, allocs)
+	r.queue.Put(alloc.Key, nil, allocs)
 	r.states[i].generation++
 	heap.Push(&r.events, event{until, i, r.states[i].generation})
 }

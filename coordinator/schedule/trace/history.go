@@ -39,19 +39,19 @@ func (h *History) Add(run *weirv1.Run) error {
 func (h *History) Trace() *Trace { return h.c.finish("history") }
 
 func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Duration) {
-	queued, placed, gone := step.QueuedAt.AsTime(), step.StartedAt.AsTime(), step.EndedAt.AsTime()
+	queuedAt, placedAt, releasedAt := step.QueuedAt.AsTime(), step.StartedAt.AsTime(), step.EndedAt.AsTime()
 	for _, task := range step.Tasks { // A step holds resources from its first placement until its last process exits.
-		if at := task.EndedAt.AsTime(); at.After(gone) {
-			gone = at
+		if endedAt := task.EndedAt.AsTime(); endedAt.After(releasedAt) {
+			releasedAt = endedAt
 		}
-		if at := task.PlacedAt.AsTime(); at.Before(placed) && !at.Before(queued) {
-			placed = at
+		if endedAt := task.PlacedAt.AsTime(); endedAt.Before(placedAt) && !endedAt.Before(queuedAt) {
+			placedAt = endedAt
 		}
 	}
-	before := milliseconds(step.WorkedMs)
+	priorWork := milliseconds(step.WorkedMs)
 	job = replay.Job{
 		Team: cmp.Or(run.Team, rbac.DefaultTeam), User: cmp.Or(run.User, anonymous), Priority: run.Priority,
-		Submitted: queued.Sub(time.Unix(0, 0)) - before, RunTime: before + max(gone.Sub(placed), 0),
+		Submitted: queuedAt.Sub(time.Unix(0, 0)) - priorWork, RunTime: priorWork + max(releasedAt.Sub(placedAt), 0),
 		PerNode: int(step.PerNode), WholeNodes: step.WholeNodes,
 		Preemptible: !slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.Role == weirv1.Role_ROLE_COMMAND }),
 	}
@@ -70,7 +70,7 @@ func jobOf(run *weirv1.Run, step *weirv1.Step) (job replay.Job, waited time.Dura
 			job.Groups = append(job.Groups, replay.Group{Role: g.Role, Count: int(g.Count), Each: schedule.FromProto(g.Resources)})
 		}
 	}
-	return job, max(placed.Sub(queued), 0)
+	return job, max(placedAt.Sub(queuedAt), 0)
 }
 
 func milliseconds(n uint64) time.Duration {

@@ -66,7 +66,7 @@ const shortRun = 10 * time.Second
 
 // Measure computes the metrics of a replay. outcomes is parallel to t.Jobs.
 func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
-	var f Metrics
+	var metrics Metrics
 	capacity := Capacity(t.Nodes)
 	sizes := make([]float64, len(t.Jobs))
 	for i, job := range t.Jobs {
@@ -75,13 +75,13 @@ func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
 	sorted := slices.Sorted(slices.Values(sizes))
 	smallUpTo, largeFrom := quantile(sorted, 0.5), quantile(sorted, 0.9)
 	var all, small, large []float64
-	users, teams := make(tallies), make(tallies)
+	users, teams := make(totalsByOwner), make(totalsByOwner)
 	for i, job := range t.Jobs {
 		outcome := outcomes[i]
 		users.add(job.User, job, sizes[i], outcome)
 		teams.add(job.Team, job, sizes[i], outcome)
 		if !outcome.Done {
-			f.NeverRan++
+			metrics.NeverRan++
 			continue
 		}
 		waited := outcome.Waited.Seconds()
@@ -91,17 +91,17 @@ func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
 			large = append(large, waited)
 		}
 		runTime, turnaround := boundedTimes(job, outcome)
-		f.Slowdown += turnaround / runTime
-		f.Makespan = max(f.Makespan, outcome.Ended.Seconds())
-		f.CPU += shareOf(job, capacity, cpuOf) * job.RunTime.Seconds()
-		f.GPUs += shareOf(job, capacity, gpusOf) * job.RunTime.Seconds()
-		f.Preemptions += outcome.Preemptions
+		metrics.Slowdown += turnaround / runTime
+		metrics.Makespan = max(metrics.Makespan, outcome.Ended.Seconds())
+		metrics.CPU += shareOf(job, capacity, cpuOf) * job.RunTime.Seconds()
+		metrics.GPUs += shareOf(job, capacity, gpusOf) * job.RunTime.Seconds()
+		metrics.Preemptions += outcome.Preemptions
 	}
-	f.Waits, f.Small, f.Large = waitsOf(all), waitsOf(small), waitsOf(large)
-	f.Slowdown, f.CPU, f.GPUs = ratio(f.Slowdown, float64(len(all))), ratio(f.CPU, f.Makespan), ratio(f.GPUs, f.Makespan)
-	f.People, f.Teams = users.owners(), teams.owners()
-	f.UserFairness, f.TeamFairness = jain(f.People), jain(f.Teams)
-	return f
+	metrics.Waits, metrics.Small, metrics.Large = waitsOf(all), waitsOf(small), waitsOf(large)
+	metrics.Slowdown, metrics.CPU, metrics.GPUs = ratio(metrics.Slowdown, float64(len(all))), ratio(metrics.CPU, metrics.Makespan), ratio(metrics.GPUs, metrics.Makespan)
+	metrics.People, metrics.Teams = users.owners(), teams.owners()
+	metrics.UserFairness, metrics.TeamFairness = jainIndex(metrics.People), jainIndex(metrics.Teams)
+	return metrics
 }
 
 func cpuOf(r schedule.Resources) int64    { return r.CPUMillis }
@@ -146,18 +146,18 @@ func waitsOf(waits []float64) Waits {
 	return Waits{len(waits), ratio(sum, float64(len(waits))), quantile(waits, 0.5), quantile(waits, 0.95), quantile(waits, 1)}
 }
 
-// tally accumulates the totals of one owner.
-type tally struct {
+// ownerTotals accumulates the totals of one owner.
+type ownerTotals struct {
 	jobs                        int
 	demand, runTime, turnaround float64
 	waits                       []float64
 }
 
-type tallies map[string]*tally
+type totalsByOwner map[string]*ownerTotals
 
-func (all tallies) add(name string, job replay.Job, size float64, outcome replay.Outcome) {
+func (all totalsByOwner) add(name string, job replay.Job, size float64, outcome replay.Outcome) {
 	if all[name] == nil {
-		all[name] = new(tally)
+		all[name] = new(ownerTotals)
 	}
 	t := all[name]
 	if t.jobs, t.demand = t.jobs+1, t.demand+size*job.RunTime.Seconds(); outcome.Done {
@@ -166,7 +166,7 @@ func (all tallies) add(name string, job replay.Job, size float64, outcome replay
 	}
 }
 
-func (all tallies) owners() (owners []Owner) {
+func (all totalsByOwner) owners() (owners []Owner) {
 	var demand float64
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		t := all[name]
@@ -180,8 +180,8 @@ func (all tallies) owners() (owners []Owner) {
 	return owners
 }
 
-// jain returns Jain's fairness index over the paces of the owners that ran at least one job.
-func jain(owners []Owner) float64 {
+// jainIndex returns Jain's fairness index over the paces of the owners that ran at least one job.
+func jainIndex(owners []Owner) float64 {
 	var n, sum, squares float64
 	for _, o := range owners {
 		if o.Waits.Jobs > 0 {

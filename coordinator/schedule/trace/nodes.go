@@ -19,18 +19,18 @@ func ParseNodes(kinds []string) ([]schedule.Node, error) {
 	var nodes []schedule.Node
 	withMemory := 0
 	for _, kind := range kinds {
-		count, each, err := parseKind(kind)
+		count, perUnit, err := parseKind(kind)
 		if err != nil {
 			return nil, fmt.Errorf("%.80q: %w; use a form such as 128x32cpu,256GiB,8gpu", kind, err)
 		}
 		if count > MaxNodes-len(nodes) {
 			return nil, fmt.Errorf("too many nodes: the limit is %d", MaxNodes)
 		}
-		if each.MemoryBytes > 0 {
+		if perUnit.MemoryBytes > 0 {
 			withMemory++
 		}
 		for range count {
-			nodes = append(nodes, node(len(nodes), each))
+			nodes = append(nodes, node(len(nodes), perUnit))
 		}
 	}
 	if withMemory > 0 && withMemory < len(kinds) {
@@ -39,10 +39,10 @@ func ParseNodes(kinds []string) ([]schedule.Node, error) {
 	return nodes, nil
 }
 
-func parseKind(kind string) (count int, each schedule.Resources, err error) {
+func parseKind(kind string) (count int, perUnit schedule.Resources, err error) {
 	number, parts, found := strings.Cut(kind, "x")
 	if count, err = strconv.Atoi(strings.TrimSpace(number)); !found || err != nil || count < 1 {
-		return 0, each, errors.New("a node type must start with a node count followed by 'x'")
+		return 0, perUnit, errors.New("a node type must start with a node count followed by 'x'")
 	}
 	for part := range strings.SplitSeq(parts, ",") {
 		part = strings.TrimSpace(part)
@@ -51,24 +51,24 @@ func parseKind(kind string) (count int, each schedule.Resources, err error) {
 		isCount := err == nil && n >= 0 && n <= maxCPUs
 		switch unit := strings.TrimSuffix(strings.ToLower(part[len(number):]), "s"); {
 		case unit == "cpu" && isCount:
-			each.CPUMillis = 1000 * n
+			perUnit.CPUMillis = 1000 * n
 		case unit == "gpu" && isCount:
-			each.GPUs = n
+			perUnit.GPUs = n
 		default:
 			if len(unit) == 1 && unit != "b" { // Slurm's notation, such as 4G
 				part = number + strings.ToUpper(unit) + "iB"
 			}
 			bytes, ok := workflow.ParseSize(part)
 			if !ok || unit == "" || bytes > maxBytes {
-				return 0, each, fmt.Errorf("%.40q is not a CPU count, a GPU count or a memory size of up to 32TiB", part)
+				return 0, perUnit, fmt.Errorf("%.40q is not a CPU count, a GPU count or a memory size of up to 32TiB", part)
 			}
-			each.MemoryBytes = int64(bytes)
+			perUnit.MemoryBytes = int64(bytes)
 		}
 	}
-	if each.CPUMillis == 0 {
-		return 0, each, errors.New("the nodes have no CPUs")
+	if perUnit.CPUMillis == 0 {
+		return 0, perUnit, errors.New("the nodes have no CPUs")
 	}
-	return count, each, nil
+	return count, perUnit, nil
 }
 
 func node(index int, capacity schedule.Resources) schedule.Node {
@@ -83,7 +83,8 @@ func Capacity(nodes []schedule.Node) (sum schedule.Resources) {
 	return sum
 }
 
-// portion divides total into among near-equal parts and returns the part at index. The first parts get the remainder.
-func portion(total int64, among, index int) int64 {
-	return (total + int64(among-1-index)) / int64(among)
+// portion divides total into numParts near-equal parts and returns the part at index. The first parts get the
+// remainder.
+func portion(total int64, numParts, index int) int64 {
+	return (total + int64(numParts-1-index)) / int64(numParts)
 }

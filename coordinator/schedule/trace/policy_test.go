@@ -74,15 +74,15 @@ func TestMeasure(t *testing.T) {
 		job("c", 1, 0, s),
 	}}
 	trace.Jobs[4].Groups[0].Each.GPUs = 1
-	f := Measure(trace, mustReplay(t, Baselines()[0], trace))
-	if want := (Waits{Jobs: 4, Mean: 125, Median: 100, P95: 200, Longest: 200}); f.Waits != want || f.NeverRan != 1 {
-		t.Errorf("waits %+v with %d jobs that never ran, want %+v and 1", f.Waits, f.NeverRan, want)
+	metrics := Measure(trace, mustReplay(t, Baselines()[0], trace))
+	if want := (Waits{Jobs: 4, Mean: 125, Median: 100, P95: 200, Longest: 200}); metrics.Waits != want || metrics.NeverRan != 1 {
+		t.Errorf("waits %+v with %d jobs that never ran, want %+v and 1", metrics.Waits, metrics.NeverRan, want)
 	}
 	const a, b = 200. / 300, 60. / 455
 	for name, pair := range map[string][2]float64{
-		"small": {f.Small.Mean, 400. / 3}, "large": {f.Large.Mean, 100}, "slowdown": {f.Slowdown, (1 + 2 + 20.5 + 5) / 4},
-		"makespan": {f.Makespan, 250}, "CPU": {f.CPU, 355. / 500}, "GPUs": {f.GPUs, 0}, "demand of a": {f.People[0].Demand, 300. / 356},
-		"people": {f.UserFairness, (a + b) * (a + b) / (2 * (a*a + b*b))}, "teams": {f.TeamFairness, 1},
+		"small": {metrics.Small.Mean, 400. / 3}, "large": {metrics.Large.Mean, 100}, "slowdown": {metrics.Slowdown, (1 + 2 + 20.5 + 5) / 4},
+		"makespan": {metrics.Makespan, 250}, "CPU": {metrics.CPU, 355. / 500}, "GPUs": {metrics.GPUs, 0}, "demand of a": {metrics.People[0].Demand, 300. / 356},
+		"people": {metrics.UserFairness, (a + b) * (a + b) / (2 * (a*a + b*b))}, "teams": {metrics.TeamFairness, 1},
 	} {
 		if !(math.Abs(pair[0]-pair[1]) < 1e-9) { // allow for rounding errors
 			t.Errorf("%s: %g, want %g", name, pair[0], pair[1])

@@ -37,17 +37,17 @@ func Read(name string, content io.Reader) (*Trace, error) {
 	lines := bufio.NewScanner(text)
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
 	lines.Split(splitLines)
-	var f parser
+	var p parser
 	number := 1
 	for ; lines.Scan() && lines.Err() == nil; number++ { // The last line before an error is truncated.
 		switch line := strings.Trim(lines.Text(), " \ufeff"); {
 		case number > maxLines:
 			err = fmt.Errorf("the trace has more than %s lines; export a shorter period", humanize.Count(maxLines))
 		case strings.TrimSpace(line) == "":
-		case f == nil:
-			f, err = newParser(line)
+		case p == nil:
+			p, err = newParser(line)
 		default:
-			err = f.parseLine(line)
+			err = p.parseLine(line)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", name, number, err)
@@ -60,10 +60,10 @@ func Read(name string, content io.Reader) (*Trace, error) {
 		return nil, fmt.Errorf("%s: the compressed file is truncated; copy it again", name)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", name, err)
-	case f == nil:
+	case p == nil:
 		return nil, fmt.Errorf("%s is empty", name)
 	}
-	t, err := f.end()
+	t, err := p.end()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -74,10 +74,10 @@ func Read(name string, content io.Reader) (*Trace, error) {
 func newParser(line string) (parser, error) {
 	switch first := strings.TrimSpace(line)[0]; {
 	case first == ';' || first >= '0' && first <= '9' && !strings.Contains(line, "|") && len(strings.Fields(line)) > 1:
-		f := new(swf)
+		f := new(swfParser)
 		return f, f.parseLine(line)
 	case strings.Contains(strings.ToLower(line), "jobid"):
-		return newSacct(line)
+		return newSacctParser(line)
 	}
 	return nil, fmt.Errorf("unrecognized format: expected the Standard Workload Format, or sacct output with a "+
 		"header and a JobID column; export a trace with: %s", SacctCommand)
@@ -85,11 +85,11 @@ func newParser(line string) (parser, error) {
 
 // decodeText returns content decompressed, converted to UTF-8, and without a byte order mark.
 func decodeText(content io.Reader) (io.Reader, error) {
-	stored := bufio.NewReader(content)
-	content = stored
-	if head, _ := stored.Peek(2); bytes.Equal(head, []byte{0x1f, 0x8b}) { // The next read returns any error.
+	buffered := bufio.NewReader(content)
+	content = buffered
+	if magic, _ := buffered.Peek(2); bytes.Equal(magic, []byte{0x1f, 0x8b}) { // The next read returns any error.
 		var err error
-		if content, err = gzip.NewReader(stored); err != nil {
+		if content, err = gzip.NewReader(buffered); err != nil {
 			return nil, fmt.Errorf("decompress: %w", err)
 		}
 	}

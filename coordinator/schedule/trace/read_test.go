@@ -153,7 +153,7 @@ func gzipped(text string) string {
 
 func TestReadIgnoresEncodingAndLineEndings(t *testing.T) {
 	for _, sample := range []string{swfSample, sacctSample} {
-		wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(sample)
+		utf16Sample, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(sample)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +161,7 @@ func TestReadIgnoresEncodingAndLineEndings(t *testing.T) {
 		for name, content := range map[string]string{
 			"BOM": "\ufeff" + sample, "CRLF": strings.ReplaceAll(sample, "\n", "\r\n"), "CR": strings.ReplaceAll(sample, "\n", "\r"),
 			"blank lines": "\n \t\n" + strings.ReplaceAll(sample, "\n", " \n\n"), "no last newline": strings.TrimSpace(sample),
-			"UTF-16": wide, "gzip": gzipped("\ufeff" + sample),
+			"UTF-16": utf16Sample, "gzip": gzipped("\ufeff" + sample),
 		} {
 			if got := mustRead(t, content); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s with %s: %q", want.Format, name, describe(got))

@@ -30,8 +30,8 @@ var requiredColumns = [][]string{
 // freeTextColumns may contain the delimiter, which sacct does not escape.
 var freeTextColumns = []string{"jobname", "comment", "constraints", "submitline", "workdir", "admincomment", "extra"}
 
-// sacct parses the output of Slurm's sacct -P or -p: a header, then one line per job and per job step.
-type sacct struct {
+// sacctParser parses the output of Slurm's sacct -P or -p: a header, then one line per job and per job step.
+type sacctParser struct {
 	collector
 	names             interner
 	header, delimiter string
@@ -48,8 +48,8 @@ type execution struct {
 	submitted, started time.Duration
 }
 
-func newSacct(header string) (parser, error) {
-	s := &sacct{header: header, delimiter: "|", columns: make(map[string]int), freeText: -1, seen: make(map[execution]bool)}
+func newSacctParser(header string) (parser, error) {
+	s := &sacctParser{header: header, delimiter: "|", columns: make(map[string]int), freeText: -1, seen: make(map[execution]bool)}
 	if !strings.Contains(header, "|") { // --delimiter
 		i := strings.IndexFunc(header, func(r rune) bool { return r < unicode.MaxASCII && r != ' ' && r != '"' && !unicode.IsLetter(r) })
 		if i < 0 {
@@ -57,45 +57,45 @@ func newSacct(header string) (parser, error) {
 		}
 		s.delimiter = header[i : i+1]
 	}
-	var free []int
+	var freeTextIndexes []int
 	for _, name := range s.split(strings.ToLower(header)) {
 		name = strings.TrimSpace(name)
 		if s.columns[name] = s.numColumns; slices.Contains(freeTextColumns, name) {
-			free = append(free, s.numColumns)
+			freeTextIndexes = append(freeTextIndexes, s.numColumns)
 		}
 		s.numColumns++
 	}
-	if len(free) == 1 && s.delimiter == "|" { // Other delimiters may also occur in list columns.
-		s.freeText = free[0]
+	if len(freeTextIndexes) == 1 && s.delimiter == "|" { // Other delimiters may also occur in list columns.
+		s.freeText = freeTextIndexes[0]
 	}
-	for _, choice := range requiredColumns {
-		if !slices.ContainsFunc(choice, s.has) {
-			return nil, fmt.Errorf("missing column %s; export all required columns with: %s", strings.Join(choice, " or "), SacctCommand)
+	for _, alternatives := range requiredColumns {
+		if !slices.ContainsFunc(alternatives, s.has) {
+			return nil, fmt.Errorf("missing column %s; export all required columns with: %s", strings.Join(alternatives, " or "), SacctCommand)
 		}
 	}
 	return s, nil
 }
 
 // split splits a line into values. sacct never quotes values, but programs that re-export its output do.
-func (s *sacct) split(line string) []string {
+func (s *sacctParser) split(line string) []string {
 	if strings.Contains(line, `"`) && (s.delimiter != "|" || s.header[0] == '"') {
-		quoted := csv.NewReader(strings.NewReader(line))
-		quoted.Comma = rune(s.delimiter[0])
-		if values, err := quoted.Read(); err == nil {
+		reader := csv.NewReader(strings.NewReader(line))
+		reader.Comma = rune(s.delimiter[0])
+		if values, err := reader.Read(); err == nil {
 			return values
 		}
 	}
 	return strings.Split(line, s.delimiter)
 }
 
-func (s *sacct) has(column string) bool {
+func (s *sacctParser) has(column string) bool {
 	_, found := s.columns[strings.ToLower(column)]
 	return found
 }
 
-func (s *sacct) end() (*Trace, error) { return s.finish("sacct"), nil }
+func (s *sacctParser) end() (*Trace, error) { return s.finish("sacct"), nil }
 
-func (s *sacct) parseLine(text string) error {
+func (s *sacctParser) parseLine(text string) error {
 	if text == s.header { // Several exports were concatenated.
 		return nil
 	}
@@ -169,8 +169,8 @@ func (a allocation) groups() (groups []replay.Group, perNode int) {
 	slices.Sort(bounds)
 	bounds = slices.Compact(bounds)
 	for i, from := range bounds[:len(bounds)-1] {
-		each := schedule.Resources{CPUMillis: 1000 * portion(a.cpus, count, from), GPUs: portion(a.gpus, count, from), MemoryBytes: a.memoryBytes / int64(count)}
-		groups = append(groups, replay.Group{Role: weirv1.Role_ROLE_COMMAND, Count: bounds[i+1] - from, Each: each})
+		perUnit := schedule.Resources{CPUMillis: 1000 * portion(a.cpus, count, from), GPUs: portion(a.gpus, count, from), MemoryBytes: a.memoryBytes / int64(count)}
+		groups = append(groups, replay.Group{Role: weirv1.Role_ROLE_COMMAND, Count: bounds[i+1] - from, Each: perUnit})
 	}
 	return groups, int(min(a.nodes, 1))
 }

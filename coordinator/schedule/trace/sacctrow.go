@@ -26,9 +26,9 @@ func (r *row) value(column string) string {
 	return ""
 }
 
-func (r *row) setError(column, wanted string) {
+func (r *row) setError(column, expected string) {
 	if r.err == nil {
-		r.err = fmt.Errorf("invalid %s %.80q: expected %s", column, r.value(column), wanted)
+		r.err = fmt.Errorf("invalid %s %.80q: expected %s", column, r.value(column), expected)
 	}
 }
 

@@ -52,7 +52,7 @@ const (
 	swfCancelled  = 5
 )
 
-type swf struct {
+type swfParser struct {
 	collector
 	names                   interner
 	numNodes, numProcessors int
@@ -61,7 +61,7 @@ type swf struct {
 	seen map[float64]int
 }
 
-func (s *swf) parseLine(text string) error {
+func (s *swfParser) parseLine(text string) error {
 	if comment, found := strings.CutPrefix(strings.TrimSpace(text), ";"); found {
 		s.header(comment)
 		return nil
@@ -84,7 +84,7 @@ func (s *swf) parseLine(text string) error {
 }
 
 // header parses the machine size from a comment line. Some logs add words after the number.
-func (s *swf) header(comment string) {
+func (s *swfParser) header(comment string) {
 	key, value, _ := strings.Cut(comment, ":")
 	var n int
 	if _, err := fmt.Sscan(value, &n); err != nil || n <= 0 {
@@ -98,7 +98,7 @@ func (s *swf) header(comment string) {
 	}
 }
 
-func (s *swf) job(f *[swfFields]float64) error {
+func (s *swfParser) job(f *[swfFields]float64) error {
 	if s.seen == nil {
 		s.seen = make(map[float64]int)
 	}
@@ -125,17 +125,17 @@ func (s *swf) job(f *[swfFields]float64) error {
 		if isPart {
 			s.seen[f[swfJob]] = len(s.trace.Jobs)
 		}
-		each := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfRequestedMemory], 0)) << 10}
+		perUnit := schedule.Resources{CPUMillis: 1000, MemoryBytes: int64(max(f[swfRequestedMemory], 0)) << 10}
 		return s.add(replay.Job{
 			Team: s.owner(f[swfGroup]), User: s.owner(f[swfUser]), Submitted: seconds(f[swfSubmit]), RunTime: seconds(f[swfRun]),
 			Limit:  max(seconds(min(f[swfRequestedTime], horizon.Seconds())), 0),
-			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: int(math.Ceil(processors)), Each: each}},
+			Groups: []replay.Group{{Role: weirv1.Role_ROLE_COMMAND, Count: int(math.Ceil(processors)), Each: perUnit}},
 		}, seconds(f[swfWait]))
 	}
 	return nil
 }
 
-func (s *swf) owner(id float64) string {
+func (s *swfParser) owner(id float64) string {
 	if id < 0 {
 		return anonymous
 	}
@@ -151,7 +151,7 @@ func seconds(x float64) time.Duration {
 
 // end distributes the CPUs evenly over the nodes. If the header has only one of the two counts, each node has one
 // CPU.
-func (s *swf) end() (*Trace, error) {
+func (s *swfParser) end() (*Trace, error) {
 	numNodes, numProcessors := s.numNodes, s.numProcessors
 	numProcessors = cmp.Or(numProcessors, numNodes)
 	if numNodes == 0 || numNodes > numProcessors {

@@ -80,11 +80,11 @@ func (c *collector) add(job replay.Job, waited time.Duration) error {
 	return nil
 }
 
-func (c *collector) skip(why Omission) {
+func (c *collector) skip(reason Omission) {
 	if c.trace.Skipped == nil {
 		c.trace.Skipped = make(map[Omission]int)
 	}
-	c.trace.Skipped[why]++
+	c.trace.Skipped[reason]++
 }
 
 func (c *collector) finish(format string) *Trace {

@@ -13,11 +13,11 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// awkward has every character that is special in a glob or a URL.
-const awkward = `a [b] \c #d 100% ?e *f é`
+// specialChars has every character that is special in a glob or a URL.
+const specialChars = `a [b] \c #d 100% ?e *f é`
 
-// comparison applies the same operations to a Log and to raft-boltdb.
-type comparison struct {
+// diffTest applies the same operations to a Log and to raft-boltdb.
+type diffTest struct {
 	*testing.T
 	rand      *rand.Rand
 	directory string
@@ -27,14 +27,14 @@ type comparison struct {
 	snapshot  uint64 // index up to which entries were compacted
 }
 
-func (c *comparison) must(err error) {
+func (c *diffTest) must(err error) {
 	c.Helper()
 	if err != nil {
 		c.Fatal(err)
 	}
 }
 
-func (c *comparison) bounds(store raft.LogStore) (first, last uint64) {
+func (c *diffTest) bounds(store raft.LogStore) (first, last uint64) {
 	first, err := store.FirstIndex()
 	c.must(err)
 	last, err = store.LastIndex()
@@ -42,9 +42,9 @@ func (c *comparison) bounds(store raft.LogStore) (first, last uint64) {
 	return first, last
 }
 
-func (c *comparison) open() {
+func (c *diffTest) open() {
 	var err error
-	c.log, err = open(c.directory, 4<<10, (&disk{left: -1}).create)
+	c.log, err = open(c.directory, 4<<10, (&faultyDisk{remainingOps: -1}).create)
 	c.must(err)
 	c.must(c.log.Verify(c.snapshot))
 	// Compaction removes whole segments, so entries that the snapshot covers may reappear. Raft ignores them.
@@ -53,7 +53,7 @@ func (c *comparison) open() {
 	}
 }
 
-func (c *comparison) batch() []*raft.Log {
+func (c *diffTest) batch() []*raft.Log {
 	_, last := c.bounds(c.bolt)
 	c.term++
 	batch := make([]*raft.Log, 1+c.rand.IntN(5))
@@ -70,26 +70,26 @@ func (c *comparison) batch() []*raft.Log {
 	return batch
 }
 
-func (c *comparison) deleteRange(first, last uint64) {
+func (c *diffTest) deleteRange(first, last uint64) {
 	c.must(errors.Join(c.log.DeleteRange(first, last), c.bolt.DeleteRange(first, last)))
 }
 
-// tear simulates a power failure during an append: a random part of the write is lost, and the mark is not raised.
-func (c *comparison) tear() {
-	mark, err := os.ReadFile(c.directory + markSuffix)
+// tearWrite simulates a power failure during an append: a random part of the write is lost, and the mark is not raised.
+func (c *diffTest) tearWrite() {
+	mark, err := os.ReadFile(c.directory + watermarkSuffix)
 	c.must(err)
 	batch := c.batch()
 	c.must(c.log.StoreLogs(batch))
 	s := c.log.segments[len(c.log.segments)-1]
-	begin, end := s.offset(batch[0].Index), s.end()
-	from := begin + c.rand.Int64N(end-begin)
+	start, end := s.offset(batch[0].Index), s.end()
+	from := start + c.rand.Int64N(end-start)
 	if c.rand.IntN(2) == 0 {
 		c.must(s.Truncate(from))
 	} else {
 		_, err = s.WriteAt(make([]byte, 1+c.rand.Int64N(end-from)), from)
 		c.must(err)
 	}
-	c.must(errors.Join(c.log.Close(), os.WriteFile(c.directory+markSuffix, mark, 0o600)))
+	c.must(errors.Join(c.log.Close(), os.WriteFile(c.directory+watermarkSuffix, mark, 0o600)))
 	c.open()
 	// The append was never acknowledged, so any prefix of it may survive.
 	if _, last := c.bounds(c.log); last >= batch[0].Index {
@@ -97,7 +97,7 @@ func (c *comparison) tear() {
 	}
 }
 
-func (c *comparison) step() {
+func (c *diffTest) step() {
 	first, last := c.bounds(c.bolt)
 	switch kind := c.rand.IntN(12); {
 	case kind == 0 && last > 0: // compaction
@@ -112,7 +112,7 @@ func (c *comparison) step() {
 		c.must(c.log.Close())
 		c.open()
 	case kind == 4:
-		c.tear()
+		c.tearWrite()
 	default:
 		batch := c.batch()
 		c.must(errors.Join(c.log.StoreLogs(batch), c.bolt.StoreLogs(batch)))
@@ -122,20 +122,20 @@ func (c *comparison) step() {
 func TestLogAgreesWithBoltDB(t *testing.T) {
 	for seed := range uint64(10) {
 		root := t.TempDir()
-		c := &comparison{T: t, rand: rand.New(rand.NewPCG(seed, 1)), directory: filepath.Join(root, awkward)}
+		c := &diffTest{T: t, rand: rand.New(rand.NewPCG(seed, 1)), directory: filepath.Join(root, specialChars)}
 		var err error
 		c.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(root, "bolt.db"), NoSync: true})
 		c.must(err)
 		c.open()
 		for step := range 200 {
 			c.step()
-			if got, want := contents(t, c.log), contents(t, c.bolt); !slices.Equal(got, want) {
+			if got, want := readEntries(t, c.log), readEntries(t, c.bolt); !slices.Equal(got, want) {
 				t.Fatalf("seed %d, step %d: the log has %d entries, raft-boltdb %d\n%.40q\n%.40q", seed, step, len(got), len(want), got, want)
 			}
 			first, last := c.bounds(c.bolt)
-			for _, outside := range []uint64{max(first, 1) - 1, last + 1} {
-				if err := c.log.GetLog(outside, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
-					t.Fatalf("seed %d, step %d: entry %d, outside %d to %d: %v", seed, step, outside, first, last, err)
+			for _, outOfRange := range []uint64{max(first, 1) - 1, last + 1} {
+				if err := c.log.GetLog(outOfRange, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+					t.Fatalf("seed %d, step %d: entry %d, outside %d to %d: %v", seed, step, outOfRange, first, last, err)
 				}
 			}
 		}

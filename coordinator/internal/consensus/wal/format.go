@@ -30,22 +30,22 @@ import (
 //	45      e      extensions
 //	45+e    n-37-e data
 const (
-	checkedOffset = 8
-	fixedBytes    = 45
+	checksummedOffset = 8
+	fixedBytes        = 45
 )
 
-// suffix is the extension of segment files. A name starts with the zero-padded index of the first entry, so names sort
-// in log order.
-const suffix = ".log"
+// segmentSuffix is the extension of segment files. A name starts with the zero-padded index of the first entry, so
+// names sort in log order.
+const segmentSuffix = ".log"
 
-func segmentName(index uint64) string { return fmt.Sprintf("%020d%s", index, suffix) }
+func segmentName(index uint64) string { return fmt.Sprintf("%020d%s", index, segmentSuffix) }
 
 // segmentNames returns the paths of the segments in a directory, oldest first.
 func segmentNames(directory string) ([]string, error) {
 	entries, err := os.ReadDir(directory)
 	var names []string
 	for _, entry := range entries {
-		if strings.HasSuffix(entry.Name(), suffix) {
+		if strings.HasSuffix(entry.Name(), segmentSuffix) {
 			names = append(names, filepath.Join(directory, entry.Name()))
 		}
 	}
@@ -57,32 +57,32 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // frame is a decoded entry and its metadata.
 type frame struct {
 	entry raft.Log
-	// durable is the index of the last entry that had been synced when this one was written.
-	durable uint64
-	bytes   int
+	// durableIndex is the index of the last entry that had been synced when this one was written.
+	durableIndex uint64
+	bytes        int
 }
 
 // encode appends the frame of an entry to content.
-func encode(content []byte, entry *raft.Log, durable uint64) ([]byte, error) {
-	begin := len(content)
-	checked := fixedBytes - checkedOffset + len(entry.Extensions) + len(entry.Data)
-	if uint64(checked) > math.MaxUint32 {
+func encode(content []byte, entry *raft.Log, durableIndex uint64) ([]byte, error) {
+	start := len(content)
+	checksummedBytes := fixedBytes - checksummedOffset + len(entry.Extensions) + len(entry.Data)
+	if uint64(checksummedBytes) > math.MaxUint32 {
 		return nil, fmt.Errorf("entry %d is too large for the Raft log: %d bytes", entry.Index, len(entry.Data))
 	}
-	content = binary.LittleEndian.AppendUint32(content, uint32(checked))
+	content = binary.LittleEndian.AppendUint32(content, uint32(checksummedBytes))
 	content = append(content, 0, 0, 0, 0)
 	content = binary.LittleEndian.AppendUint64(content, entry.Index)
-	content = binary.LittleEndian.AppendUint64(content, durable)
+	content = binary.LittleEndian.AppendUint64(content, durableIndex)
 	content = binary.LittleEndian.AppendUint64(content, entry.Term)
-	at := int64(0)
+	appendedAt := int64(0)
 	if !entry.AppendedAt.IsZero() {
-		at = entry.AppendedAt.UnixNano()
+		appendedAt = entry.AppendedAt.UnixNano()
 	}
-	content = binary.LittleEndian.AppendUint64(content, uint64(at))
+	content = binary.LittleEndian.AppendUint64(content, uint64(appendedAt))
 	content = append(content, byte(entry.Type))
 	content = binary.LittleEndian.AppendUint32(content, uint32(len(entry.Extensions)))
 	content = append(append(content, entry.Extensions...), entry.Data...)
-	binary.LittleEndian.PutUint32(content[begin+4:], crc32.Checksum(content[begin+checkedOffset:], castagnoli))
+	binary.LittleEndian.PutUint32(content[start+4:], crc32.Checksum(content[start+checksummedOffset:], castagnoli))
 	return content, nil
 }
 
@@ -94,25 +94,25 @@ func decode(content []byte) (frame, bool) {
 		return frame{}, false
 	}
 	content = content[:size]
-	if binary.LittleEndian.Uint32(content[4:]) != crc32.Checksum(content[checkedOffset:], castagnoli) {
+	if binary.LittleEndian.Uint32(content[4:]) != crc32.Checksum(content[checksummedOffset:], castagnoli) {
 		return frame{}, false
 	}
-	extensions := int64(binary.LittleEndian.Uint32(content[41:]))
-	if fixedBytes+extensions > int64(size) {
+	extensionsLen := int64(binary.LittleEndian.Uint32(content[41:]))
+	if fixedBytes+extensionsLen > int64(size) {
 		return frame{}, false
 	}
 	f := frame{
 		entry: raft.Log{
 			Index: binary.LittleEndian.Uint64(content[8:]), Term: binary.LittleEndian.Uint64(content[24:]),
-			Type: raft.LogType(content[40]), Data: content[fixedBytes+extensions:],
+			Type: raft.LogType(content[40]), Data: content[fixedBytes+extensionsLen:],
 		},
-		durable: binary.LittleEndian.Uint64(content[16:]), bytes: size,
+		durableIndex: binary.LittleEndian.Uint64(content[16:]), bytes: size,
 	}
 	if at := int64(binary.LittleEndian.Uint64(content[32:])); at != 0 {
 		f.entry.AppendedAt = time.Unix(0, at)
 	}
-	if extensions > 0 {
-		f.entry.Extensions = content[fixedBytes : fixedBytes+extensions]
+	if extensionsLen > 0 {
+		f.entry.Extensions = content[fixedBytes : fixedBytes+extensionsLen]
 	}
 	return f, true
 }
@@ -123,14 +123,14 @@ func frameSize(content []byte) (int, bool) {
 	if len(content) < fixedBytes {
 		return 0, false
 	}
-	size := int64(binary.LittleEndian.Uint32(content)) + checkedOffset
+	size := int64(binary.LittleEndian.Uint32(content)) + checksummedOffset
 	return int(size), size >= fixedBytes && size <= int64(len(content))
 }
 
 // openSegment opens and validates a segment. In the last segment it truncates a torn write; any other damage is
 // ErrDamaged. It returns nil for a segment without entries.
 func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
-	base, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), suffix), 10, 64)
+	base, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(name), segmentSuffix), 10, 64)
 	if err != nil || base == 0 {
 		return nil, fmt.Errorf("%w: invalid segment file name %s", ErrDamaged, name)
 	}
@@ -138,16 +138,16 @@ func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	ends := scan(content, base)
+	endOffsets := scan(content, base)
 	end := int64(0)
-	if len(ends) > 0 {
-		end = ends[len(ends)-1]
+	if len(endOffsets) > 0 {
+		end = endOffsets[len(endOffsets)-1]
 	}
-	next := base + uint64(len(ends))
+	next := base + uint64(len(endOffsets))
 	if end < int64(len(content)) && (!isLast || wasDurable(content[end:], next)) {
 		return nil, fmt.Errorf("%w: entry %d in %s", ErrDamaged, next, name)
 	}
-	if len(ends) == 0 {
+	if len(endOffsets) == 0 {
 		return nil, nil
 	}
 	f, err := l.openFile(name, os.O_RDWR)
@@ -160,19 +160,19 @@ func (l *Log) openSegment(name string, isLast bool) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("truncate %s: %w", name, err), f.Close())
 	}
-	return &segment{file: f, name: name, base: base, ends: ends}, nil
+	return &segment{file: f, name: name, base: base, endOffsets: endOffsets}, nil
 }
 
 // scan returns the end offsets of the valid, consecutive frames at the start of content. The first must have the given
 // index.
-func scan(content []byte, index uint64) (ends []int64) {
-	for at := 0; ; index++ {
-		f, ok := decode(content[at:])
+func scan(content []byte, index uint64) (endOffsets []int64) {
+	for offset := 0; ; index++ {
+		f, ok := decode(content[offset:])
 		if !ok || f.entry.Index != index {
-			return ends
+			return endOffsets
 		}
-		at += f.bytes
-		ends = append(ends, int64(at))
+		offset += f.bytes
+		endOffsets = append(endOffsets, int64(offset))
 	}
 }
 
@@ -181,11 +181,11 @@ func scan(content []byte, index uint64) (ends []int64) {
 // every offset.
 func wasDurable(rest []byte, index uint64) bool {
 	maxIndex := index + uint64(len(rest)/fixedBytes)
-	for at := 0; at+fixedBytes <= len(rest); at++ {
-		if later := binary.LittleEndian.Uint64(rest[at+checkedOffset:]); later <= index || later > maxIndex {
+	for offset := 0; offset+fixedBytes <= len(rest); offset++ {
+		if later := binary.LittleEndian.Uint64(rest[offset+checksummedOffset:]); later <= index || later > maxIndex {
 			continue // Skip the checksum for an implausible index.
 		}
-		if f, ok := decode(rest[at:]); ok && f.durable >= index {
+		if f, ok := decode(rest[offset:]); ok && f.durableIndex >= index {
 			return true
 		}
 	}

@@ -50,16 +50,16 @@ type Log struct {
 	fileBytes int64
 	openFile  opener
 
-	writing sync.Mutex // held during every change; guards mark
-	mark    *mark
-	mu      sync.RWMutex // guards the fields below
+	writeMu   sync.Mutex // held during every change; guards watermark
+	watermark *watermark
+	mu        sync.RWMutex // guards the fields below
 	// segments are ordered oldest first, with no index gaps between them.
 	segments []*segment
 	// first is the index of the oldest entry, or 0 if the log is empty. The first segment may still contain older,
 	// deleted entries.
 	first uint64
 	// dirty is set when the last segment may have garbage after its last entry, as after a failed write. It is guarded
-	// by writing.
+	// by writeMu.
 	dirty bool
 }
 
@@ -68,13 +68,13 @@ type segment struct {
 	file
 	name string
 	base uint64
-	// ends holds the end offset of each entry.
-	ends []int64
-	// reserved is the preallocated size of the file. The bytes after the last entry are zero.
-	reserved int64
+	// endOffsets holds the end offset of each entry.
+	endOffsets []int64
+	// preallocated is the preallocated size of the file. The bytes after the last entry are zero.
+	preallocated int64
 }
 
-func (s *segment) last() uint64 { return s.base + uint64(len(s.ends)) - 1 }
+func (s *segment) last() uint64 { return s.base + uint64(len(s.endOffsets)) - 1 }
 
 // end returns the offset for the next entry.
 func (s *segment) end() int64 { return s.offset(s.last() + 1) }
@@ -83,7 +83,7 @@ func (s *segment) offset(index uint64) int64 {
 	if index == s.base {
 		return 0
 	}
-	return s.ends[index-s.base-1]
+	return s.endOffsets[index-s.base-1]
 }
 
 // Open opens the log in directory, creating it if necessary. The caller must ensure exclusive access.
@@ -103,7 +103,7 @@ func open(directory string, fileBytes int64, openFile opener) (*Log, error) {
 		return nil, err
 	}
 	l := &Log{directory: directory, fileBytes: fileBytes, openFile: openFile}
-	if l.mark, err = openMark(directory); err != nil {
+	if l.watermark, err = openWatermark(directory); err != nil {
 		return nil, err
 	}
 	for i, name := range names {
@@ -182,8 +182,8 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	l.writing.Lock()
-	defer l.writing.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	if last := l.last(); last != 0 && entries[0].Index > last+1 {
 		if err := l.deleteRange(l.first, last); err != nil {
 			return err
@@ -196,7 +196,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return err
 	}
 	var content []byte
-	ends := make([]int64, len(entries))
+	endOffsets := make([]int64, len(entries))
 	for i, entry := range entries {
 		if entry.Index != entries[0].Index+uint64(i) {
 			return fmt.Errorf("the Raft log entries are not consecutive: got entry %d after entry %d", entry.Index, entries[i-1].Index)
@@ -204,12 +204,12 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		if content, err = encode(content, entry, entries[0].Index-1); err != nil {
 			return err
 		}
-		ends[i] = s.end() + int64(len(content))
+		endOffsets[i] = s.end() + int64(len(content))
 	}
 	l.dirty = true
-	if end := s.end() + int64(len(content)); end > s.reserved {
-		s.reserved = end + reservedBytes
-		s.Reserve(s.reserved)
+	if end := s.end() + int64(len(content)); end > s.preallocated {
+		s.preallocated = end + reservedBytes
+		s.Reserve(s.preallocated)
 	}
 	if _, err := s.WriteAt(content, s.end()); err != nil {
 		return fmt.Errorf("write entry %d: %w", entries[0].Index, err)
@@ -218,10 +218,10 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return fmt.Errorf("write entry %d: %w", entries[0].Index, err)
 	}
 	l.dirty = false
-	l.mark.raise(entries[len(entries)-1].Index)
+	l.watermark.raise(entries[len(entries)-1].Index)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s.ends = append(s.ends, ends...)
+	s.endOffsets = append(s.endOffsets, endOffsets...)
 	if l.first == 0 {
 		l.first = entries[0].Index
 	}
@@ -242,7 +242,7 @@ func (l *Log) tail(index uint64) (*segment, error) {
 		if err := s.trim(); err != nil {
 			return nil, err
 		}
-		if len(s.ends) == 0 { // created for a different index by a failed append
+		if len(s.endOffsets) == 0 { // created for a different index by a failed append
 			if err := l.remove(len(l.segments) - 1); err != nil {
 				return nil, err
 			}
@@ -277,7 +277,7 @@ func (l *Log) repairTail() error {
 
 // trim truncates the file after its last entry and syncs it.
 func (s *segment) trim() error {
-	s.reserved = 0
+	s.preallocated = 0
 	if err := errors.Join(s.Truncate(s.end()), s.Sync()); err != nil {
 		return fmt.Errorf("truncate %s: %w", s.name, err)
 	}
@@ -287,8 +287,8 @@ func (s *segment) trim() error {
 // DeleteRange deletes a prefix or a suffix of the log. After an error, part of the range may be deleted, and the call
 // can be retried.
 func (l *Log) DeleteRange(first, last uint64) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	return l.deleteRange(first, last)
 }
 
@@ -297,7 +297,7 @@ func (l *Log) deleteRange(first, last uint64) error {
 		return nil
 	}
 	if last >= l.last() { // A snapshot covers everything before l.first.
-		if err := l.mark.lower(max(first, l.first) - 1); err != nil {
+		if err := l.watermark.lower(max(first, l.first) - 1); err != nil {
 			return err
 		}
 	}
@@ -335,7 +335,7 @@ func (l *Log) deleteNewest(first uint64) error {
 	}
 	s := l.segments[len(l.segments)-1]
 	l.mu.Lock()
-	s.ends = s.ends[:min(first-s.base, uint64(len(s.ends)))]
+	s.endOffsets = s.endOffsets[:min(first-s.base, uint64(len(s.endOffsets)))]
 	l.mu.Unlock()
 	l.dirty = true
 	return l.repairTail()
@@ -363,13 +363,13 @@ func (l *Log) remove(i int) error {
 
 // Close closes the files.
 func (l *Log) Close() (err error) {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range l.segments {
 		err = errors.Join(err, s.Close())
 	}
 	l.segments, l.first = nil, 0
-	return errors.Join(err, l.mark.file.Close())
+	return errors.Join(err, l.watermark.file.Close())
 }

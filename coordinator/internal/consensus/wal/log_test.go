@@ -14,19 +14,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// disk creates files that fail with ENOSPC after a number of operations.
-type disk struct{ left int } // operations left; negative for unlimited
+// faultyDisk creates files that fail with ENOSPC after a number of operations.
+type faultyDisk struct{ remainingOps int } // operations left; negative for unlimited
 
-func (d *disk) use() error {
-	if d.left == 0 {
+func (d *faultyDisk) consumeOp() error {
+	if d.remainingOps == 0 {
 		return syscall.ENOSPC
 	}
-	d.left--
+	d.remainingOps--
 	return nil
 }
 
-func (d *disk) create(name string, flag int) (file, error) {
-	if err := d.use(); err != nil {
+func (d *faultyDisk) create(name string, flag int) (file, error) {
+	if err := d.consumeOp(); err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(name, flag, 0o600)
@@ -35,12 +35,12 @@ func (d *disk) create(name string, flag int) (file, error) {
 
 type fullFile struct {
 	osFile
-	disk *disk
+	disk *faultyDisk
 }
 
 // WriteAt simulates a partial write when the disk is full.
 func (f fullFile) WriteAt(p []byte, offset int64) (int, error) {
-	if err := f.disk.use(); err != nil {
+	if err := f.disk.consumeOp(); err != nil {
 		n, _ := f.File.WriteAt(p[:len(p)*2/3], offset)
 		return n, err
 	}
@@ -48,9 +48,9 @@ func (f fullFile) WriteAt(p []byte, offset int64) (int, error) {
 }
 
 // Sync may fail even though the write succeeded. It does not sync, because the tests simulate no power failure here.
-func (f fullFile) Sync() error { return f.disk.use() }
+func (f fullFile) Sync() error { return f.disk.consumeOp() }
 
-func contents(t *testing.T, log raft.LogStore) (entries []string) {
+func readEntries(t *testing.T, log raft.LogStore) (entries []string) {
 	t.Helper()
 	first, err := log.FirstIndex()
 	last, lastErr := log.LastIndex()
@@ -70,10 +70,10 @@ func contents(t *testing.T, log raft.LogStore) (entries []string) {
 // The log contains exactly the appends that succeeded, across any sequence of full disks and crashes.
 func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 	const fileBytes = 8 << 10
-	refused := 0
+	failures := 0
 	for seed := range uint64(15) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		d := &disk{left: -1}
+		d := &faultyDisk{remainingOps: -1}
 		directory := t.TempDir()
 		log, err := open(directory, fileBytes, d.create)
 		if err != nil {
@@ -84,7 +84,7 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 			first, _ := want.FirstIndex() // An in-memory store cannot fail.
 			last, _ := want.LastIndex()
 			var change func(store raft.LogStore) error
-			d.left = -1
+			d.remainingOps = -1
 			switch kind := r.IntN(10); {
 			case kind == 0 && last > first:
 				cut := first + r.Uint64N(last-first)
@@ -102,12 +102,12 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 				}
 				// Extra entries at either end are harmless: a snapshot covers the older ones, and the newer ones were
 				// never acknowledged.
-				begin, end := log.first, log.last()
-				if begin > first && first != 0 || end < last {
-					t.Fatalf("seed %d, step %d: the log has %d to %d of %d to %d", seed, step, begin, end, first, last)
+				start, end := log.first, log.last()
+				if start > first && first != 0 || end < last {
+					t.Fatalf("seed %d, step %d: the log has %d to %d of %d to %d", seed, step, start, end, first, last)
 				}
-				if first > 0 && begin < first {
-					err = log.DeleteRange(begin, first-1)
+				if first > 0 && start < first {
+					err = log.DeleteRange(start, first-1)
 				}
 				if err := errors.Join(err, log.DeleteRange(last+1, max(last+1, end))); err != nil {
 					t.Fatal(err)
@@ -126,7 +126,7 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 					}
 				}
 				if r.IntN(3) == 0 {
-					d.left = r.IntN(4)
+					d.remainingOps = r.IntN(4)
 				}
 				change = func(store raft.LogStore) error {
 					if index > last+1 && store == raft.LogStore(want) && last > 0 {
@@ -137,15 +137,15 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 					return store.StoreLogs(batch)
 				}
 				if index > last+1 {
-					d.left = -1
+					d.remainingOps = -1
 				}
 			}
 			if err := change(log); err != nil {
-				refused++
+				failures++
 			} else if err := change(want); err != nil {
 				t.Fatal(err)
 			}
-			if got, want := contents(t, log), contents(t, want); !slices.Equal(got, want) {
+			if got, want := readEntries(t, log), readEntries(t, want); !slices.Equal(got, want) {
 				t.Fatalf("seed %d, step %d: the log has %d entries, want %d\n%.200q\n%.200q", seed, step, len(got), len(want), got, want)
 			}
 		}
@@ -153,8 +153,8 @@ func TestLogKeepsExactlyTheSuccessfulAppends(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if refused < 50 {
-		t.Errorf("the disk was full only %d times", refused)
+	if failures < 50 {
+		t.Errorf("the disk was full only %d times", failures)
 	}
 }
 
@@ -176,8 +176,8 @@ func TestCorruptionIsDistinguishedFromTornWrite(t *testing.T) {
 	}
 	const size = fixedBytes + 50
 	for _, test := range []struct {
-		at   int64 // offset of the corrupted byte
-		want uint64
+		offset int64 // offset of the corrupted byte
+		want   uint64
 	}{
 		{0, 0},
 		{size - 1, 0},
@@ -193,14 +193,14 @@ func TestCorruptionIsDistinguishedFromTornWrite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		content[test.at]++
+		content[test.offset]++
 		if err := os.WriteFile(name, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		log, err = Open(directory)
 		if test.want == 0 {
 			if !errors.Is(err, ErrDamaged) {
-				t.Errorf("byte %d corrupted: got %v, want ErrDamaged", test.at, err)
+				t.Errorf("byte %d corrupted: got %v, want ErrDamaged", test.offset, err)
 			}
 			continue
 		}
@@ -208,7 +208,7 @@ func TestCorruptionIsDistinguishedFromTornWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		if last, err := log.LastIndex(); last != test.want || err != nil {
-			t.Errorf("byte %d corrupted: the last entry is %d, want %d", test.at, last, test.want)
+			t.Errorf("byte %d corrupted: the last entry is %d, want %d", test.offset, last, test.want)
 		}
 		if err := log.Close(); err != nil {
 			t.Fatal(err)
@@ -229,9 +229,9 @@ func FuzzDecode(f *testing.F) {
 		if !ok {
 			return
 		}
-		again, err := encode(nil, &read.entry, read.durable)
-		if err != nil || string(again) != string(content[:read.bytes]) {
-			t.Errorf("%q re-encodes as %q, %v", content, again, err)
+		encoded, err := encode(nil, &read.entry, read.durableIndex)
+		if err != nil || string(encoded) != string(content[:read.bytes]) {
+			t.Errorf("%q re-encodes as %q, %v", content, encoded, err)
 		}
 	})
 }

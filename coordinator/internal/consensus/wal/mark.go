@@ -22,24 +22,24 @@ import (
 // The mark is raised after the entries are synced, and is not synced itself: an append still costs one sync, and a
 // power failure can only leave the mark too low. It is lowered, and synced, before entries are deleted.
 const (
-	markSuffix = ".mark"
-	markBytes  = 12
+	watermarkSuffix = ".mark"
+	watermarkBytes  = 12
 )
 
-type mark struct {
+type watermark struct {
 	file  *os.File
 	index uint64
 }
 
-// openMark reads the mark of the log in directory. A missing or torn mark is 0.
-func openMark(directory string) (*mark, error) {
-	name := filepath.Clean(directory) + markSuffix
+// openWatermark reads the watermark of the log in directory. A missing or torn watermark is 0.
+func openWatermark(directory string) (*watermark, error) {
+	name := filepath.Clean(directory) + watermarkSuffix
 	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	m := &mark{file: file}
-	var content [markBytes]byte
+	m := &watermark{file: file}
+	var content [watermarkBytes]byte
 	_, err = file.ReadAt(content[:], 0)
 	if err == nil && binary.LittleEndian.Uint32(content[8:]) == crc32.Checksum(content[:8], castagnoli) {
 		m.index = binary.LittleEndian.Uint64(content[:])
@@ -52,21 +52,21 @@ func openMark(directory string) (*mark, error) {
 	return m, nil
 }
 
-func (m *mark) write(index uint64) error {
-	content := binary.LittleEndian.AppendUint64(make([]byte, 0, markBytes), index)
+func (m *watermark) write(index uint64) error {
+	content := binary.LittleEndian.AppendUint64(make([]byte, 0, watermarkBytes), index)
 	content = binary.LittleEndian.AppendUint32(content, crc32.Checksum(content, castagnoli))
 	_, err := m.file.WriteAt(content, 0)
 	return err
 }
 
 // raise records that all entries up to index are durable.
-func (m *mark) raise(index uint64) {
+func (m *watermark) raise(index uint64) {
 	m.index = index
 	_ = m.write(index) // A mark that is too low is safe, and the entries are stored.
 }
 
 // lower records that the entries after index may be deleted.
-func (m *mark) lower(index uint64) error {
+func (m *watermark) lower(index uint64) error {
 	if index >= m.index {
 		return nil
 	}
@@ -80,10 +80,10 @@ func (m *mark) lower(index uint64) error {
 // Verify returns ErrDamaged if the log has lost entries. snapshot is the index of the newest snapshot, or 0. Raft
 // requires this check before it starts: a peer that forgets what it acknowledged can undo a commit.
 func (l *Log) Verify(snapshot uint64) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	if end := max(l.last(), snapshot); end < l.mark.index {
-		return fmt.Errorf("%w: the last entry is %d, but entries up to %d had been written", ErrDamaged, end, l.mark.index)
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	if end := max(l.last(), snapshot); end < l.watermark.index {
+		return fmt.Errorf("%w: the last entry is %d, but entries up to %d had been written", ErrDamaged, end, l.watermark.index)
 	}
 	if l.first > snapshot+1 {
 		return fmt.Errorf("%w: entries %d to %d are in neither the log nor a snapshot", ErrDamaged, snapshot+1, l.first-1)
@@ -93,7 +93,7 @@ func (l *Log) Verify(snapshot uint64) error {
 
 // AcceptLoss resets the high-water mark, for an operator who restores a cluster from what is left of this log.
 func (l *Log) AcceptLoss() error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	return l.mark.lower(0)
+	l.writeMu.Lock()
+	defer l.writeMu.Unlock()
+	return l.watermark.lower(0)
 }

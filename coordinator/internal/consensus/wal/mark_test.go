@@ -14,7 +14,7 @@ import (
 func threeSegments(t *testing.T) string {
 	t.Helper()
 	directory := filepath.Join(t.TempDir(), "entries")
-	log, err := open(directory, 1, (&disk{left: -1}).create)
+	log, err := open(directory, 1, (&faultyDisk{remainingOps: -1}).create)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,23 +32,23 @@ func TestVerifyDetectsLostEntries(t *testing.T) {
 		return func(directory string) error { return os.Remove(filepath.Join(directory, segmentName(index))) }
 	}
 	for name, test := range map[string]struct {
-		damage   func(directory string) error
+		corrupt  func(directory string) error
 		snapshot uint64
 		want     error
 	}{
-		"intact":                      {damage: func(string) error { return nil }},
-		"last segment is gone":        {damage: remove(3), want: ErrDamaged},
-		"last segment is cut":         {damage: func(d string) error { return os.Truncate(filepath.Join(d, segmentName(3)), 9) }, want: ErrDamaged},
-		"first segment is gone":       {damage: remove(1), want: ErrDamaged},
-		"directory is gone":           {damage: os.RemoveAll, snapshot: 2, want: ErrDamaged},
-		"snapshot covers the first":   {damage: remove(1), snapshot: 1},
-		"snapshot covers everything":  {damage: os.RemoveAll, snapshot: 3},
-		"earlier release had no mark": {damage: func(d string) error { return os.Remove(d + markSuffix) }},
-		"mark is torn":                {damage: func(d string) error { return os.WriteFile(d+markSuffix, []byte("twelve bytes"), 0o600) }},
+		"intact":                      {corrupt: func(string) error { return nil }},
+		"last segment is gone":        {corrupt: remove(3), want: ErrDamaged},
+		"last segment is cut":         {corrupt: func(d string) error { return os.Truncate(filepath.Join(d, segmentName(3)), 9) }, want: ErrDamaged},
+		"first segment is gone":       {corrupt: remove(1), want: ErrDamaged},
+		"directory is gone":           {corrupt: os.RemoveAll, snapshot: 2, want: ErrDamaged},
+		"snapshot covers the first":   {corrupt: remove(1), snapshot: 1},
+		"snapshot covers everything":  {corrupt: os.RemoveAll, snapshot: 3},
+		"earlier release had no mark": {corrupt: func(d string) error { return os.Remove(d + watermarkSuffix) }},
+		"mark is torn":                {corrupt: func(d string) error { return os.WriteFile(d+watermarkSuffix, []byte("twelve bytes"), 0o600) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			directory := threeSegments(t)
-			if err := test.damage(directory); err != nil {
+			if err := test.corrupt(directory); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 { // A second start must not accept what the first rejected.

@@ -23,7 +23,7 @@ const originalSuffix = ".original"
 // It returns the directory with the original files if it dropped entries, and "" otherwise. Call it before Open. It
 // does nothing once the log has a high-water mark, and an interrupted call starts again from the original files.
 func Salvage(directory string) (original string, err error) {
-	if !strings.ContainsAny(directory, `[\`) || exists(directory+markSuffix) {
+	if !strings.ContainsAny(directory, `[\`) || exists(directory+watermarkSuffix) {
 		return "", nil
 	}
 	original = directory + originalSuffix
@@ -72,7 +72,7 @@ func readRuns(directory string) ([]run, error) {
 		if r.rest, err = os.ReadFile(name); err != nil {
 			return nil, err
 		}
-		for f, ok := decode(r.rest); ok && follows(r.entries, &f.entry); f, ok = decode(r.rest) {
+		for f, ok := decode(r.rest); ok && canFollow(r.entries, &f.entry); f, ok = decode(r.rest) {
 			r.entries, r.rest = append(r.entries, &f.entry), r.rest[f.bytes:]
 		}
 		if len(r.entries) > 0 {
@@ -82,8 +82,8 @@ func readRuns(directory string) ([]run, error) {
 	return runs, nil
 }
 
-// follows reports whether entry can be the next one of a Raft log.
-func follows(log []*raft.Log, entry *raft.Log) bool {
+// canFollow reports whether entry can be the next one of a Raft log.
+func canFollow(log []*raft.Log, entry *raft.Log) bool {
 	if len(log) == 0 {
 		return true
 	}
@@ -94,7 +94,7 @@ func follows(log []*raft.Log, entry *raft.Log) bool {
 // isIntact reports whether the runs are one history, written in one piece.
 func isIntact(runs []run) bool {
 	for i, r := range runs {
-		if i < len(runs)-1 && (len(r.rest) > 0 || !follows(r.entries, runs[i+1].entries[0])) {
+		if i < len(runs)-1 && (len(r.rest) > 0 || !canFollow(r.entries, runs[i+1].entries[0])) {
 			return false
 		}
 		if slices.ContainsFunc(r.rest, func(b byte) bool { return b != 0 }) {

@@ -62,7 +62,7 @@ func TestSalvageKeepsTheNewestHistory(t *testing.T) {
 		"snapshot from the leader": {[]lifetime{{1, 3, 1}, {9, 10, 2}}, []uint64{2, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			directory := filepath.Join(t.TempDir(), awkward)
+			directory := filepath.Join(t.TempDir(), specialChars)
 			if err := os.Mkdir(directory, 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -80,7 +80,7 @@ func TestSalvageKeepsTheNewestHistory(t *testing.T) {
 				return
 			}
 			// A crash after the original files were renamed.
-			if err := errors.Join(os.RemoveAll(directory), os.Remove(directory+markSuffix)); err != nil {
+			if err := errors.Join(os.RemoveAll(directory), os.Remove(directory+watermarkSuffix)); err != nil {
 				t.Fatal(err)
 			}
 			if terms, _ := termsAfterSalvage(t, directory); !slices.Equal(terms, test.want) {

@@ -42,13 +42,13 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		case <-ctx.Done():
 		}
 	}
-	var examining sync.WaitGroup
+	var examineWG sync.WaitGroup
 	for _, member := range coordinators {
-		examining.Go(func() { report(c.examineCoordinator(ctx, member)...) })
+		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })
 	}
 	targets := make([]probeTarget, len(nodes))
 	for i, node := range nodes {
-		examining.Go(func() {
+		examineWG.Go(func() {
 			var findings []*weirv1.Examined
 			targets[i], findings = c.examineNode(ctx, node)
 			report(findings...)
@@ -56,14 +56,14 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 	}
 	go func() { // exits at the latest when ctx is canceled
 		defer close(found)
-		examining.Wait()
+		examineWG.Wait()
 		targets = slices.DeleteFunc(targets, func(target probeTarget) bool { return target.address == "" })
-		var probing sync.WaitGroup
+		var probeWG sync.WaitGroup
 		for i := range targets {
-			probing.Go(func() { report(c.checkConnectivity(ctx, targets, i)) })
+			probeWG.Go(func() { report(c.checkConnectivity(ctx, targets, i)) })
 		}
-		probing.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
-		probing.Wait()
+		probeWG.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
+		probeWG.Wait()
 	}()
 	for findings := range found {
 		if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {
@@ -88,9 +88,9 @@ func withSubject(kind, name string, findings ...*weirv1.Examined) []*weirv1.Exam
 
 // Examine runs diagnostics on this coordinator's machine.
 func (h MachineHandler) Examine(ctx context.Context, request *weirv1.Examination) (*weirv1.ExaminationAnswer, error) {
-	arrived := time.Now()
+	arrivedAt := time.Now()
 	machine := enroll.Machine{Store: h.Blobs.Store, Dirs: []string{h.Config.Directory}}
-	result := &weirv1.ExaminationAnswer{Findings: machine.Diagnose(ctx, request.GetClock().AsTime(), arrived)}
+	result := &weirv1.ExaminationAnswer{Findings: machine.Diagnose(ctx, request.GetClock().AsTime(), arrivedAt)}
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: h.Config.Version}
 	result.Findings = append(result.Findings, release)
 	return result, nil
@@ -176,8 +176,8 @@ func (c *call) checkLeaderConnectivity(ctx context.Context, targets []probeTarge
 
 func addressesOfTargets(targets []probeTarget) []string {
 	addresses := make([]string, len(targets))
-	for i, h := range targets {
-		addresses[i] = h.address
+	for i, target := range targets {
+		addresses[i] = target.address
 	}
 	return addresses
 }

@@ -60,7 +60,7 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 	c, name := h.newCall(ctx), request.GetNode()
 	node := c.findNode(name)
 	if node.GetConnected() || request.GetForce() {
-		if err := c.expel(ctx, node, name, request.GetForce()); err != nil {
+		if err := c.evictNode(ctx, node, name, request.GetForce()); err != nil {
 			return nil, err
 		}
 	}
@@ -79,8 +79,8 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 // removeTimeout is how long a forced removal waits for the last reference to a node to go away.
 const removeTimeout = 3 * time.Second
 
-// expel revokes a node's membership, closes its stream and marks its tasks as lost.
-func (c *call) expel(ctx context.Context, node *weirv1.Node, name string, force bool) error {
+// evictNode revokes a node's membership, closes its stream and marks its tasks as lost.
+func (c *call) evictNode(ctx context.Context, node *weirv1.Node, name string, force bool) error {
 	if !force && (node.GetTasks() > 0 || node.GetDrainedAt() == nil) {
 		return status.Errorf(codes.FailedPrecondition, "node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
 	}
@@ -214,15 +214,15 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	}
 	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.JoinToken.GetId()}
 	isNew := caller.Role == auth.RoleJoining
-	clock := enroll.CheckClock(time.Now(), request.GetClock().AsTime())
+	clockCheck := enroll.CheckClock(time.Now(), request.GetClock().AsTime())
 	switch {
 	case isNew && caller.JoinToken.GetRole() != request.GetRole():
 		return nil, status.Errorf(codes.FailedPrecondition, "this token is for joining as a %s, not as a %s; create the right token with %s",
 			caller.JoinToken.GetRole(), request.GetRole(), tokenCommand(request.GetRole()))
 	case !isNew && (request.GetRole() != state.RoleNode || caller.Node != request.GetName()):
 		return nil, status.Errorf(codes.PermissionDenied, "node %q can rejoin only as itself, not as %s %s", caller.Node, request.GetRole(), request.GetName())
-	case isNew && clock.State == enroll.Error:
-		return nil, status.Error(codes.FailedPrecondition, "this machine's clock is wrong: "+clock.Text)
+	case isNew && clockCheck.State == enroll.Error:
+		return nil, status.Error(codes.FailedPrecondition, "this machine's clock is wrong: "+clockCheck.Text)
 	}
 	key, digest, err := pki.ParseKey(request.GetPublicKey())
 	if err != nil {
@@ -239,8 +239,8 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 		return nil, status.Errorf(codes.AlreadyExists, "node %s already exists and is connected; choose another name with --name", machine.Name)
 	}
 	response := &weirv1.EnterResponse{Name: machine.Name}
-	if clock.State != enroll.OK {
-		response.Problems = append(response.Problems, "this machine's clock: "+clock.Text)
+	if clockCheck.State != enroll.OK {
+		response.Problems = append(response.Problems, "this machine's clock: "+clockCheck.Text)
 	}
 	host, problem := c.reachableHost(ctx, request)
 	if problem != "" && isNew {
@@ -263,13 +263,13 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	if response.Certificates, err = authority.Issue(key, identity, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
 		return nil, err
 	}
-	earlier, err := keyring.AuthoritiesOf(c.Keyring().Known())
+	knownAuthorities, err := keyring.AuthoritiesOf(c.Keyring().Known())
 	if err != nil {
 		return nil, err
 	}
 	// Cross-sign, because user tokens from before a secret rotation pin an earlier authority and must still trust the
 	// node's gateway.
-	if response.Certificates, err = authority.CrossSign(response.Certificates, earlier); err != nil {
+	if response.Certificates, err = authority.CrossSign(response.Certificates, knownAuthorities); err != nil {
 		return nil, err
 	}
 	c.liveness.Heartbeats().SetAuthority(machine.Name, authority.Digest())
@@ -345,14 +345,14 @@ func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) 
 		return request.Hosts[0], ""
 	}
 	failures := make([]string, len(request.Hosts)) // by host; "" for one that works
-	var probing sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, host := range request.Hosts {
-		probing.Go(func() {
+		wg.Go(func() {
 			addresses := addressesAt(host, request.GetDoors())
 			failures[i] = firstUnreachable(addresses, enroll.ProbeAll(ctx, c.Config().Dial, addresses), request.GetNumber())
 		})
 	}
-	probing.Wait()
+	wg.Wait()
 	i := slices.Index(failures, "")
 	if i < 0 {
 		return "", c.withFirewallHint(fmt.Sprintf("coordinator %s cannot reach this machine %s", c.Config().ID, failures[0]), request)

@@ -46,33 +46,33 @@ type Handler struct {
 
 // Service holds the dependencies and in-memory state of the handlers for one term.
 type Service struct {
-	node        *consensus.Node
-	leadership  *consensus.Leadership
-	store       *fsm.Store
-	certs       *keyring.Certificates
-	auditor     *auth.Auditor
-	rotator     *secrets.Rotator
-	liveness    *liveness.Monitor
-	scheduler   *scheduler.Scheduler
-	obstacles   *progress.BlockedReasons
-	retention   *retention.Manager
-	diagnostics *relay.Diagnostics
+	node           *consensus.Node
+	leadership     *consensus.Leadership
+	store          *fsm.Store
+	certs          *keyring.Certificates
+	auditor        *auth.Auditor
+	rotator        *secrets.Rotator
+	liveness       *liveness.Monitor
+	scheduler      *scheduler.Scheduler
+	blockedReasons *progress.BlockedReasons
+	retention      *retention.Manager
+	diagnostics    *relay.Diagnostics
 
-	logins       *logins
-	terminals    *terminals
+	logins       *loginCodes
+	terminals    *terminalLogins
 	clusterViews *coalescer[clusterViewKey, *weirv1.ShowClusterResponse]
 }
 
 // New returns the service for a term.
 func New(
 	node *consensus.Node, leadership *consensus.Leadership, store *fsm.Store, certs *keyring.Certificates, auditor *auth.Auditor,
-	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, obstacles *progress.BlockedReasons,
-	cleanup *retention.Manager, diagnostics *relay.Diagnostics,
+	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, blockedReasons *progress.BlockedReasons,
+	retentionManager *retention.Manager, diagnostics *relay.Diagnostics,
 ) *Service {
 	return &Service{
 		node: node, leadership: leadership, store: store, certs: certs, auditor: auditor, rotator: rotator, liveness: monitor,
-		scheduler: queue, obstacles: obstacles, retention: cleanup, diagnostics: diagnostics, logins: newLogins(),
-		terminals: newTerminals(), clusterViews: newCoalescer[clusterViewKey, *weirv1.ShowClusterResponse](),
+		scheduler: queue, blockedReasons: blockedReasons, retention: retentionManager, diagnostics: diagnostics, logins: newLoginCodes(),
+		terminals: newTerminalLogins(), clusterViews: newCoalescer[clusterViewKey, *weirv1.ShowClusterResponse](),
 	}
 }
 
@@ -111,7 +111,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		Coordinators: cluster.Coordinators, Term: cluster.Term, Version: cluster.Version, Store: c.storeStatus(),
 		TakesClear: !c.store.RequiresTLS(),
 	}
-	obstacles := c.obstacles.Current()
+	blockedReasons := c.blockedReasons.Current()
 	var nodes []*weirv1.Node
 	var last map[string]int
 	plan := c.scheduler.LastFullPlan()
@@ -122,7 +122,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 			runs += count
 		}
 		var total int
-		response.Queue, total, last = m.Queue(plan, obstacles, limit)
+		response.Queue, total, last = m.Queue(plan, blockedReasons, limit)
 		response.TotalWaiting = uint32(total)
 	})
 	for _, node := range nodes {
@@ -191,13 +191,13 @@ func newCoalescer[K comparable, T any]() *coalescer[K, T] {
 
 // get returns the result for key, and calls compute unless it can reuse one. Callers must not modify the result.
 func (c *coalescer[K, T]) get(ctx context.Context, key K, compute func(now time.Time) (T, error)) (result T, err error) {
-	arrived := time.Now()
+	arrivedAt := time.Now()
 	unlock, err := c.mu.Lock(ctx)
 	if err != nil {
 		return result, err
 	}
 	defer unlock()
-	if c.key == key && c.started.After(arrived) {
+	if c.key == key && c.started.After(arrivedAt) {
 		return c.result, nil
 	}
 	started := time.Now()

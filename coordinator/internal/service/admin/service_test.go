@@ -24,7 +24,7 @@ func TestCoalescerSharesFreshResults(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 50 {
 			wg.Go(func() {
-				if arrived := time.Now(); get(1).Before(arrived) {
+				if arrivedAt := time.Now(); get(1).Before(arrivedAt) {
 					t.Error("a result was computed before its request")
 				}
 			})
@@ -32,7 +32,7 @@ func TestCoalescerSharesFreshResults(t *testing.T) {
 		if wg.Wait(); computed != 2 {
 			t.Errorf("50 concurrent callers caused %d computations, want 2", computed)
 		}
-		if arrived := time.Now(); !get(1).Equal(arrived) || !get(2).Equal(arrived.Add(time.Second)) {
+		if arrivedAt := time.Now(); !get(1).Equal(arrivedAt) || !get(2).Equal(arrivedAt.Add(time.Second)) {
 			t.Error("a later request, or one for another key, got a stale result")
 		}
 	})

@@ -65,8 +65,8 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	c.View(func(m *state.Machine) {
 		known, held = m.HasUser(user), boundsOf(m.Token(identity.Token, time.Now()))
 	})
-	wanted := rbac.TokenScope{MaxRole: rbac.Role(request.GetRight()), Team: request.GetTeam()}
-	bounds, err := identity.Caller.NewTokenScope(user, wanted, held)
+	requested := rbac.TokenScope{MaxRole: rbac.Role(request.GetRight()), Team: request.GetTeam()}
+	scope, err := identity.Caller.NewTokenScope(user, requested, held)
 	if err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
@@ -75,17 +75,17 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 		// For a new user, the role and team become a permanent membership. The token itself is unrestricted, unless a
 		// team admin creates it.
 		grant.Person = &weirv1.Person{Name: user}
-		grant.Team, grant.Right = cmp.Or(bounds.Team, identity.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
-		if bounds = (rbac.TokenScope{}); !identity.Caller.HasClusterRole(rbac.Admin) {
-			bounds.Team = grant.Team
+		grant.Team, grant.Right = cmp.Or(scope.Team, identity.Caller.Team, rbac.DefaultTeam), cmp.Or(request.GetRight(), weirv1.Right_RIGHT_SUBMITTER)
+		if scope = (rbac.TokenScope{}); !identity.Caller.HasClusterRole(rbac.Admin) {
+			scope.Team = grant.Team
 		}
 	}
-	if bounds.Team == rbac.Cluster {
-		bounds.Team = ""
+	if scope.Team == rbac.Cluster {
+		scope.Team = ""
 	}
 	secret := pki.NewToken(c.certs.Pins()[0])
 	grant.Token = &weirv1.PersonToken{
-		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(bounds.MaxRole), Team: bounds.Team, CreatedBy: identity.User,
+		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(scope.MaxRole), Team: scope.Team, CreatedBy: identity.User,
 	}
 	if lifetime > 0 {
 		grant.Token.ExpiresAt = timestamppb.New(time.Now().Add(lifetime))
@@ -140,8 +140,8 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 	})
 	// List the cluster-wide scope first.
 	if i := slices.IndexFunc(response.Teams, func(t *weirv1.Team) bool { return t.Name == rbac.Cluster }); i > 0 {
-		everywhere := response.Teams[i]
-		response.Teams = slices.Insert(slices.Delete(response.Teams, i, i+1), 0, everywhere)
+		clusterEntry := response.Teams[i]
+		response.Teams = slices.Insert(slices.Delete(response.Teams, i, i+1), 0, clusterEntry)
 	}
 	return response, err
 }
@@ -186,13 +186,13 @@ func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonR
 
 // changeRoles commits a change of users or teams, and returns the schedules that it has suspended.
 func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (suspended []string, err error) {
-	var before []string
-	c.View(func(m *state.Machine) { before = m.SuspendedSchedules() })
+	var prev []string
+	c.View(func(m *state.Machine) { prev = m.SuspendedSchedules() })
 	if err := auth.ChangeAccess(ctx, c.Term, change); err != nil {
 		return nil, err
 	}
 	c.View(func(m *state.Machine) { suspended = m.SuspendedSchedules() })
-	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(before, name) }), nil
+	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(prev, name) }), nil
 }
 
 // ReadAudit returns audit records. Cluster admins see all of them, and team admins those of their teams.
@@ -211,54 +211,54 @@ const (
 	maxLogins = 1000
 )
 
-// logins holds the pending console login codes. They exist only on the leader, which makes each single-use across the
-// cluster.
-type logins struct {
+// loginCodes holds the pending console login codes. They exist only on the leader, which makes each single-use across
+// the cluster.
+type loginCodes struct {
 	mu    sync.Mutex // guards the fields below
 	codes map[string]login
 	order []string // codes, oldest first
 }
 
 type login struct {
-	user  string
-	token string // id of the creator's token; empty for the cluster secret
-	until time.Time
+	user   string
+	token  string // id of the creator's token; empty for the cluster secret
+	expiry time.Time
 }
 
-func newLogins() *logins { return &logins{codes: make(map[string]login)} }
+func newLoginCodes() *loginCodes { return &loginCodes{codes: make(map[string]login)} }
 
 // add creates a login code for a user.
-func (l *logins) add(user, token string, now time.Time) (code string, until time.Time) {
+func (l *loginCodes) add(user, token string, now time.Time) (code string, expiry time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	code, until = rand.Text(), now.Add(loginTTL)
-	l.codes[code] = login{user, token, until}
+	code, expiry = rand.Text(), now.Add(loginTTL)
+	l.codes[code] = login{user, token, expiry}
 	l.order = append(l.order, code)
-	for len(l.order) > maxLogins || now.After(l.codes[l.order[0]].until) { // A used code has a zero expiry, so it is evicted too.
+	for len(l.order) > maxLogins || now.After(l.codes[l.order[0]].expiry) { // A used code has a zero expiry, so it is evicted too.
 		delete(l.codes, l.order[0])
 		l.order = l.order[1:]
 	}
-	return code, until
+	return code, expiry
 }
 
-// use redeems a code, which invalidates it.
-func (l *logins) use(code string, now time.Time) (found login, ok bool) {
+// redeem exchanges a code for its login and invalidates the code.
+func (l *loginCodes) redeem(code string, now time.Time) (found login, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	found, ok = l.codes[code]
 	delete(l.codes, code)
-	return found, ok && now.Before(found.until)
+	return found, ok && now.Before(found.expiry)
 }
 
 func (h Handler) CreateLogin(ctx context.Context, _ *weirv1.CreateLoginRequest) (*weirv1.CreateLoginResponse, error) {
 	caller := auth.CallOf(ctx)
-	code, until := h.newCall(ctx).logins.add(caller.User, caller.Token, time.Now())
-	return &weirv1.CreateLoginResponse{Code: code, ExpiresAt: timestamppb.New(until)}, nil
+	code, expiry := h.newCall(ctx).logins.add(caller.User, caller.Token, time.Now())
+	return &weirv1.CreateLoginResponse{Code: code, ExpiresAt: timestamppb.New(expiry)}, nil
 }
 
 func (h Handler) UseLogin(ctx context.Context, request *weirv1.UseLoginRequest) (*weirv1.UseLoginResponse, error) {
 	c := h.newCall(ctx)
-	found, ok := c.logins.use(request.GetCode(), time.Now())
+	found, ok := c.logins.redeem(request.GetCode(), time.Now())
 	if !ok {
 		return nil, status.Error(codes.NotFound, "invalid login code: it was already used, is more than an hour old, or belongs to another cluster")
 	}
@@ -274,20 +274,22 @@ const (
 	signInTTL = 12 * time.Hour
 )
 
-// terminals holds pending terminal logins, as in the OAuth device flow: the CLI displays a code, a signed-in user
+// terminalLogins holds pending terminal logins, as in the OAuth device flow: the CLI displays a code, a signed-in user
 // confirms it in a browser, and the CLI polls for its token. They exist only on the leader.
-type terminals struct {
+type terminalLogins struct {
 	mu     sync.Mutex // guards the fields below
-	byCode map[string]*terminal
+	byCode map[string]*terminalLogin
 	order  []string // codes, oldest first
 }
 
-type terminal struct {
+type terminalLogin struct {
 	host, key, token string
-	until            time.Time
+	expiry           time.Time
 }
 
-func newTerminals() *terminals { return &terminals{byCode: make(map[string]*terminal)} }
+func newTerminalLogins() *terminalLogins {
+	return &terminalLogins{byCode: make(map[string]*terminalLogin)}
+}
 
 // newTerminalCode returns a code of eight consonants, which are hard to confuse and form no words.
 func newTerminalCode() string {
@@ -307,44 +309,44 @@ func newTerminalCode() string {
 	return string(code)
 }
 
-func (t *terminals) open(host string, now time.Time) (code string, opened terminal) {
+func (t *terminalLogins) open(host string, now time.Time) (code string, pending terminalLogin) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	opened = terminal{host: host, key: rand.Text(), until: now.Add(terminalTTL)}
+	pending = terminalLogin{host: host, key: rand.Text(), expiry: now.Add(terminalTTL)}
 	for code == "" || t.byCode[code] != nil {
 		code = newTerminalCode()
 	}
-	t.byCode[code] = &opened
+	t.byCode[code] = &pending
 	t.order = append(t.order, code)
-	for len(t.order) > maxLogins || !now.Before(t.lookup(t.order[0]).until) {
+	for len(t.order) > maxLogins || !now.Before(t.lookup(t.order[0]).expiry) {
 		delete(t.byCode, t.order[0])
 		t.order = t.order[1:]
 	}
-	return code, opened
+	return code, pending
 }
 
 // lookup returns the login with a code, or an expired zero value if there is none. The caller holds mu.
-func (t *terminals) lookup(code string) *terminal {
+func (t *terminalLogins) lookup(code string) *terminalLogin {
 	if found := t.byCode[code]; found != nil {
 		return found
 	}
-	return new(terminal)
+	return new(terminalLogin)
 }
 
 // find returns the host of an unconfirmed login.
-func (t *terminals) find(code string, now time.Time) (host string, ok bool) {
+func (t *terminalLogins) find(code string, now time.Time) (host string, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := t.lookup(code)
-	return found.host, now.Before(found.until) && found.token == ""
+	return found.host, now.Before(found.expiry) && found.token == ""
 }
 
-// admit confirms a login by storing its token. It returns false if the login has expired or is already confirmed.
-func (t *terminals) admit(code, token string, now time.Time) (ok bool) {
+// confirm confirms a login by storing its token. It returns false if the login has expired or is already confirmed.
+func (t *terminalLogins) confirm(code, token string, now time.Time) (ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := t.lookup(code)
-	if !now.Before(found.until) || found.token != "" {
+	if !now.Before(found.expiry) || found.token != "" {
 		return false
 	}
 	found.token = token
@@ -353,11 +355,11 @@ func (t *terminals) admit(code, token string, now time.Time) (ok bool) {
 
 // poll returns the token of the login with this key, at most once, or "" if it is not confirmed yet. ok is false if the
 // login is unknown or expired.
-func (t *terminals) poll(key string, now time.Time) (token string, ok bool) {
+func (t *terminalLogins) poll(key string, now time.Time) (token string, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for code, found := range t.byCode {
-		if found.key == key && now.Before(found.until) {
+		if found.key == key && now.Before(found.expiry) {
 			if found.token != "" {
 				delete(t.byCode, code)
 			}
@@ -372,8 +374,8 @@ func (h Handler) OpenTerminal(ctx context.Context, request *weirv1.OpenTerminalR
 	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
 		return nil, err
 	}
-	code, opened := c.terminals.open(auth.Truncate(request.GetHost()), time.Now())
-	return &weirv1.OpenTerminalResponse{Code: code, Key: opened.key, ExpiresAt: timestamppb.New(opened.until)}, nil
+	code, pending := c.terminals.open(auth.Truncate(request.GetHost()), time.Now())
+	return &weirv1.OpenTerminalResponse{Code: code, Key: pending.key, ExpiresAt: timestamppb.New(pending.expiry)}, nil
 }
 
 const noTerminal = "no pending login has this code; codes expire after ten minutes"
@@ -395,7 +397,7 @@ func (h Handler) AdmitTerminal(ctx context.Context, request *weirv1.AdmitTermina
 	if err != nil {
 		return nil, err
 	}
-	if !c.terminals.admit(request.GetCode(), created.Token, time.Now()) {
+	if !c.terminals.confirm(request.GetCode(), created.Token, time.Now()) {
 		return nil, status.Error(codes.NotFound, noTerminal)
 	}
 	return &weirv1.AdmitTerminalResponse{Host: host}, nil
@@ -418,13 +420,13 @@ func (h Handler) SignIn(ctx context.Context, request *weirv1.SignInRequest) (*we
 	}
 	user := request.GetPerson()
 	c.View(func(m *state.Machine) { user.Claims = m.KnownClaims(request.GetClaims()) })
-	until := timestamppb.New(time.Now().Add(signInTTL))
+	expiry := timestamppb.New(time.Now().Add(signInTTL))
 	token := &weirv1.PersonToken{
-		Id: strings.ToLower(rand.Text()[:8]), Person: user.GetName(), Note: "signed in with a browser", ExpiresAt: until, CreatedBy: user.GetName(),
+		Id: strings.ToLower(rand.Text()[:8]), Person: user.GetName(), Note: "signed in with a browser", ExpiresAt: expiry, CreatedBy: user.GetName(),
 	}
 	grant := &weirv1.TokenGrant{Token: token, Person: user}
 	if err := auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: grant}}); err != nil {
 		return nil, err
 	}
-	return &weirv1.SignInResponse{Token: token.Id, ExpiresAt: until}, nil
+	return &weirv1.SignInResponse{Token: token.Id, ExpiresAt: expiry}, nil
 }

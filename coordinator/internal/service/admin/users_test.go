@@ -7,31 +7,31 @@ import (
 
 func TestLoginCodeIsSingleUse(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	l := newLogins()
+	l := newLoginCodes()
 	first, _ := l.add("ada", "", now)
-	late, until := l.add("ada", "", now)
-	if found, ok := l.use(first, now); !ok || found.user != "ada" {
+	expired, expiry := l.add("ada", "", now)
+	if found, ok := l.redeem(first, now); !ok || found.user != "ada" {
 		t.Errorf("first use: %v, %v", found, ok)
 	}
-	if _, ok := l.use(first, now); ok {
+	if _, ok := l.redeem(first, now); ok {
 		t.Error("a code was accepted twice")
 	}
-	if _, ok := l.use(late, until); ok {
+	if _, ok := l.redeem(expired, expiry); ok {
 		t.Error("an expired code was accepted")
 	}
-	if _, ok := l.use("", now); ok {
+	if _, ok := l.redeem("", now); ok {
 		t.Error("an empty code was accepted")
 	}
 }
 
 func TestPendingLoginCodesAreBounded(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	l := newLogins()
+	l := newLoginCodes()
 	first, _ := l.add("ada", "", now)
 	for range maxLogins {
 		l.add("bob", "", now)
 	}
-	if _, ok := l.use(first, now); ok || len(l.order) != maxLogins {
+	if _, ok := l.redeem(first, now); ok || len(l.order) != maxLogins {
 		t.Errorf("%d codes are pending; the oldest is accepted: %v", len(l.order), ok)
 	}
 	l.add("bob", "", now.Add(2*loginTTL))
@@ -42,28 +42,28 @@ func TestPendingLoginCodesAreBounded(t *testing.T) {
 
 func TestTerminalReceivesTokenOnce(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	l := newTerminals()
-	code, opened := l.open("laptop", now)
+	l := newTerminalLogins()
+	code, pending := l.open("laptop", now)
 	if host, ok := l.find(code, now); !ok || host != "laptop" || len(code) != 9 {
 		t.Errorf("code %q: got host %q, %v", code, host, ok)
 	}
-	if token, waits := l.poll(opened.key, now); token != "" || !waits {
-		t.Errorf("before confirmation: got %q, %v", token, waits)
+	if token, isPending := l.poll(pending.key, now); token != "" || !isPending {
+		t.Errorf("before confirmation: got %q, %v", token, isPending)
 	}
-	if l.admit("BBBB-BBBB", "t", now) || !l.admit(code, "t", now) || l.admit(code, "another", now) {
+	if l.confirm("BBBB-BBBB", "t", now) || !l.confirm(code, "t", now) || l.confirm(code, "another", now) {
 		t.Error("admit must succeed exactly once, and only for the right code")
 	}
-	if token, _ := l.poll(opened.key, now); token != "t" {
+	if token, _ := l.poll(pending.key, now); token != "t" {
 		t.Errorf("got token %q, want t", token)
 	}
-	if token, waits := l.poll(opened.key, now); token != "" || waits {
-		t.Errorf("second poll with the same key: got %q, %v", token, waits)
+	if token, isPending := l.poll(pending.key, now); token != "" || isPending {
+		t.Errorf("second poll with the same key: got %q, %v", token, isPending)
 	}
 }
 
 func TestPendingTerminalLoginsAreBounded(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	l := newTerminals()
+	l := newTerminalLogins()
 	first, _ := l.open("laptop", now)
 	for range maxLogins {
 		l.open("another", now)

@@ -59,7 +59,7 @@ func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest
 		return nil, err
 	}
 	if err := checkJobChange(request.GetChange()); err != nil {
-		return nil, rejected(err)
+		return nil, rejectionError(err)
 	}
 	if len(request.GetJobs()) > maxChangedJobs {
 		return nil, status.Errorf(codes.InvalidArgument, "at most %d jobs can be changed per request; split the request", maxChangedJobs)
@@ -121,7 +121,7 @@ func (c *jobChanges) refuse(id *weirv1.JobID, cause weirv1.JobRefusal_Cause) {
 	c.refusals = append(c.refusals, &weirv1.JobRefusal{Job: id, Cause: cause, Message: refusalMessages[cause]})
 }
 
-func (c *jobChanges) requeues() bool {
+func (c *jobChanges) isRequeue() bool {
 	return c.change.Verb == weirv1.JobChange_VERB_REQUEUE || c.change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 }
 
@@ -136,7 +136,7 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.requeues() || !c.Caller().CanModify(run.Team, run.User) || state.CheckJobChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) || state.CheckJobChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
@@ -173,20 +173,20 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 	}); err != nil {
 		return err
 	}
-	var runless []uint32
+	var withoutRun []uint32
 	for _, index := range slices.DeleteFunc(indices, withRun.Has) {
 		id, verb := &weirv1.JobID{Id: number, Indices: []uint32{index}}, c.change.Verb
 		switch {
 		case !waiting.Has(index) && verb != weirv1.JobChange_VERB_REQUEUE:
 			c.refuse(id, weirv1.JobRefusal_CAUSE_ENDED)
-		case waiting.Has(index) && (c.requeues() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
+		case waiting.Has(index) && (c.isRequeue() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
 			c.refuse(id, weirv1.JobRefusal_CAUSE_PENDING)
 		default:
-			runless = append(runless, index)
+			withoutRun = append(withoutRun, index)
 		}
 	}
-	if len(runless) > 0 {
-		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: arrayID, Indices: runless})
+	if len(withoutRun) > 0 {
+		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: arrayID, Indices: withoutRun})
 	}
 	return nil
 }
@@ -213,10 +213,10 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 // delaysOthers reports whether a change lets a job hold its nodes longer than the scheduler planned. As in Slurm, that
 // requires the operator role.
 func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
-	before, after := state.TimeLimit(run), state.LimitAfter(run, change)
-	longer := before > 0 && (after == 0 || after > before)
+	oldLimit, newLimit := state.TimeLimit(run), state.LimitAfter(run, change)
+	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (longer || disablesRequeue)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (isExtended || disablesRequeue)
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.

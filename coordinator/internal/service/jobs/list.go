@@ -37,8 +37,8 @@ type jobPage struct {
 	now time.Time
 	// byRun holds the jobs of each run, by run number.
 	byRun map[uint64][]*weirv1.Job
-	// complete is the run number up to which the page has no gaps.
-	complete uint64
+	// completeUpTo is the run number up to which the page has no gaps.
+	completeUpTo uint64
 }
 
 func (p *jobPage) add(m *state.Machine, run *weirv1.Run) {
@@ -64,7 +64,7 @@ func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) 
 	if err := c.Read(ctx, func(*state.Machine) {}); err != nil {
 		return nil, err
 	}
-	page := &jobPage{ListJobsRequest: request, now: time.Now(), byRun: make(map[uint64][]*weirv1.Job), complete: math.MaxUint64}
+	page := &jobPage{ListJobsRequest: request, now: time.Now(), byRun: make(map[uint64][]*weirv1.Job), completeUpTo: math.MaxUint64}
 	collect := c.collectJobs
 	if len(request.GetJobs()) > 0 {
 		collect = c.collectNamedJobs
@@ -73,12 +73,12 @@ func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) 
 		return nil, err
 	}
 	response := new(weirv1.ListJobsResponse)
-	if page.complete != math.MaxUint64 {
-		response.Next = page.complete
+	if page.completeUpTo != math.MaxUint64 {
+		response.Next = page.completeUpTo
 	}
 	bytes := 0
 	for _, number := range slices.Sorted(maps.Keys(page.byRun)) {
-		if number > page.complete {
+		if number > page.completeUpTo {
 			break
 		}
 		if bytes > lookup.PageBytes {
@@ -96,9 +96,9 @@ func (h Handler) ListJobs(ctx context.Context, request *weirv1.ListJobsRequest) 
 	return response, nil
 }
 
-// withScript loads the script into spec if wanted is set, and removes it otherwise.
-func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, wanted bool) (err error) {
-	if !wanted {
+// withScript loads the script into spec if include is set, and removes it otherwise.
+func (c *call) withScript(ctx context.Context, spec *weirv1.JobSpec, include bool) (err error) {
+	if !include {
 		spec.Script = nil
 	} else if spec.ScriptDigest != "" {
 		if spec.Script, err = cas.New(c.Blobs()).Get(ctx, spec.ScriptDigest, batch.MaxScriptBytes); err != nil {
@@ -119,7 +119,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 				page.add(m, run)
 			}
 			if len(page.byRun) == lookup.VisitBatch {
-				page.complete = run.Number
+				page.completeUpTo = run.Number
 			}
 			return len(page.byRun) < lookup.VisitBatch
 		})
@@ -145,26 +145,26 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	}
 	return c.runs().Visit(ctx, ids, func(m *state.Machine, run *weirv1.Run) {
 		if page.add(m, run); len(ids) == lookup.VisitBatch && run.Id == ids[len(ids)-1] {
-			page.complete = min(page.complete, run.Number)
+			page.completeUpTo = min(page.completeUpTo, run.Number)
 		}
 	})
 }
 
 // collectNamedJobs adds the jobs that the request lists, with the tasks of arrays.
 func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
-	wanted := make(map[uint64][]uint32) // empty for all tasks
+	requested := make(map[uint64][]uint32) // empty for all tasks
 	for _, id := range page.Jobs {
-		before, named := wanted[id.GetId()]
-		if wanted[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!named || len(before) > 0) {
-			wanted[id.Id] = append(before, id.Indices...)
+		prev, seen := requested[id.GetId()]
+		if requested[id.GetId()] = nil; len(id.GetIndices()) > 0 && (!seen || len(prev) > 0) {
+			requested[id.Id] = append(prev, id.Indices...)
 		}
 	}
 	var tasks []string
-	for number, indices := range wanted {
+	for number, indices := range requested {
 		slices.Sort(indices)
-		unwanted := func(index uint32) bool {
-			_, named := slices.BinarySearch(indices, index)
-			return len(indices) > 0 && !named
+		isExcluded := func(index uint32) bool {
+			_, seen := slices.BinarySearch(indices, index)
+			return len(indices) > 0 && !seen
 		}
 		if _, err := c.runs().VisitNumber(ctx, number, func(m *state.Machine, run *weirv1.Run) {
 			array := run.Job.GetArray()
@@ -175,12 +175,12 @@ func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 				return
 			}
 			page.byRun[number] = slices.DeleteFunc(page.byRun[number], func(job *weirv1.Job) bool {
-				job.ArrayIndices = slices.DeleteFunc(job.ArrayIndices, unwanted)
+				job.ArrayIndices = slices.DeleteFunc(job.ArrayIndices, isExcluded)
 				return len(job.ArrayIndices) == 0
 			})
 			for _, set := range []batch.Indices{array.Going, array.Succeeded, array.Failed} {
 				for index := range set.All() {
-					if !unwanted(index) {
+					if !isExcluded(index) {
 						tasks = append(tasks, state.ArrayTaskID(run.Id, index))
 					}
 				}

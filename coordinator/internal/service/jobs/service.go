@@ -46,9 +46,9 @@ type Service struct {
 
 // New returns the service for a term.
 func New(
-	finder *lookup.Finder, owners *ownership.Registry, cleanup *retention.Manager, queue *scheduler.Scheduler,
+	finder *lookup.Finder, owners *ownership.Registry, retentionManager *retention.Manager, queue *scheduler.Scheduler,
 ) *Service {
-	return &Service{finder: finder, owners: owners, retention: cleanup, scheduler: queue}
+	return &Service{finder: finder, owners: owners, retention: retentionManager, scheduler: queue}
 }
 
 // call is the Service bound to one caller's team-scoped term.
@@ -193,8 +193,8 @@ func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityReq
 	if p := request.GetPriority(); p < weirv1.Priority_PRIORITY_LOW || p > weirv1.Priority_PRIORITY_HIGH {
 		return nil, status.Error(codes.InvalidArgument, "priority: missing or invalid; use low, normal or high")
 	}
-	wanted := &weirv1.SetPriorityRequest{Run: run.Id, Priority: request.Priority}
-	if _, err = c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: wanted}}); err != nil {
+	change := &weirv1.SetPriorityRequest{Run: run.Id, Priority: request.Priority}
+	if _, err = c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: change}}); err != nil {
 		return nil, err
 	}
 	if run, err = c.runs().Reload(run.Id); err != nil {

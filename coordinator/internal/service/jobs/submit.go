@@ -40,11 +40,11 @@ const (
 	maxJobTime = 100 * 365 * 24 * time.Hour
 )
 
-// rejected converts a validation error of a job to a gRPC status.
-func rejected(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
+// rejectionError converts a validation error of a job to a gRPC status.
+func rejectionError(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
 
-func rejectedFor(reason, format string, args ...any) error {
-	return rejected(batch.Rejection{Reason: reason, Detail: fmt.Sprintf(format, args...)})
+func rejectionErrorFor(reason, format string, args ...any) error {
+	return rejectionError(batch.Rejection{Reason: reason, Detail: fmt.Sprintf(format, args...)})
 }
 
 // SubmitJob creates a run for a batch script or an allocation. It commits one entry, and writes no blobs if a recent
@@ -98,18 +98,18 @@ func wholeJob(run *weirv1.Run) *weirv1.Job {
 func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (run *weirv1.Run, warnings []string, err error) {
 	spec, caller := proto.CloneOf(request.GetSpec()), auth.CallOf(ctx)
 	if err := checkJob(spec, request.GetEnvironment()); err != nil {
-		return nil, nil, rejected(err)
+		return nil, nil, rejectionError(err)
 	}
 	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, caller.HasClusterSecret || caller.Vouched
 	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
 	if c.View(func(m *state.Machine) { known = m.HasTeam(c.Team()) }); !known && c.Team() != "" {
-		return nil, nil, rejectedFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
+		return nil, nil, rejectionErrorFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
 	}
 	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: caller.User, Note: spec.Comment, RequestId: request.GetRequestId()}
 	if request.GetPriority() != "" {
 		if run.Priority, err = workflow.ParsePriority(request.Priority); err != nil {
-			return nil, nil, rejectedFor(batch.BadQOS, "%v", err)
+			return nil, nil, rejectionErrorFor(batch.BadQOS, "%v", err)
 		}
 	}
 	if run.Job, err = c.jobControl(ctx, spec.Kind, request.GetTerms()); err != nil {
@@ -117,12 +117,12 @@ func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (
 	}
 	if request.GetArray() != "" {
 		if run.Job.Array, err = batch.ParseArray(request.Array); err != nil || spec.Kind != weirv1.JobKind_JOB_KIND_BATCH {
-			return nil, nil, rejected(cmp.Or(err, error(batch.Rejection{Reason: batch.BadArray})))
+			return nil, nil, rejectionError(cmp.Or(err, error(batch.Rejection{Reason: batch.BadArray})))
 		}
 	}
 	var step *weirv1.Step
 	if c.View(func(m *state.Machine) { step, warnings, err = fitJob(spec, m.KnownNodes()) }); err != nil {
-		return nil, nil, rejected(err)
+		return nil, nil, rejectionError(err)
 	}
 	run.Steps = []*weirv1.Step{step}
 	run.Id, err = lookup.NewRunID()
@@ -173,14 +173,14 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 		return nil, nil, err
 	}
 	var capacities []*weirv1.Resources
-	up, older := 0, 0
+	numUp, numOutdated := 0, 0
 	for _, node := range nodes {
 		if schedule.Matches(node, where) && schedule.Matches(node, notOnlyServing) {
 			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
 			if node.Labels[slurm.JobsLabel] == "" {
-				older++
+				numOutdated++
 			} else if node.Connected && node.DrainedAt == nil {
-				up++
+				numUp++
 			}
 		}
 	}
@@ -191,9 +191,9 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(capacities) > 0 && len(capacities)-older < int(shape.Nodes) {
+	if len(capacities) > 0 && len(capacities)-numOutdated < int(shape.Nodes) {
 		warnings = append(warnings, "the job is waiting for nodes whose agents do not support batch jobs; upgrade those agents")
-	} else if up < int(shape.Nodes) {
+	} else if numUp < int(shape.Nodes) {
 		warnings = append(warnings, "the job is waiting for nodes that are down or drained")
 	}
 	return workflow.JobStep(spec, shape, where), warnings, nil
@@ -232,7 +232,7 @@ func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv
 		return nil, err
 	}
 	if len(terms.GetName()) > maxJobNameBytes || terms.GetBegin() != nil && !terms.Begin.IsValid() {
-		return nil, rejectedFor(batch.TooLong, "the job name is too long, or the begin time is out of range")
+		return nil, rejectionErrorFor(batch.TooLong, "the job name is too long, or the begin time is out of range")
 	}
 	control := &weirv1.JobControl{Kind: kind, Held: terms.GetHeld(), Begin: terms.GetBegin(), KillOnInvalidDependency: terms.GetKillOnInvalidDependency()}
 	if kind == weirv1.JobKind_JOB_KIND_WORKFLOW {
@@ -247,7 +247,7 @@ func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv
 // here, because those jobs may be archived before the entry is applied.
 func (c *call) readDependency(ctx context.Context, text, team string) (list []*weirv1.JobDependency, anyOf bool, err error) {
 	if list, anyOf, err = batch.ParseDependency(text); err != nil {
-		return nil, false, rejected(err)
+		return nil, false, rejectionError(err)
 	}
 	for _, d := range list {
 		if d.Kind == batch.Singleton {
@@ -264,7 +264,7 @@ func (c *call) readDependency(ctx context.Context, text, team string) (list []*w
 			return nil, false, err
 		}
 		if problem != "" {
-			return nil, false, rejectedFor(batch.BadDependency, "%s", problem)
+			return nil, false, rejectionErrorFor(batch.BadDependency, "%s", problem)
 		}
 	}
 	return list, anyOf, nil
@@ -281,28 +281,28 @@ const (
 // blobCache skips repeated writes: most jobs have the same environment and script as the previous one. The zero value
 // is empty.
 type blobCache struct {
-	mu     sync.Mutex // guards stored
-	stored map[string]time.Time
+	mu       sync.Mutex // guards storedAt
+	storedAt map[string]time.Time
 }
 
 // put stores content unless it was stored recently, and returns its digest.
-func (f *blobCache) put(ctx context.Context, objects cas.Store, content []byte) (string, error) {
+func (c *blobCache) put(ctx context.Context, objects cas.Store, content []byte) (string, error) {
 	digest := cas.Digest(content)
-	f.mu.Lock()
-	at := f.stored[digest]
-	f.mu.Unlock()
-	if time.Since(at) < blobCacheTTL {
+	c.mu.Lock()
+	storedAt := c.storedAt[digest]
+	c.mu.Unlock()
+	if time.Since(storedAt) < blobCacheTTL {
 		return digest, nil
 	}
 	if _, err := objects.Put(ctx, content); err != nil {
 		return "", err
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.stored == nil || len(f.stored) >= maxCachedBlobs {
-		f.stored = make(map[string]time.Time)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.storedAt == nil || len(c.storedAt) >= maxCachedBlobs {
+		c.storedAt = make(map[string]time.Time)
 	}
-	f.stored[digest] = time.Now()
+	c.storedAt[digest] = time.Now()
 	return digest, nil
 }
 

@@ -88,24 +88,24 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				}
 				return use.Value, nil
 			})
-			q := state.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
+			check := state.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
 			if err == nil {
-				err = json.Unmarshal([]byte(config), &q.Config)
+				err = json.Unmarshal([]byte(config), &check.Config)
 			}
 			if err != nil {
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
 				continue
 			}
-			q.Config.Training, q.Config.Keep = followed[i], workflow.UnnamedSettings(config)
-			m.KeepSettings(&q.Config)
-			name := cmp.Or(q.Config.Name, q.Config.Model.Name)
+			check.Config.Training, check.Config.Keep = followed[i], workflow.UnnamedSettings(config)
+			m.KeepSettings(&check.Config)
+			name := cmp.Or(check.Config.Name, check.Config.Model.Name)
 			if other, duplicate := known[name]; duplicate {
 				problems = append(problems, fmt.Sprintf("%sdeployment %d has the same name; rename one of them", messagePrefix(i, len(settings), name), other+1))
 				continue
 			}
 			known[name] = i
-			q.Current = m.ReplacedVersion(&q.Config)
-			checks, names = append(checks, q), append(names, name)
+			check.Current = m.ReplacedVersion(&check.Config)
+			checks, names = append(checks, check), append(names, name)
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Alias: alias})
 		}
 	})
@@ -190,15 +190,15 @@ const settingFollowRun = "follow_run"
 // followedTraining resolves the follow_run setting to a training job, "<run>/<step>", and replaces it with a model
 // setting. Settings without follow_run are returned unchanged.
 func (c *call) followedTraining(ctx context.Context, text string) (settings, training string, err error) {
-	var given map[string]json.RawMessage
-	if !strings.Contains(text, settingFollowRun) || json.Unmarshal([]byte(text), &given) != nil || given[settingFollowRun] == nil {
+	var fields map[string]json.RawMessage
+	if !strings.Contains(text, settingFollowRun) || json.Unmarshal([]byte(text), &fields) != nil || fields[settingFollowRun] == nil {
 		return text, "", nil
 	}
-	if given["model"] != nil || given["follow"] != nil {
+	if fields["model"] != nil || fields["follow"] != nil {
 		return "", "", errors.New("'follow_run' cannot be combined with 'model' or 'follow', because 'follow_run' already selects the model")
 	}
-	wanted, step, _ := strings.Cut(strings.Trim(string(given[settingFollowRun]), `"`), "/")
-	run, err := c.runs().Find(ctx, wanted)
+	runName, step, _ := strings.Cut(strings.Trim(string(fields[settingFollowRun]), `"`), "/")
+	run, err := c.runs().Find(ctx, runName)
 	if err != nil {
 		return "", "", fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
 	}
@@ -225,14 +225,14 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 		return "", "", fmt.Errorf("follow_run: run %d has several training jobs; specify one, such as %[1]d/%s", run.Number, steps[0])
 	}
 	name := run.Workflow
-	if given["name"] != nil && json.Unmarshal(given["name"], &name) != nil {
+	if fields["name"] != nil && json.Unmarshal(fields["name"], &name) != nil {
 		return "", "", errors.New("'name' must be a string")
 	}
-	delete(given, settingFollowRun)
-	if given["model"], err = json.Marshal(workflow.Name{Base: name, Version: workflow.Latest}.String()); err != nil {
+	delete(fields, settingFollowRun)
+	if fields["model"], err = json.Marshal(workflow.Name{Base: name, Version: workflow.Latest}.String()); err != nil {
 		return "", "", err
 	}
-	content, err := json.Marshal(given)
+	content, err := json.Marshal(fields)
 	return string(content), run.Id + "/" + steps[0], err
 }
 

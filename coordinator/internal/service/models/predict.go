@@ -122,18 +122,18 @@ func (c *call) describe(ctx context.Context, prefix string) (*model.Signature, *
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	var described struct {
+	var description struct {
 		Signature json.RawMessage `json:"signature"`
 		Spec      *model.Spec     `json:"spec"`
 		Schema    *model.Schema   `json:"schema"`
 	}
-	if err := json.Unmarshal(content, &described); err != nil {
+	if err := json.Unmarshal(content, &description); err != nil {
 		return nil, nil, nil, err
 	}
-	if described.Signature != nil || described.Spec == nil {
+	if description.Signature != nil || description.Spec == nil {
 		return signature, nil, nil, nil
 	}
-	return signature, described.Spec, described.Schema, nil
+	return signature, description.Spec, description.Schema, nil
 }
 
 const (
@@ -266,7 +266,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if resp.code != http.StatusOK {
 		return nil, status.Error(grpcCode(resp.code), sample.ErrorMessage(resp.body))
 	}
-	took := time.Since(start)
+	elapsed := time.Since(start)
 	// During a rollout another version may have responded, with different classes.
 	if version, err := strconv.ParseUint(resp.header.Get("Weir-Version"), 10, 64); err == nil && version != found.version {
 		c.View(func(m *state.Machine) {
@@ -282,7 +282,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	response.Model, response.Version, response.Seconds = found.model, found.version, took.Seconds()
+	response.Model, response.Version, response.Seconds = found.model, found.version, elapsed.Seconds()
 	return response, nil
 }
 
@@ -457,8 +457,8 @@ func statsToProto(v *weirv1.ServedVersion, stats *gatewayStats) *weirv1.RecordFi
 	}
 	for _, column := range slices.Sorted(maps.Keys(stats.Details.Slices)) {
 		values := stats.Details.Slices[column]
-		for _, value := range slices.SortedFunc(maps.Keys(values), func(resp, b string) int {
-			return cmp.Or(cmp.Compare(values[b].Records, values[resp].Records), cmp.Compare(resp, b))
+		for _, value := range slices.SortedFunc(maps.Keys(values), func(a, b string) int {
+			return cmp.Or(cmp.Compare(values[b].Records, values[a].Records), cmp.Compare(a, b))
 		}) {
 			s := values[value]
 			slice := &weirv1.RecordSlice{Column: column, Value: value, Records: s.Records, Prediction: meanOf(s.Score), Metrics: make(map[string]*weirv1.RecordMean)}

@@ -65,18 +65,18 @@ const (
 )
 
 // get returns the cached scores of the versions' runs, and the ids of the runs that are not cached.
-func (s *scoreCache) get(versions []*weirv1.ModelVersion) (known map[string]*score, others []string) {
+func (s *scoreCache) get(versions []*weirv1.ModelVersion) (known map[string]*score, missing []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known = make(map[string]*score)
 	for _, v := range versions {
 		if found := s.byRun[v.RunId]; found != nil {
 			known[v.RunId] = found
-		} else if v.RunId != "" && !slices.Contains(others, v.RunId) {
-			others = append(others, v.RunId)
+		} else if v.RunId != "" && !slices.Contains(missing, v.RunId) {
+			missing = append(missing, v.RunId)
 		}
 	}
-	return known, others
+	return known, missing
 }
 
 func (s *scoreCache) put(id string, sc *score) {
@@ -130,7 +130,7 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 			continue
 		}
 		v.Run, v.Metric = sc.run, sc.main
-		if _, has := sc.metrics[common[v.Model]]; has {
+		if _, ok := sc.metrics[common[v.Model]]; ok {
 			v.Metric = common[v.Model]
 		}
 		direction := sc.direction
@@ -148,9 +148,9 @@ func hideForeignUses[V interface {
 	GetLineage() *weirv1.Lineage
 	GetTeam() string
 }](ctx context.Context, c *call, versions ...V) {
-	several := false
-	c.ViewAll(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
-	if c.Teams() == nil || !several {
+	hasSeveralTeams := false
+	c.ViewAll(func(m *state.Machine) { hasSeveralTeams = state.SeveralTeams(m.Access()) })
+	if c.Teams() == nil || !hasSeveralTeams {
 		return
 	}
 	hidden := make(map[uint64]bool)

@@ -29,23 +29,23 @@ type Handler struct {
 
 // Service holds the dependencies and in-memory state of the handlers for one term.
 type Service struct {
-	finder    *lookup.Finder
-	retention *retention.Manager
-	routing   *routing.Manager
-	rollout   *rollout.Controller
-	liveness  *liveness.Monitor
-	blocked   *progress.BlockedReasons
+	finder         *lookup.Finder
+	retention      *retention.Manager
+	routing        *routing.Manager
+	rollout        *rollout.Controller
+	liveness       *liveness.Monitor
+	blockedReasons *progress.BlockedReasons
 
 	scores scoreCache
 }
 
 // New returns the service for a term.
 func New(
-	finder *lookup.Finder, cleanup *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
+	finder *lookup.Finder, retentionManager *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
 	monitor *liveness.Monitor, blocked *progress.BlockedReasons,
 ) *Service {
 	return &Service{
-		finder: finder, retention: cleanup, routing: routes, rollout: rollouts, liveness: monitor, blocked: blocked,
+		finder: finder, retention: retentionManager, routing: routes, rollout: rollouts, liveness: monitor, blockedReasons: blocked,
 	}
 }
 
@@ -116,7 +116,7 @@ const shownGateways = 3
 
 // fillDeployments adds the leader's in-memory information to deployments.
 func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
-	blocked := c.blocked.Current()
+	blocked := c.blockedReasons.Current()
 	c.View(func(m *state.Machine) {
 		gateways := m.Gateways(shownGateways)
 		for _, d := range deployments {

@@ -29,8 +29,8 @@ func (h Handler) ExplainRun(ctx context.Context, request *weirv1.ExplainRunReque
 	if err != nil {
 		return nil, err
 	}
-	explained, _ := c.explain(ctx, run, request.GetBrief()) // best effort
-	return explained, nil
+	explanation, _ := c.explain(ctx, run, request.GetBrief()) // best effort
+	return explanation, nil
 }
 
 // explain summarizes a run in one sentence, with the evidence unless brief is set. If a log cannot be read, it returns
@@ -87,22 +87,22 @@ func (c *call) addLog(ctx context.Context, facts *explain.Facts, brief bool) err
 		return err
 	}
 	return c.withLog(ctx, &weirv1.ReadLogLinesRequest{Run: facts.Run.Id}, func(l *runLog) error {
-		g, err := l.failureExcerpt(ctx, facts.Failed)
+		excerpt, err := l.failureExcerpt(ctx, facts.Failed)
 		if err == nil {
-			addExcerpt(facts, g, func(i int) uint64 { return l.PositionIn(task.Id, g.first+uint64(i)) })
+			addExcerpt(facts, excerpt, func(i int) uint64 { return l.PositionIn(task.Id, excerpt.first+uint64(i)) })
 		}
 		return err
 	})
 }
 
-func addExcerpt(facts *explain.Facts, g failureExcerpt, number func(i int) uint64) {
-	facts.Location = g.Location
-	for _, i := range g.Lines {
-		line := numbered(g.lines[i])
-		line.Number, line.TaskId = number(i), g.task
+func addExcerpt(facts *explain.Facts, excerpt failureExcerpt, number func(i int) uint64) {
+	facts.Location = excerpt.Location
+	for _, i := range excerpt.Lines {
+		line := toNumberedLine(excerpt.lines[i])
+		line.Number, line.TaskId = number(i), excerpt.task
 		facts.Lines = append(facts.Lines, line)
 	}
-	facts.ErrorLine = g.ErrorLine
+	facts.ErrorLine = excerpt.ErrorLine
 }
 
 // addEarlier adds the last earlier successful run of the same workflow.
@@ -128,8 +128,8 @@ func (c *call) addEarlier(ctx context.Context, facts *explain.Facts) {
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		return
 	}
-	if earlier, err := c.runs().Load(ctx, facts.Earlier.Id); err == nil {
-		comparison, err := summary.Compare([]*weirv1.Run{earlier, run}, summary.Options{})
+	if previous, err := c.runs().Load(ctx, facts.Earlier.Id); err == nil {
+		comparison, err := summary.Compare([]*weirv1.Run{previous, run}, summary.Options{})
 		facts.Comparable = err == nil && len(comparison.Warnings) == 0
 	}
 }
@@ -144,7 +144,7 @@ func (c *call) registeredModels(run *weirv1.Run) (models []*weirv1.MadeModel) {
 		if !workflow.TraitsOf(step.Operator).Exports || json.Unmarshal([]byte(step.Outputs["model"]), &model) != nil || model.Name == "" {
 			continue
 		}
-		if given, ok := workflow.AliasedVersion(step.Config); ok && given.Version == model.Version {
+		if aliased, ok := workflow.AliasedVersion(step.Config); ok && aliased.Version == model.Version {
 			continue // The step only moved an alias.
 		}
 		c.View(func(m *state.Machine) {
@@ -244,11 +244,11 @@ func (c *call) nestedRuns(ctx context.Context, run *weirv1.Run) ([]string, error
 	if _, err := c.runs().SyncIndex(ctx); err != nil {
 		return nil, err
 	}
-	within := filter.Filter{
+	childFilter := filter.Filter{
 		Conditions: []filter.Condition{filter.HasPrefix(filter.Parent, run.GetId()+"/"+mlflow.NestedStep)},
 		Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}}},
 	}
-	page, err := c.Archive().List(ctx, runs.Query{Filter: within, Limit: maxCompared + 1, Bytes: lookup.PageBytes})
+	page, err := c.Archive().List(ctx, runs.Query{Filter: childFilter, Limit: maxCompared + 1, Bytes: lookup.PageBytes})
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) 
 		response.Runs, err = c.runs().Expand(ctx, page.Runs)
 		numFull := lookup.CountFitting(response.Runs)
 		for _, run := range response.Runs[numFull:] {
-			shorten(run)
+			trimForList(run)
 		}
 		response.Runs = response.Runs[:numFull+lookup.CountFitting(response.Runs[numFull:])]
 		return response, err
@@ -128,8 +128,8 @@ func parseQuery(request *weirv1.ListRunsRequest) (query runs.Query, err error) {
 	return query, nil
 }
 
-// shorten clears the fields of a run that lists do not show.
-func shorten(run *weirv1.Run) {
+// trimForList clears the fields of a run that lists do not show.
+func trimForList(run *weirv1.Run) {
 	run.Files, run.Failure, run.Inputs = nil, nil, nil
 	for _, step := range run.Steps {
 		step.Config, step.Outputs, step.Tasks, step.Assignment, step.Groups = "", nil, nil, nil, nil

@@ -96,9 +96,9 @@ type runLog struct {
 	complete bool
 }
 
-// withLog calls use with the selected lines. If a chunk was deleted after it was indexed, it reindexes and calls use
+// withLog calls f with the selected lines. If a chunk was deleted after it was indexed, it reindexes and calls f
 // once more.
-func (c *call) withLog(ctx context.Context, part logPart, use func(*runLog) error) error {
+func (c *call) withLog(ctx context.Context, part logPart, f func(*runLog) error) error {
 	run, err := c.runs().Find(ctx, part.GetRun())
 	if err != nil {
 		return err
@@ -109,7 +109,7 @@ func (c *call) withLog(ctx context.Context, part logPart, use func(*runLog) erro
 	for retried := false; ; retried = true {
 		l, err := c.openLog(ctx, run, part)
 		if err == nil {
-			err = use(l)
+			err = f(l)
 		}
 		if !errors.Is(err, blob.ErrNotFound) || retried {
 			return err
@@ -131,12 +131,12 @@ func checkPart(run *weirv1.Run, part logPart) error {
 
 func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*runLog, error) {
 	// Check for completion before listing, so that the final listing misses nothing.
-	var ended time.Time
+	var endedAt time.Time
 	if c.logsComplete(run.Id) {
-		ended = run.EndedAt.AsTime()
+		endedAt = run.EndedAt.AsTime()
 	}
 	numbers := c.descendantRuns(ctx, run.Id, "")
-	from := runlog.Source{Run: run.Id, Prefixes: []string{"logs/" + run.Id + "/"}, Ended: ended}
+	from := runlog.Source{Run: run.Id, Prefixes: []string{"logs/" + run.Id + "/"}, Ended: endedAt}
 	for _, id := range slices.Sorted(maps.Keys(numbers)) { // Sorting keeps the order of lines with equal timestamps stable.
 		from.Prefixes = append(from.Prefixes, "logs/"+id+"/")
 	}
@@ -144,7 +144,7 @@ func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*run
 	if err != nil {
 		return nil, err
 	}
-	l := &runLog{call: c, run: run, numbers: numbers, complete: !ended.IsZero()}
+	l := &runLog{call: c, run: run, numbers: numbers, complete: !endedAt.IsZero()}
 	l.Selection = view.Select(c.taskFilter(ctx, run, part))
 	return l, nil
 }
@@ -164,14 +164,14 @@ func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) fu
 	case part.GetTaskId() != "":
 		return func(taskID string) bool { return taskID == part.GetTaskId() }
 	case part.GetStep() != "":
-		below := c.descendantRuns(ctx, run.Id, part.GetStep())
+		descendants := c.descendantRuns(ctx, run.Id, part.GetStep())
 		return func(taskID string) bool {
 			id, err := state.ParseTaskID(taskID)
 			if err != nil {
 				return false
 			}
-			own := id.Run == run.Id && id.Step == part.GetStep() && (part.GetAttempt() == 0 || id.Attempt == part.GetAttempt())
-			return own || below[id.Run] > 0
+			isOwnTask := id.Run == run.Id && id.Step == part.GetStep() && (part.GetAttempt() == 0 || id.Attempt == part.GetAttempt())
+			return isOwnTask || descendants[id.Run] > 0
 		}
 	}
 	return nil
@@ -179,12 +179,12 @@ func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) fu
 
 // message converts a line to its API form.
 func (l *runLog) message(line runlog.NumberedLine) *weirv1.NumberedLine {
-	message := numbered(line.Line)
+	message := toNumberedLine(line.Line)
 	message.Number, message.TaskId, message.Run, message.Process = line.Number, line.TaskID, l.childRunNumber(line.TaskID), uint32(line.Process)
 	return message
 }
 
-func numbered(line runlog.Line) *weirv1.NumberedLine {
+func toNumberedLine(line runlog.Line) *weirv1.NumberedLine {
 	return &weirv1.NumberedLine{Time: timestamppb.New(line.Time), Stream: line.Stream, Text: line.Text}
 }
 
@@ -214,8 +214,8 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 func (l *runLog) firstError(ctx context.Context) uint64 {
 	if l.run.State == weirv1.RunState_RUN_STATE_FAILED {
 		failed, _ := l.call.originOfFailure(ctx, l.run)
-		if g, err := l.failureExcerpt(ctx, failed); err == nil && g.ErrorLine >= 0 {
-			if position := l.PositionIn(g.task, g.first+uint64(g.Lines[g.ErrorLine])); position > 0 {
+		if excerpt, err := l.failureExcerpt(ctx, failed); err == nil && excerpt.ErrorLine >= 0 {
+			if position := l.PositionIn(excerpt.task, excerpt.first+uint64(excerpt.Lines[excerpt.ErrorLine])); position > 0 {
 				return position
 			}
 		}

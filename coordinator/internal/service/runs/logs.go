@@ -42,7 +42,7 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 		logs.include = c.isVisibleServingLine
 	}
 	var numbers map[string]uint64 // run numbers of the descendant runs, by id
-	pause := minPollInterval
+	pollInterval := minPollInterval
 	for first := true; ; first = false {
 		// Check for completion before listing, so that the final listing misses nothing.
 		complete, busy, changed := c.logState(runID)
@@ -69,16 +69,16 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 			return nil
 		}
 		if sent {
-			pause = minPollInterval
+			pollInterval = minPollInterval
 		}
-		next := time.Now().Add(pause)
+		next := time.Now().Add(pollInterval)
 		if !busy {
 			next = time.Time{} // Nothing can be written until the run changes.
 		}
 		if wait.Until(ctx, changed, next) {
-			pause = min(2*pause, maxPollInterval)
+			pollInterval = min(2*pollInterval, maxPollInterval)
 		} else {
-			pause = minPollInterval
+			pollInterval = minPollInterval
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -130,8 +130,8 @@ func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 	}
 	name := id.Deployment()
 	if name == "" {
-		if named := deploymentAttr.FindStringSubmatch(line.Text); named != nil {
-			name = named[1]
+		if match := deploymentAttr.FindStringSubmatch(line.Text); match != nil {
+			name = match[1]
 		}
 	}
 	own := false
@@ -161,13 +161,13 @@ func (c *call) descendantRuns(ctx context.Context, runID, step string) map[strin
 				if !deeper {
 					continue
 				}
-				inner, err := c.runs().Load(ctx, child.RunId)
+				childRun, err := c.runs().Load(ctx, child.RunId)
 				if err != nil {
 					continue // It was removed with its log.
 				}
 				// The children of a step share one workflow, so if the first has no children, neither do the others.
-				deeper = slices.ContainsFunc(inner.Steps, func(s *weirv1.Step) bool { return s.Children != nil })
-				add(inner, "")
+				deeper = slices.ContainsFunc(childRun.Steps, func(s *weirv1.Step) bool { return s.Children != nil })
+				add(childRun, "")
 			}
 		}
 	}

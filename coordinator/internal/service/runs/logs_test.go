@@ -91,7 +91,7 @@ func FuzzLog(f *testing.F) {
 		if want := bytes.Count(content, []byte("\n")); len(lines) != want && len(lines) != want+1 {
 			t.Fatalf("%d lines of %d", len(lines), want)
 		}
-		var again []byte
+		var encoded []byte
 		for _, line := range lines {
 			if _, err := proto.Marshal(line); err != nil || line.Time.CheckValid() != nil {
 				t.Fatalf("%v cannot be sent: %v", line, err)
@@ -100,9 +100,9 @@ func FuzzLog(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			again = append(append(again, text...), '\n')
+			encoded = append(append(encoded, text...), '\n')
 		}
-		for i, line := range decodeLog("r/a/1/worker/0/1", again) {
+		for i, line := range decodeLog("r/a/1/worker/0/1", encoded) {
 			if !proto.Equal(line, lines[i]) {
 				t.Errorf("%v round-tripped as %v", lines[i], line)
 			}

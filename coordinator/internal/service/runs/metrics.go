@@ -42,8 +42,8 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 	if n := len(request.GetRuns()); n == 0 || n > maxCurveRuns {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid number of runs: expected 1 to %d, got %d", maxCurveRuns, n)
 	}
-	if share := request.GetSmoothing(); !(share >= 0 && share <= 1) {
-		return nil, status.Errorf(codes.InvalidArgument, "smoothing must be between 0 and 1, got %v", share)
+	if smoothing := request.GetSmoothing(); !(smoothing >= 0 && smoothing <= 1) {
+		return nil, status.Errorf(codes.InvalidArgument, "smoothing must be between 0 and 1, got %v", smoothing)
 	}
 	c := h.newCall(ctx)
 	runs, errs, err := c.runs().FindAll(ctx, request.GetRuns())
@@ -76,13 +76,13 @@ func (h Handler) ListCurves(ctx context.Context, request *weirv1.ListCurvesReque
 	return response, forEachPlot(ctx, plots, func(ctx context.Context, d *runPlot) error { return d.draw(ctx, frame) })
 }
 
-// forEachPlot calls do concurrently for each run that has curves.
-func forEachPlot(ctx context.Context, plots []*runPlot, do func(ctx context.Context, d *runPlot) error) error {
+// forEachPlot calls f concurrently for each run that has curves.
+func forEachPlot(ctx context.Context, plots []*runPlot, f func(ctx context.Context, d *runPlot) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentReads)
 	for _, d := range plots {
 		if d.response.Problem == "" {
-			group.Go(func() error { return do(ctx, d) })
+			group.Go(func() error { return f(ctx, d) })
 		}
 	}
 	return group.Wait()
@@ -115,7 +115,7 @@ func (d *runPlot) open(ctx context.Context, request *weirv1.ListCurvesRequest) e
 			curves.Step = step.GetName()
 		}
 	}
-	if _, logs := sources[lookup.LoggedStep]; logs {
+	if _, hasLogged := sources[lookup.LoggedStep]; hasLogged {
 		if curves.Steps = append(curves.Steps, lookup.LoggedStep); curves.Step == "" {
 			curves.Step = lookup.LoggedStep
 		}
@@ -330,11 +330,11 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 		err := c.runs().ReadSeries(ctx, sources[name], func(series *series.Series) error {
 			page, _ := series.Points(first, remaining)
 			for _, p := range page {
-				at := p.Time
-				if at.IsZero() {
-					at = start
+				eventTime := p.Time
+				if eventTime.IsZero() {
+					eventTime = start
 				}
-				content, pos.Step = tensorboard.AppendPoint(content, at, p.Step, p.Values), p.Step
+				content, pos.Step = tensorboard.AppendPoint(content, eventTime, p.Step, p.Values), p.Step
 			}
 			remaining -= len(page)
 			return nil
@@ -383,6 +383,6 @@ var unsafePathChars = regexp.MustCompile(`[^\w.-]+`)
 
 // eventPath returns the path of a step's event file. TensorBoard names a run after its directory.
 func eventPath(run *weirv1.Run, step string, start time.Time) string {
-	plain := func(name string) string { return unsafePathChars.ReplaceAllString(name, "-") }
-	return fmt.Sprintf("%s-%d/%s/events.out.tfevents.%010d.weir", plain(run.Workflow), run.Number, plain(step), start.Unix())
+	sanitize := func(name string) string { return unsafePathChars.ReplaceAllString(name, "-") }
+	return fmt.Sprintf("%s-%d/%s/events.out.tfevents.%010d.weir", sanitize(run.Workflow), run.Number, sanitize(step), start.Unix())
 }

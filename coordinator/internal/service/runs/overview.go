@@ -38,12 +38,12 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 	}
 	limit := int(cmp.Or(min(request.GetLimit(), maxOverviewLimit), defaultOverviewLimit))
 	response := new(weirv1.GetOverviewResponse)
-	list := func(conditions []filter.Condition, order string, newest bool) (items []*weirv1.RunNews, total uint64, err error) {
-		wanted := filter.Filter{Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newest}}}
+	list := func(conditions []filter.Condition, order string, newestFirst bool) (items []*weirv1.RunNews, total uint64, err error) {
+		runFilter := filter.Filter{Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newestFirst}}}
 		if request.GetUser() != "" {
-			wanted.Conditions = append(wanted.Conditions, filter.Is(filter.User, request.User))
+			runFilter.Conditions = append(runFilter.Conditions, filter.Is(filter.User, request.User))
 		}
-		page, err := c.Archive().List(ctx, runs.Query{Filter: wanted, Limit: limit, Bytes: lookup.PageBytes})
+		page, err := c.Archive().List(ctx, runs.Query{Filter: runFilter, Limit: limit, Bytes: lookup.PageBytes})
 		for _, run := range page.Runs {
 			summary.Trim(run, nil)
 			items = append(items, &weirv1.RunNews{Run: run})
@@ -87,8 +87,8 @@ func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterReque
 		response.Error, response.Column = problem.Message, uint32(problem.Column)
 	}
 	c := h.newCall(ctx)
-	proposals, err := c.Archive().Complete(ctx, filter.ParseDraft(request.GetText()), time.Now(), int(cmp.Or(min(request.GetLimit(), 100), 8)))
-	for _, p := range proposals {
+	completions, err := c.Archive().Complete(ctx, filter.ParseDraft(request.GetText()), time.Now(), int(cmp.Or(min(request.GetLimit(), 100), 8)))
+	for _, p := range completions {
 		response.Proposals = append(response.Proposals, &weirv1.FilterProposal{Text: p.Text, Filter: p.Filter, Detail: p.Detail, Field: p.Field})
 	}
 	return response, err
@@ -102,11 +102,11 @@ type explanationCache struct {
 }
 
 type cachedExplanation struct {
-	ended int64 // Unix milliseconds, the precision of the index
-	// explained is set for a failed run. A successful run is cached itself, because its explanation changes when its
+	endedAtMS int64 // Unix milliseconds, the precision of the index
+	// explanation is set for a failed run. A successful run is cached itself, because its explanation changes when its
 	// models are deployed.
-	explained *weirv1.ExplainRunResponse
-	run       *weirv1.Run
+	explanation *weirv1.ExplainRunResponse
+	run         *weirv1.Run
 }
 
 const (
@@ -119,29 +119,29 @@ const (
 )
 
 // get returns the cached entry of a run, unless the run has been retried since.
-func (p *explanationCache) get(run *weirv1.RunSummary) (known cachedExplanation, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	known, ok = p.byID[run.GetId()]
-	return known, ok && run.GetEndedAt() != nil && known.ended == run.EndedAt.AsTime().UnixMilli()
+func (c *explanationCache) get(run *weirv1.RunSummary) (known cachedExplanation, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	known, ok = c.byID[run.GetId()]
+	return known, ok && run.GetEndedAt() != nil && known.endedAtMS == run.EndedAt.AsTime().UnixMilli()
 }
 
 // put caches a finished run once its log has settled. It takes ownership of run.
-func (p *explanationCache) put(run *weirv1.Run, explained *weirv1.ExplainRunResponse, now time.Time) {
+func (c *explanationCache) put(run *weirv1.Run, explanation *weirv1.ExplainRunResponse, now time.Time) {
 	if !workflow.RunEnded(run.State) || now.Sub(run.EndedAt.AsTime()) < logSettleTime {
 		return
 	}
-	cached := cachedExplanation{ended: run.EndedAt.AsTime().UnixMilli(), explained: explained}
+	cached := cachedExplanation{endedAtMS: run.EndedAt.AsTime().UnixMilli(), explanation: explanation}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
 		run.Spec, run.Workflows, run.Files, run.Events = "", nil, nil, nil
-		cached.explained, cached.run = nil, run
+		cached.explanation, cached.run = nil, run
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.byID == nil || len(p.byID) >= maxCachedExplanations {
-		p.byID = make(map[string]cachedExplanation)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byID == nil || len(c.byID) >= maxCachedExplanations {
+		c.byID = make(map[string]cachedExplanation)
 	}
-	p.byID[run.Id] = cached
+	c.byID[run.Id] = cached
 }
 
 // addExplanations adds a one-sentence explanation to each run that can be read.
@@ -161,7 +161,7 @@ func (c *call) addExplanations(ctx context.Context, items []*weirv1.RunNews, now
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentExplanations)
 	for i, item := range items {
-		item.Explanation = cached[i].explained
+		item.Explanation = cached[i].explanation
 		run := cmp.Or(cached[i].run, found[i])
 		if item.Explanation != nil || run == nil {
 			continue

@@ -10,29 +10,29 @@ import (
 )
 
 func TestExplanationCache(t *testing.T) {
-	ended := time.Unix(1000, 0)
-	explained := &weirv1.ExplainRunResponse{Sentence: "train failed"}
-	var p explanationCache
-	isCached := func(id string, ended time.Time) bool {
-		_, ok := p.get(&weirv1.RunSummary{Id: id, EndedAt: timestamppb.New(ended)})
+	endedAt := time.Unix(1000, 0)
+	explanation := &weirv1.ExplainRunResponse{Sentence: "train failed"}
+	var cache explanationCache
+	isCached := func(id string, endedAt time.Time) bool {
+		_, ok := cache.get(&weirv1.RunSummary{Id: id, EndedAt: timestamppb.New(endedAt)})
 		return ok
 	}
-	failed := &weirv1.Run{Id: "a", State: weirv1.RunState_RUN_STATE_FAILED, EndedAt: timestamppb.New(ended)}
-	if p.put(failed, explained, ended.Add(time.Second)); isCached("a", ended) {
+	failed := &weirv1.Run{Id: "a", State: weirv1.RunState_RUN_STATE_FAILED, EndedAt: timestamppb.New(endedAt)}
+	if cache.put(failed, explanation, endedAt.Add(time.Second)); isCached("a", endedAt) {
 		t.Error("cached a run whose log may be incomplete")
 	}
-	if p.put(failed, explained, ended.Add(time.Minute)); !isCached("a", ended) {
+	if cache.put(failed, explanation, endedAt.Add(time.Minute)); !isCached("a", endedAt) {
 		t.Error("a finished run is not cached")
 	}
-	if isCached("a", ended.Add(time.Hour)) {
+	if isCached("a", endedAt.Add(time.Hour)) {
 		t.Error("cache hit for a run that was retried")
 	}
-	if _, ok := p.get(&weirv1.RunSummary{Id: "a"}); ok {
+	if _, ok := cache.get(&weirv1.RunSummary{Id: "a"}); ok {
 		t.Error("cache hit for a run that is active again")
 	}
-	succeeded := &weirv1.Run{Id: "b", State: weirv1.RunState_RUN_STATE_SUCCEEDED, EndedAt: timestamppb.New(ended), Spec: "name: b"}
-	p.put(succeeded, explained, ended.Add(time.Minute))
-	if known, ok := p.get(&weirv1.RunSummary{Id: "b", EndedAt: timestamppb.New(ended)}); !ok || known.explained != nil || known.run.Spec != "" {
+	succeeded := &weirv1.Run{Id: "b", State: weirv1.RunState_RUN_STATE_SUCCEEDED, EndedAt: timestamppb.New(endedAt), Spec: "name: b"}
+	cache.put(succeeded, explanation, endedAt.Add(time.Minute))
+	if known, ok := cache.get(&weirv1.RunSummary{Id: "b", EndedAt: timestamppb.New(endedAt)}); !ok || known.explanation != nil || known.run.Spec != "" {
 		t.Errorf("entry of a successful run = %+v", known)
 	}
 }

@@ -25,14 +25,14 @@ func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest
 	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
 		return nil, err
 	}
-	const attempts = 5 // Another batch can enter the archive first, or the run can change.
+	const maxAttempts = 5 // Another batch can enter the archive first, or the run can change.
 	for attempt := 1; ; attempt++ {
 		repeated := false
 		if err := c.Read(ctx, func(m *state.Machine) { repeated = m.HasReceipt(request.GetRequestId()) }); err != nil || repeated {
 			return new(weirv1.RemoveRunResponse), err
 		}
 		numbers, err := c.removeRun(ctx, request)
-		if !errors.Is(err, state.ErrStale) || attempt == attempts {
+		if !errors.Is(err, state.ErrStale) || attempt == maxAttempts {
 			return &weirv1.RemoveRunResponse{Numbers: numbers}, err
 		}
 	}
@@ -131,14 +131,14 @@ func (c *call) checkRemovable(run *weirv1.Run) error {
 	if run.Parent == "" {
 		return nil
 	}
-	origin, err := c.runs().Root(run)
+	root, err := c.runs().Root(run)
 	if errors.Is(err, state.ErrNotFound) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	return status.Errorf(codes.FailedPrecondition,
-		"run %d cannot be removed separately: it is part of run %d; remove the whole run with 'weir run rm %[2]d'", run.Number, origin.Number)
+		"run %d cannot be removed separately: it is part of run %d; remove the whole run with 'weir run rm %[2]d'", run.Number, root.Number)
 }
 
 // tombstones returns the tombstones of a run and all its descendants, the run first.

@@ -2,8 +2,8 @@
 // explanations and comparisons; canceling, scaling, labeling and removing; and the change feed and MLflow endpoints.
 // Package workflows creates runs.
 //
-// Handler has the gRPC methods, and Service their state for one term. Each method starts with newCall, whose leader.Term
-// shows only the caller's teams.
+// Handler implements the gRPC methods. Service holds their state for one leader term. Each method starts with newCall,
+// whose leader.Term shows only the caller's teams.
 package runs
 
 import (
@@ -62,10 +62,10 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, jobProgress *progress.Tracker, feed *changefeed.Feed, tracker *tracking.Tracker,
-	cleanup *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, statusOf func(context.Context, error) error,
+	retentionManager *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, statusOf func(context.Context, error) error,
 ) *Service {
 	return &Service{
-		finder: finder, progress: jobProgress, feed: feed, tracker: tracker, retention: cleanup, faults: faults, logs: logs,
+		finder: finder, progress: jobProgress, feed: feed, tracker: tracker, retention: retentionManager, faults: faults, logs: logs,
 		statusOf: statusOf,
 	}
 }
@@ -89,11 +89,11 @@ func (h Handler) GetRun(ctx context.Context, request *weirv1.GetRunRequest) (*we
 		return nil, err
 	}
 	if run.Parent != "" {
-		origin, err := c.runs().Root(run)
+		root, err := c.runs().Root(run)
 		if err != nil {
 			return nil, err
 		}
-		fillSpec(run, origin)
+		fillSpec(run, root)
 	}
 	response := &weirv1.GetRunResponse{Run: run, Progress: c.progress.Reports(run.Id)}
 	c.addTimeBreakdowns(ctx, run, response.Progress)
@@ -113,7 +113,7 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 	}
 	id := run.Id
 	for {
-		steps, progressed := c.progress.Watch(id) // Subscribe before reading, so that no change is missed.
+		reports, progressChanged := c.progress.Watch(id) // Subscribe before reading, so that no change is missed.
 		changed := c.Watch(fsm.RunTopic(id), func(m *state.Machine) { run, err = c.runs().WithReasons(m, id) })
 		if errors.Is(err, state.ErrNotFound) { // It was archived.
 			run, err = c.runs().Load(ctx, id)
@@ -124,13 +124,13 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 		if err != nil {
 			return err
 		}
-		if err := stream.Send(&weirv1.WatchRunResponse{Run: run, Progress: steps}); err != nil {
+		if err := stream.Send(&weirv1.WatchRunResponse{Run: run, Progress: reports}); err != nil {
 			return err
 		}
 		if workflow.RunEnded(run.State) {
 			return nil
 		}
-		if err := awaitUpdate(ctx, changed, progressed); err != nil {
+		if err := awaitUpdate(ctx, changed, progressChanged); err != nil {
 			return err
 		}
 	}
@@ -138,19 +138,19 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 
 // awaitUpdate returns when the run changes, or when there is progress and progressInterval has passed.
 func awaitUpdate(ctx context.Context, changed, progressed <-chan struct{}) error {
-	pause := time.NewTimer(progressInterval)
-	defer pause.Stop()
-	paused := false
+	timer := time.NewTimer(progressInterval)
+	defer timer.Stop()
+	intervalElapsed := false
 	for {
 		progressCh := progressed
-		if !paused {
+		if !intervalElapsed {
 			progressCh = nil
 		}
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-pause.C:
-			paused = true
+		case <-timer.C:
+			intervalElapsed = true
 		case <-progressCh:
 			return nil
 		case <-changed:
@@ -292,10 +292,10 @@ func (c *call) addLoggedFiles(ctx context.Context, response *weirv1.GetRunRespon
 }
 
 // fillSpec sets a child run's spec to the file of its top-level run that defines its workflow.
-func fillSpec(run, origin *weirv1.Run) {
-	if run.Spec = origin.Spec; run.Body != "" && !strings.HasPrefix(run.Body, "#") {
+func fillSpec(run, root *weirv1.Run) {
+	if run.Spec = root.Spec; run.Body != "" && !strings.HasPrefix(run.Body, "#") {
 		file, _, _ := strings.Cut(run.Body, "#")
-		run.Spec = origin.Workflows[file]
+		run.Spec = root.Workflows[file]
 	}
 	sum := sha256.Sum256([]byte(run.Spec))
 	run.SpecSha256 = hex.EncodeToString(sum[:])
@@ -311,11 +311,11 @@ func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsReque
 	response := new(weirv1.PlanFaultsResponse)
 	planned := make([]string, len(request.GetFaults()))
 	for i, f := range request.GetFaults() {
-		read, err := state.PlannedFault(f)
+		parsed, err := state.PlannedFault(f)
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
-		planned[i] = read.String()
+		planned[i] = parsed.String()
 		taskID := targetTask(run, f)
 		if taskID == "" {
 			return nil, status.Errorf(codes.FailedPrecondition, "run %d has no running task %s/%d", run.Number, state.RoleName(f.GetRole()), f.GetIndex())

@@ -39,7 +39,7 @@ func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	if request.Spec == "" {
 		request.Spec, request.SpecName = base.Spec, base.SpecName
 	} else {
-		inputs = keptFiles(base, request.Spec)
+		inputs = inheritedFiles(base, request.Spec)
 	}
 	maps.Copy(inputs, request.Inputs)
 	request.Inputs = inputs
@@ -52,7 +52,7 @@ func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	if len(request.Code) == 0 {
 		request.Code, request.OwnFolders = base.Code, base.OwnFolders
 	}
-	request.Files = filesOf(inputs, base.Inputs, base.Files, request.Files)
+	request.Files = mergeFiles(inputs, base.Inputs, base.Files, request.Files)
 	return inherited, nil
 }
 
@@ -78,16 +78,16 @@ func applySettings(request *weirv1.SubmitRunRequest) error {
 	return nil
 }
 
-// keptFiles returns the input values that a changed spec inherits from its base: file inputs whose default is
+// inheritedFiles returns the input values that a changed spec inherits from its base: file inputs whose default is
 // unchanged, and the inputs of nested workflows.
-func keptFiles(base *weirv1.SubmitRunRequest, spec string) map[string]string {
+func inheritedFiles(base *weirv1.SubmitRunRequest, spec string) map[string]string {
 	kept := make(map[string]string)
-	before, _ := workflow.ParseInputs("", base.Spec)
-	after, _ := workflow.ParseInputs("", spec) // Compiling reports errors.
+	oldInputs, _ := workflow.ParseInputs("", base.Spec)
+	newInputs, _ := workflow.ParseInputs("", spec) // Compiling reports errors.
 	for name, value := range base.Inputs {
-		named := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
-		oldIndex, newIndex := slices.IndexFunc(before, named), slices.IndexFunc(after, named)
-		if strings.Contains(name, "#") || oldIndex >= 0 && newIndex >= 0 && before[oldIndex].Default == after[newIndex].Default {
+		isFileInput := func(in workflow.Input) bool { return in.Name == name && in.Kind == workflow.File }
+		oldIndex, newIndex := slices.IndexFunc(oldInputs, isFileInput), slices.IndexFunc(newInputs, isFileInput)
+		if strings.Contains(name, "#") || oldIndex >= 0 && newIndex >= 0 && oldInputs[oldIndex].Default == newInputs[newIndex].Default {
 			kept[name] = value
 		}
 	}
@@ -186,7 +186,7 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 	maps.Copy(inputs, request.Inputs)
 	request.Inputs = inputs
 	files, err := cas.New(c.Blobs()).Files(ctx, fromRun)
-	request.Files = filesOf(inputs, fromRun.Inputs, files, request.Files)
+	request.Files = mergeFiles(inputs, fromRun.Inputs, files, request.Files)
 	return fromRun, err
 }
 
@@ -226,11 +226,11 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 		workflow.Reproduce(run, fromRun)
 		return nil
 	}
-	before, _, err := c.recompile(fromRun)
+	oldWorkflow, _, err := c.recompile(fromRun)
 	if err != nil {
 		return nil // The old spec no longer compiles, so nothing is reused.
 	}
-	after, _, err := c.recompile(run)
+	newWorkflow, _, err := c.recompile(run)
 	if err != nil {
 		return err
 	}
@@ -246,8 +246,8 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if err != nil {
 		return err
 	}
-	changed := append(workflow.Changed(before, after, oldFiles, newFiles), workflow.ChangedCode(run, fromRun)...)
-	for _, step := range unverifiedReaders(after, newFiles) { // Their data may have changed.
+	changed := append(workflow.Changed(oldWorkflow, newWorkflow, oldFiles, newFiles), workflow.ChangedCode(run, fromRun)...)
+	for _, step := range unverifiedReaders(newWorkflow, newFiles) { // Their data may have changed.
 		changed = append(changed, step.Name)
 	}
 	for submitted := run.Steps; ; { // A step that is computed again may need another lost checkpoint.
@@ -261,19 +261,19 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	}
 }
 
-// filesOf returns the input files of a derived run: the new files, and the earlier ones except those that are replaced
-// or that no input references anymore. Otherwise the run's record would list data that it never read.
-func filesOf(inputs, earlierInputs map[string]string, earlier, more []*weirv1.InputFile) []*weirv1.InputFile {
-	names, earlierNames := stringInputs(inputs), stringInputs(earlierInputs)
-	replaced := make(map[string]bool, len(more))
-	for _, file := range more {
+// mergeFiles returns the input files of a derived run: the new files, and the earlier ones except those that are
+// replaced or that no input references anymore. Otherwise the run's record would list data that it never read.
+func mergeFiles(inputs, previousInputs map[string]string, previous, added []*weirv1.InputFile) []*weirv1.InputFile {
+	names, earlierNames := stringInputs(inputs), stringInputs(previousInputs)
+	replaced := make(map[string]bool, len(added))
+	for _, file := range added {
 		replaced[file.GetPath()] = true
 	}
-	kept := slices.DeleteFunc(slices.Clone(earlier), func(file *weirv1.InputFile) bool {
+	kept := slices.DeleteFunc(slices.Clone(previous), func(file *weirv1.InputFile) bool {
 		matches := func(name string) bool { return source.Includes(name, file.GetPath()) }
 		return replaced[file.GetPath()] || !slices.ContainsFunc(names, matches) && slices.ContainsFunc(earlierNames, matches)
 	})
-	return append(kept, more...)
+	return append(kept, added...)
 }
 
 // stringInputs returns the input values that are strings, and so may be file paths.

@@ -13,7 +13,7 @@ func TestChangedSpecKeepsTheFilesOfItsBase(t *testing.T) {
 	base := &weirv1.SubmitRunRequest{Spec: spec, Inputs: map[string]string{"data": `"/tmp/a.csv"`, "other": `"/tmp/b.csv"`, "rate": "2", "train.yaml#data": `"/tmp/c.csv"`}}
 	const changed = "inputs: {data: {type: file, default: a.csv}, other: {type: file, default: clicks@3}, rate: {type: number, default: 3}}"
 	want := map[string]string{"data": `"/tmp/a.csv"`, "train.yaml#data": `"/tmp/c.csv"`}
-	if kept := keptFiles(base, changed); !maps.Equal(kept, want) {
+	if kept := inheritedFiles(base, changed); !maps.Equal(kept, want) {
 		t.Errorf("kept %v, want %v", kept, want)
 	}
 }
@@ -55,21 +55,21 @@ func TestRunHasOnlyFilesThatItsInputsName(t *testing.T) {
 		}
 		return all
 	}
-	before := map[string]string{"data": `"/d/monday.csv"`, "days": `"/days/*.csv"`, "epochs": "3"}
-	earlier := files("/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv")
+	previousInputs := map[string]string{"data": `"/d/monday.csv"`, "days": `"/days/*.csv"`, "epochs": "3"}
+	previousFiles := files("/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv")
 	for name, c := range map[string]struct {
 		inputs map[string]string
-		more   []*weirv1.InputFile
+		added  []*weirv1.InputFile
 		want   []string
 	}{
-		"the same inputs":    {before, nil, []string{"/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
+		"the same inputs":    {previousInputs, nil, []string{"/d/monday.csv", "/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
 		"another file":       {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, files("/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/tuesday.csv"}},
 		"file on the nodes":  {map[string]string{"data": `"/d/tuesday.csv"`, "days": `"/days/*.csv"`}, nil, []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv"}},
 		"one file of a glob": {map[string]string{"data": `"/d/monday.csv"`, "days": `"/days/2.csv"`}, nil, []string{"/d/monday.csv", "/days/2.csv", "/other/zones.csv"}},
 		"directory":          {map[string]string{"data": `"/d"`, "days": `"/days"`}, files("/d/monday.csv", "/d/tuesday.csv"), []string{"/days/1.csv", "/days/2.csv", "/other/zones.csv", "/d/monday.csv", "/d/tuesday.csv"}},
 	} {
 		var got []string
-		for _, file := range filesOf(c.inputs, before, earlier, c.more) {
+		for _, file := range mergeFiles(c.inputs, previousInputs, previousFiles, c.added) {
 			got = append(got, file.Path)
 		}
 		if !slices.Equal(got, c.want) {

@@ -43,7 +43,7 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 	options := workflow.Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names.find, Secrets: c.secretChecker(ctx)}
 	draft := workflow.Check("", run.Spec, options)
 	if draft.Workflow != nil && len(draft.Workflow.Starts) > 0 { // A trigger may name something that has no version yet.
-		names.awaited = draft.Workflow.Starts
+		names.triggers = draft.Workflow.Starts
 		draft = workflow.Check("", run.Spec, options)
 	}
 	response := &weirv1.CheckWorkflowResponse{Spec: run.Spec, Name: draft.Name}
@@ -86,8 +86,8 @@ func writtenInputs(run *weirv1.SubmitRunRequest) map[string]string {
 	written := make(map[string]string)
 	declared, _ := workflow.ParseInputs("", run.Spec) // Check reports errors later.
 	for _, in := range declared {
-		value, given := run.Inputs[in.Name]
-		if !given {
+		value, ok := run.Inputs[in.Name]
+		if !ok {
 			continue
 		}
 		if in.Kind == workflow.File {

@@ -55,11 +55,11 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 		}
 	}
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
-	if earlier := open.Previous[index]; earlier != nil {
-		compiled, err := workflow.CompileRun(earlier, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(earlier.Team, rbac.DefaultTeam)), known: slices.Concat(earlier.Names, open.Origin.GetNames())}).find)
+	if previous := open.Previous[index]; previous != nil {
+		compiled, err := workflow.CompileRun(previous, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}).find)
 		if err == nil {
-			retry := &weirv1.RunRetry{RunId: earlier.Id, Steps: compiled.Steps()}
-			if earlier.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
+			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: compiled.Steps()}
+			if previous.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
 				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
 			child.Begin = &weirv1.ChildRun_Retry{Retry: retry}
@@ -86,13 +86,13 @@ func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 	if run.Id, err = lookup.NewRunID(); err != nil {
 		return nil, err
 	}
-	used := &nameResolver{call: c.forTeam(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
-	compiled, err := workflow.CompileRun(run, open.Origin, used.find)
+	resolver := &nameResolver{call: c.forTeam(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
+	compiled, err := workflow.CompileRun(run, open.Origin, resolver.find)
 	if err != nil {
 		return nil, err
 	}
 	compiled.Fill(run)
-	run.Names = used.used
+	run.Names = resolver.used
 	run.User, run.Tags = open.Parent.User, open.Parent.Tags
 	passFaults(step, index, run)
 	inheritFiles(run, open.Parent)
@@ -104,10 +104,10 @@ func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 func (c *call) enforceTimeouts(ctx context.Context) {
 	for ctx.Err() == nil {
 		var id string
-		var at time.Time
-		changed := c.Watch(fsm.TopicTimeouts, func(m *state.Machine) { id, at = m.NextDeadline() })
-		if id == "" || at.After(time.Now()) {
-			wait.Until(ctx, changed, at)
+		var deadline time.Time
+		changed := c.Watch(fsm.TopicTimeouts, func(m *state.Machine) { id, deadline = m.NextDeadline() })
+		if id == "" || deadline.After(time.Now()) {
+			wait.Until(ctx, changed, deadline)
 			continue
 		}
 		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}}); err != nil {
@@ -131,9 +131,9 @@ func passFaults(step *weirv1.Step, index int, child *weirv1.Run) {
 		}
 		fault = proto.CloneOf(fault)
 		fault.Step = name
-		for _, inner := range child.Steps {
-			if inner.Name == firstStep(fault) {
-				inner.Faults = append(inner.Faults, fault)
+		for _, childStep := range child.Steps {
+			if childStep.Name == firstStep(fault) {
+				childStep.Faults = append(childStep.Faults, fault)
 			}
 		}
 	}

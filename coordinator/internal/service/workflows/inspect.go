@@ -105,15 +105,15 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	prefs := proposal.Overrides{
+	overrides := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
 	}
-	text, err := p.WorkflowFor(prefs)
+	text, err := p.WorkflowFor(overrides)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	response := &weirv1.ProposeWorkflowResponse{Workflow: text, Label: p.Label, Notes: slices.Concat(profile.Notes, p.Warnings)}
-	response.Notes = append(response.Notes, p.ColumnWarnings(prefs.Settings)...)
+	response.Notes = append(response.Notes, p.ColumnWarnings(overrides.Settings)...)
 	if p.Deviation == 0 {
 		response.Classes = uint32(p.Classes)
 	}
@@ -249,11 +249,11 @@ func readProfile(ctx context.Context, store blob.Store, file cas.File) (*tablePr
 	for _, c := range profile.Columns {
 		sample := make([]byte, 0, 4*len(c.Sample))
 		for _, hash := range c.Sample {
-			short := uint32(hash)
+			hash32 := uint32(hash)
 			if hash != 0 { // 0 is a missing value.
-				short = max(short, 1)
+				hash32 = max(hash32, 1)
 			}
-			sample = binary.LittleEndian.AppendUint32(sample, short)
+			sample = binary.LittleEndian.AppendUint32(sample, hash32)
 		}
 		var numbers []byte
 		for _, x := range c.SampleNumbers {

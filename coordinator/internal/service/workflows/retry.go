@@ -107,7 +107,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if err != nil {
 			return nil, err
 		}
-		before, err := cas.New(c.Blobs()).Files(ctx, run)
+		previousFiles, err := cas.New(c.Blobs()).Files(ctx, run)
 		if err != nil {
 			return nil, err
 		}
@@ -115,8 +115,8 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if c.Has(state.RuleScopes) {
 			retry.Names = state.NamesAfterRetry(run, used, retry.Inputs)
 		}
-		retry.Files = filesOf(retry.Inputs, run.Inputs, before, request.Files)
-		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, before, retry.Files), changed.Steps()
+		retry.Files = mergeFiles(retry.Inputs, run.Inputs, previousFiles, request.Files)
+		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), changed.Steps()
 		retry.Fresh = c.Has(state.RuleFlow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.
@@ -144,12 +144,12 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 
 // recompile returns the workflow of a run as it was at submission, and the names that its spec resolves.
 func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse, error) {
-	origin, err := c.runs().Root(run)
+	root, err := c.runs().Root(run)
 	if err != nil {
 		return nil, nil, err
 	}
-	names := &nameResolver{call: c, known: slices.Concat(run.Names, origin.Names)}
-	compiled, err := workflow.CompileRun(run, origin, names.find)
+	names := &nameResolver{call: c, known: slices.Concat(run.Names, root.Names)}
+	compiled, err := workflow.CompileRun(run, root, names.find)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -172,9 +172,9 @@ func (c *call) lostSteps(ctx context.Context, run, source *weirv1.Run) (lost []s
 			}
 		}
 		for _, key := range keys {
-			if gone, err := c.isCheckpointGone(ctx, key); err != nil {
+			if deleted, err := c.isCheckpointGone(ctx, key); err != nil {
 				return nil, err
-			} else if gone {
+			} else if deleted {
 				lost = append(lost, step.Name)
 				break
 			}

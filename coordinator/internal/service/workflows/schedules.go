@@ -49,9 +49,9 @@ func (c *call) runSchedules(ctx context.Context) {
 				}
 			}
 		}
-		took := time.Since(start)
+		elapsed := time.Since(start)
 		wait.Until(ctx, changed, next)
-		wait.Throttle(ctx, start, took)
+		wait.Throttle(ctx, start, elapsed)
 	}
 }
 
@@ -63,16 +63,16 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 		if err != nil || len(clock) == 0 {
 			continue // It was valid for the newer release that added it.
 		}
-		decided := s.Decided.AsTime()
-		if instant, missed := clock.Last(decided, now); !instant.IsZero() {
+		decidedAt := s.Decided.AsTime()
+		if instant, missed := clock.Last(decidedAt, now); !instant.IsZero() {
 			reached := &weirv1.ScheduleInstant{Schedule: s.Name, Instant: timestamppb.New(instant), Missed: missed}
 			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
 				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
 			}
-			decided = instant
+			decidedAt = instant
 		}
-		if upcoming := clock.Next(decided); !upcoming.IsZero() && (next.IsZero() || upcoming.Before(next)) {
-			next = upcoming
+		if nextTime := clock.Next(decidedAt); !nextTime.IsZero() && (next.IsZero() || nextTime.Before(next)) {
+			next = nextTime
 		}
 	}
 	return next
@@ -157,7 +157,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx)}
 	compiled, err := workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	if err == nil {
-		options.Names = (&nameResolver{call: c.forTeam(c.Team()), awaited: compiled.Starts}).find
+		options.Names = (&nameResolver{call: c.forTeam(c.Team()), triggers: compiled.Starts}).find
 		compiled, err = workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	}
 	if err != nil {
@@ -244,11 +244,11 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 }
 
 // failFiring records that the run of a firing cannot start. It submits a run that fails with the problem, so that the
-// failure is listed and counted like any other. With handlers, the workflow's failure handlers run in it. If that run is
-// refused too, only the schedule shows the problem.
-func (c *call) failFiring(ctx context.Context, due state.Due, problem error, handlers bool) error {
+// failure is listed and counted like any other. If runHandlers is set, the workflow's failure handlers run in it. If
+// that run is refused too, only the schedule shows the problem.
+func (c *call) failFiring(ctx context.Context, due state.Due, problem error, runHandlers bool) error {
 	if c.Has(state.RuleFlow) {
-		run, err := c.failedRun(ctx, due, problem, handlers)
+		run, err := c.failedRun(ctx, due, problem, runHandlers)
 		if err == nil {
 			err = c.submitScheduled(ctx, due, run)
 		}
@@ -277,14 +277,14 @@ func (c *call) failedRun(ctx context.Context, due state.Due, problem error, hand
 	}
 	run.StartError, _, _ = strings.Cut(problem.Error(), "\n") // An excerpt of the file follows.
 	found := &nameResolver{call: scoped, known: scoped.triggerNames(due.Firing)}
-	lenient := func(kind workflow.Kind, name workflow.Name) (string, error) {
+	resolveLeniently := func(kind workflow.Kind, name workflow.Name) (string, error) {
 		value, err := found.find(kind, name)
 		if err != nil && kind != workflow.WorkflowKind {
 			return placeholderValue, nil
 		}
 		return value, err
 	}
-	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: lenient}
+	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: resolveLeniently}
 	if compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options); err == nil && handlers {
 		steps := &weirv1.Run{Steps: compiled.Steps()}
 		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(scoped.checkNamesFree(steps), scoped.checkDiskLimits(ctx, steps)) == nil {
@@ -323,12 +323,12 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 		return state.ErrNotFound
 	}
 	authority := authorityFor(s.Request, caller.HasClusterSecret)
-	denied := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
-	if denied == nil && s.Suspended == "" {
-		denied = c.MayChange(state.Object{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
+	denyErr := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
+	if denyErr == nil && s.Suspended == "" {
+		denyErr = c.MayChange(state.Object{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
 	}
-	if denied != nil {
-		return status.Error(codes.PermissionDenied, denied.Error())
+	if denyErr != nil {
+		return status.Error(codes.PermissionDenied, denyErr.Error())
 	}
 	owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: caller.User, Authority: authority}
 	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})

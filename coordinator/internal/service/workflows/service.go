@@ -45,11 +45,11 @@ type Service struct {
 
 // New returns the service for a term.
 func New(
-	finder *lookup.Finder, owners *ownership.Registry, cleanup *retention.Manager, auditor *auth.Auditor,
+	finder *lookup.Finder, owners *ownership.Registry, retentionManager *retention.Manager, auditor *auth.Auditor,
 	files *relay.FileLocator, lister RunLister, jobs Jobs,
 ) *Service {
 	return &Service{
-		finder: finder, owners: owners, retention: cleanup, auditor: auditor, files: files, lister: lister, jobs: jobs,
+		finder: finder, owners: owners, retention: retentionManager, auditor: auditor, files: files, lister: lister, jobs: jobs,
 		inspector: newInspector(),
 	}
 }
@@ -116,8 +116,8 @@ func (h Handler) LocateFiles(ctx context.Context, request *weirv1.LocateFilesReq
 	if err := c.retention.CheckQuota(ctx, c.Team(), ""); err != nil {
 		return nil, err
 	}
-	absent, err := c.files.Locate(ctx, request.GetFiles())
-	return &weirv1.LocateFilesResponse{Absent: absent}, err
+	missing, err := c.files.Locate(ctx, request.GetFiles())
+	return &weirv1.LocateFilesResponse{Absent: missing}, err
 }
 
 // StoreObjects stores uploaded chunks. Chunking makes uploads resumable.

@@ -48,11 +48,11 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, err
 	}
 	ownSpec := request.GetSpec() != ""
-	given := len(request.GetInputs())
+	numInputs := len(request.GetInputs())
 	fromRun, err := c.applyFromRun(ctx, request)
 	if !ownSpec {
 		inherited = fromRun.GetNames()
-	} else if len(request.GetInputs()) > given {
+	} else if len(request.GetInputs()) > numInputs {
 		inherited = slices.Concat(inherited, fromRun.GetNames())
 	}
 	if err == nil {
@@ -120,9 +120,9 @@ func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 func deployingStep(request *weirv1.SubmitRunRequest) string {
 	specs := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
 	for _, text := range specs {
-		deploys := func(s workflow.DraftStep) bool { return workflow.TraitsOf(s.Operator).Deploys }
+		isDeployStep := func(s workflow.DraftStep) bool { return workflow.TraitsOf(s.Operator).Deploys }
 		units := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows()}).Units
-		if i := slices.IndexFunc(units, deploys); i >= 0 {
+		if i := slices.IndexFunc(units, isDeployStep); i >= 0 {
 			return units[i].Name
 		}
 	}
@@ -185,7 +185,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err := c.checkDiskLimits(ctx, run); err != nil {
 		return nil, err
 	}
-	if err := cutForDrill(run, request.GetDrill()); err != nil {
+	if err := pruneForDrill(run, request.GetDrill()); err != nil {
 		return nil, err
 	}
 	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !c.AwaitRule(ctx, state.RuleQueue) {
@@ -291,9 +291,9 @@ func (c *call) setSubmitter(ctx context.Context, run *weirv1.Run, request *weirv
 	return nil
 }
 
-// cutForDrill reduces a run to the drilled step and its dependencies. A drill's results may be deliberately wrong, so
+// pruneForDrill reduces a run to the drilled step and its dependencies. A drill's results may be deliberately wrong, so
 // they must not reach the registry or a deployment, or trigger a schedule. An empty name leaves the run unchanged.
-func cutForDrill(run *weirv1.Run, name string) error {
+func pruneForDrill(run *weirv1.Run, name string) error {
 	if name == "" {
 		return nil
 	}
@@ -378,16 +378,16 @@ type nameResolver struct {
 	known []*weirv1.NameUse
 	// used holds the resolutions of the names in the spec.
 	used []*weirv1.NameUse
-	// awaited holds the workflow's triggers. A name that they wait for may have no version yet, and then resolves to
+	// triggers holds the workflow's triggers. A name that they wait for may have no version yet, and then resolves to
 	// placeholderValue without being added to used.
-	awaited []*weirv1.Start
+	triggers []*weirv1.Start
 }
 
 // find implements workflow.Options.Names.
-func (n *nameResolver) find(wanted workflow.Kind, name workflow.Name) (string, error) {
-	kind := kindOf(wanted)
-	same := func(use *weirv1.NameUse) bool { return use.Kind == kind && use.Written == name.String() }
-	if i := slices.IndexFunc(n.used, same); i >= 0 {
+func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string, error) {
+	kind := kindOf(wantKind)
+	matches := func(use *weirv1.NameUse) bool { return use.Kind == kind && use.Written == name.String() }
+	if i := slices.IndexFunc(n.used, matches); i >= 0 {
 		return n.value(n.used[i])
 	}
 	if !n.call.AwaitRule(n.call.Context(), state.RuleNames) {
@@ -395,13 +395,13 @@ func (n *nameResolver) find(wanted workflow.Kind, name workflow.Name) (string, e
 	}
 	var use *weirv1.NameUse
 	var err error
-	if i := slices.IndexFunc(n.known, same); i >= 0 {
+	if i := slices.IndexFunc(n.known, matches); i >= 0 {
 		use = n.known[i]
 	} else {
 		n.call.View(func(m *state.Machine) { use, err = m.Find(kind, name) })
 	}
 	if err != nil {
-		if slices.ContainsFunc(n.awaited, func(s *weirv1.Start) bool { return awaits(s, kind, name.Base) }) {
+		if slices.ContainsFunc(n.triggers, func(s *weirv1.Start) bool { return isTriggeredBy(s, kind, name.Base) }) {
 			return placeholderValue, nil
 		}
 		return "", errors.New(strings.TrimPrefix(err.Error(), state.ErrNotFound.Error()+": "))
@@ -434,14 +434,14 @@ func kindOf(kind workflow.Kind) string {
 // placeholderValue stands for a model or dataset that does not exist. Every setting that accepts a name accepts it.
 const placeholderValue = `{"$file":"later","bytes":0,"object":""}`
 
-// awaits reports whether start triggers on a new version of the given model or dataset.
-func awaits(start *weirv1.Start, kind, base string) bool {
-	wanted := start.GetData()
+// isTriggeredBy reports whether start triggers on a new version of the given model or dataset.
+func isTriggeredBy(start *weirv1.Start, kind, base string) bool {
+	triggerName := start.GetData()
 	if kind == state.KindModel {
-		wanted = start.GetModel()
+		triggerName = start.GetModel()
 	}
-	name, ok := workflow.ParseName(wanted)
-	return wanted == base || ok && name.Base == base
+	name, ok := workflow.ParseName(triggerName)
+	return triggerName == base || ok && name.Base == base
 }
 
 // secretChecker returns the function for workflow.Options.Secrets.
