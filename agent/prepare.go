@@ -97,7 +97,7 @@ func (r *runner) withUser(environment []string, w *workdir.Dir) ([]string, error
 	if err == nil && w.Path != "" {
 		err = os.Chmod(w.Path, 0o711) // the programs traverse it to reach their code
 	}
-	return append(environment, uid.Variable+"="+w.User.String(), plugin.PackageVariable+"="+python), err
+	return append(environment, uid.EnvVar+"="+w.User.String(), plugin.PackageVariable+"="+python), err
 }
 
 // nodeVariables are the WEIR_ variables that all of Weir's processes on a node inherit. They select the compute

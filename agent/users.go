@@ -198,7 +198,7 @@ func (u *userPool) acquireServing(state processDir) (environment []string, err e
 	}
 	source := filepath.Join(t.user.Home, "python")
 	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source), os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
-	environment = []string{uid.Variable + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
+	environment = []string{uid.EnvVar + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }
 

@@ -181,7 +181,7 @@ type Coordinator struct {
 	admission    *auth.Admission
 	health       *health.Server
 	metrics      *metrics.Metrics
-	runTracker   retention.RunMemory
+	runTracker   retention.RunTracker
 	seriesCache  *series.Cache  // metrics of steps
 	historyCache *history.Store // metrics that programs log
 	runs         *runs.Archive  // opened by Run

@@ -162,12 +162,12 @@ func TestEmptyBatch(t *testing.T) {
 func TestSteadyStateAllocatesNothing(t *testing.T) {
 	// The vector kernels use a buffer pool, which the garbage collector or the race detector may empty. The portable
 	// ones do not.
-	best := kernel.Class()
-	if err := kernel.SetClass("portable"); err != nil {
+	best := kernel.ISA()
+	if err := kernel.SetISA("portable"); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
-		if err := kernel.SetClass(best); err != nil {
+		if err := kernel.SetISA(best); err != nil {
 			t.Error(err)
 		}
 	}()

@@ -36,7 +36,7 @@ type Process struct {
 // New returns a Process with no models loaded. Call Close after the last request has completed.
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
-	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Folder: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
+	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
 	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
 	p.index.deployments = make(map[string]*servedVersions)
 	p.index.setNotReadyReason("no model is loaded yet")

@@ -61,7 +61,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	}
 	maxProcs := max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1)
 	pool = &processPool{
-		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Folder: dir, Seed: step.Spec.GetSeed()},
+		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Dir: dir, Seed: step.Spec.GetSeed()},
 		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 	}
 	defer func() {

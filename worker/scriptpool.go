@@ -99,7 +99,7 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	if s.dir, s.cleanup, err = unpackCode(ctx, cfg, step); err != nil {
 		return nil, err
 	}
-	s.user = uid.Current().In(sandbox.Current())
+	s.user = uid.FromEnv().In(sandbox.Current())
 	outputDir := filepath.Dir(s.outputsFile())
 	if err := errors.Join(os.Mkdir(outputDir, 0o700), s.user.Chown(outputDir)); err != nil {
 		s.cleanup()

@@ -57,7 +57,7 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 	if err := a.checkLocal(path); err != nil {
 		return nil, err
 	}
-	file, err := uid.Current().Open(path) // Open with the permissions of the run's user.
+	file, err := uid.FromEnv().Open(path) // Open with the permissions of the run's user.
 	if err != nil {
 		return nil, err
 	}
@@ -92,5 +92,5 @@ func (a Access) InPlace(file *weirv1.InputFile) bool {
 	info, err := os.Stat(file.GetPath())
 	return err == nil && info.Mode().IsRegular() && info.Size() == int64(file.GetBytes()) &&
 		(file.GetModified() == 0 || info.ModTime().UnixNano() == file.GetModified()) &&
-		a.checkLocal(file.GetPath()) == nil && uid.Current().CanRead(file.GetPath())
+		a.checkLocal(file.GetPath()) == nil && uid.FromEnv().CanRead(file.GetPath())
 }

@@ -61,7 +61,7 @@ func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing,
 		return &localTree{access: a, root: root, cache: make(map[string]*localEntries)}, nil
 	}}
 	var files, dirs []string
-	err := uid.Current().Do(func() error { // List with the permissions of the run's user.
+	err := uid.FromEnv().Do(func() error { // List with the permissions of the run's user.
 		matches := []string{name}
 		if _, err := os.Stat(name); err != nil {
 			matches = glob.Find(filepath.Clean(name))
@@ -101,7 +101,7 @@ func (t *localTree) List(dir string) (files, dirs []string, err error) {
 	if err := t.access.checkLocal(path); err != nil {
 		return nil, nil, err
 	}
-	err = uid.Current().Do(func() error {
+	err = uid.FromEnv().Do(func() error {
 		entries, err := os.ReadDir(path)
 		for _, entry := range entries {
 			child, isDir := filepath.Join(path, entry.Name()), entry.IsDir()

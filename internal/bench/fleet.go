@@ -233,7 +233,7 @@ func (sinkServer) Connect(stream weirv1.NodeService_ConnectServer) error {
 
 // ServeReference runs the reference server of the fleet benchmark, in a separate process. It prints its address to out
 // and serves until ctx is canceled.
-func Listen(ctx context.Context, out io.Writer) error {
+func ServeReference(ctx context.Context, out io.Writer) error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ type Conditions struct {
 
 func describeHost(version string) Conditions {
 	return Conditions{
-		CPU: cpuModel(), Cores: runtime.GOMAXPROCS(0), Kernels: kernel.Class(),
+		CPU: cpuModel(), Cores: runtime.GOMAXPROCS(0), Kernels: kernel.ISA(),
 		Weir: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
 }

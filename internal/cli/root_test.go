@@ -24,9 +24,9 @@ func run(t *testing.T, args ...string) (string, error) {
 }
 
 func TestVersionReportsSelectedKernels(t *testing.T) {
-	original := kernel.Class()
+	original := kernel.ISA()
 	defer func() {
-		if err := kernel.SetClass(original); err != nil {
+		if err := kernel.SetISA(original); err != nil {
 			t.Error(err)
 		}
 	}()

@@ -121,7 +121,7 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 	for range p.Random.Faults {
 		f := pick(random, pick(random, pick(random, targets)))
 		f.For = p.drawDuration(f.Kind, random)
-		if p.Every() == 0 {
+		if p.Interval() == 0 {
 			f.Version = 1 + random.Uint64N(max(shape.Versions*9/10, 1))
 		}
 		b := shape.injectionFor(f, random)

@@ -47,7 +47,7 @@ type Random struct {
 }
 
 // Interval returns the minimum interval between two injections.
-func (p *Plan) Every() time.Duration { return time.Duration(p.Random.EveryMS) * time.Millisecond }
+func (p *Plan) Interval() time.Duration { return time.Duration(p.Random.EveryMS) * time.Millisecond }
 
 // Expect holds the limits beyond which a drill fails.
 type Expect struct {

@@ -39,11 +39,11 @@ func bestISA() instructionSet {
 	return avx512
 }
 
-// Class returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
-func Class() string { return isaNames[activeISA.Load()] }
+// ISA returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
+func ISA() string { return isaNames[activeISA.Load()] }
 
-// SetClass selects the instruction set. It fails if the CPU or the build does not support it.
-func SetClass(name string) error {
+// SetISA selects the instruction set. It fails if the CPU or the build does not support it.
+func SetISA(name string) error {
 	available := isaNames[:bestISA()+1]
 	for c, known := range available {
 		if name == known {

@@ -4,11 +4,11 @@ package kernel
 
 import "fmt"
 
-// Class returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
-func Class() string { return "portable" }
+// ISA returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
+func ISA() string { return "portable" }
 
-// SetClass selects the instruction set. It fails if the CPU or the build does not support it.
-func SetClass(name string) error {
+// SetISA selects the instruction set. It fails if the CPU or the build does not support it.
+func SetISA(name string) error {
 	if name != "portable" {
 		return fmt.Errorf("kernel: class %q is not supported on this CPU (available: portable)", name)
 	}

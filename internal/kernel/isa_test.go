@@ -11,7 +11,7 @@ import (
 func vectorISAs() []string {
 	var names []string
 	for _, name := range []string{"avx2", "avx512"} {
-		if SetClass(name) == nil {
+		if SetISA(name) == nil {
 			names = append(names, name)
 		}
 	}
@@ -21,12 +21,12 @@ func vectorISAs() []string {
 // useISA selects an instruction set for the rest of the test.
 func useISA(t testing.TB, name string) {
 	t.Helper()
-	previous := Class()
-	if err := SetClass(name); err != nil {
+	previous := ISA()
+	if err := SetISA(name); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := SetClass(previous); err != nil {
+		if err := SetISA(previous); err != nil {
 			t.Error(err)
 		}
 	})
@@ -34,10 +34,10 @@ func useISA(t testing.TB, name string) {
 
 func TestSetClass(t *testing.T) {
 	useISA(t, "portable")
-	if got := Class(); got != "portable" {
+	if got := ISA(); got != "portable" {
 		t.Errorf("Class() = %q after choosing portable", got)
 	}
-	if err := SetClass("avx1024"); err == nil {
+	if err := SetISA("avx1024"); err == nil {
 		t.Error("SetClass accepted an unknown class")
 	}
 }

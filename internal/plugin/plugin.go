@@ -67,7 +67,7 @@ type osProcess interface {
 
 // Start starts a program.
 func Start(cfg Config) (*Process, error) {
-	if cfg.user = uid.Current(); cfg.user != nil {
+	if cfg.user = uid.FromEnv(); cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
 		if cfg.Dir != "" && !cfg.user.Owns(cfg.Dir) {
 			if err := cfg.user.Chown(cfg.Dir); err != nil {

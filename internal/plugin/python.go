@@ -50,7 +50,7 @@ var inheritedVars = []string{
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
 // ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys.
 func ModelEnvironment(machine []string) []string {
-	if uid.Current() == nil {
+	if uid.FromEnv() == nil {
 		return machine
 	}
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {

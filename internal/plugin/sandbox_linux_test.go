@@ -34,7 +34,7 @@ func TestProgramsStartInTheirSandbox(t *testing.T) {
 	if err := errors.Join(os.CopyFS(source, python.Weir), user.Chown(home)); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv(uid.Variable, user.String())
+	t.Setenv(uid.EnvVar, user.String())
 	environment := Environment(nil, source, Capability())
 	parent, err := OpenForkServer(ForkServerConfig{
 		Dir: t.TempDir(), Command: []string{interpreter, "-m", "weir.training.parent"}, Environment: environment,

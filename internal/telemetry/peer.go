@@ -35,7 +35,7 @@ func fromRun(conn net.Conn) bool {
 			owner, found := socketOwner(table, caller, server)
 			_ = table.Close() // read-only
 			if found {
-				return uid.IsRun(owner)
+				return uid.IsRunUser(owner)
 			}
 		}
 	}

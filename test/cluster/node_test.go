@@ -33,7 +33,7 @@ func (c *cluster) startNode(name string, configure ...func(*agent.Config)) *laun
 	cfg := agent.Config{
 		Node: name, Host: name, Resources: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 8 << 30},
 		Storage: "mem://", Directory: c.t.TempDir(),
-		CPUClass: kernel.Class(), Numerics: kernel.Numerics, Logger: c.logger.With("node", name),
+		CPUClass: kernel.ISA(), Numerics: kernel.Numerics, Logger: c.logger.With("node", name),
 	}
 	for _, f := range configure {
 		f(&cfg)
@@ -221,7 +221,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 	if spec.Role == weirv1.Role_ROLE_COMMAND {
 		return runFakeCommand(ctx, launch)
 	}
-	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.Class(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
+	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.ISA(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
 	var listener net.Listener
 	if spec.Role != weirv1.Role_ROLE_WORKER {
 		var err error

@@ -16,7 +16,7 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 	t.Parallel()
 	want := referenceResult(t)
 	table := newTrainingTable(t, "CPU\tKERNELS")
-	table.add("native\t"+kernel.Class(), want, 0)
+	table.add("native\t"+kernel.ISA(), want, 0)
 	tests := []struct {
 		name string
 		// level is the GOAMD64 of the build.
@@ -36,7 +36,7 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			kernels := test.kernels
 			if kernels == "" {
-				kernels = kernel.Class()
+				kernels = kernel.ISA()
 			}
 			if !supportsKernels(t, kernels) {
 				t.Skipf("SKIPPED: this CPU has no %s", kernels)
@@ -71,11 +71,11 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 // supportsKernels reports whether this machine can run kernels of a class.
 func supportsKernels(t *testing.T, class string) bool {
 	t.Helper()
-	before := kernel.Class()
-	if kernel.SetClass(class) != nil {
+	before := kernel.ISA()
+	if kernel.SetISA(class) != nil {
 		return false
 	}
-	if err := kernel.SetClass(before); err != nil {
+	if err := kernel.SetISA(before); err != nil {
 		t.Fatal(err)
 	}
 	return true

@@ -17,12 +17,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// Part is a category of wall time.
-type Part uint8
+// Category is a category of wall time.
+type Category uint8
 
 const (
 	// Productive is time in steps that produced a new version.
-	Productive Part = iota
+	Productive Category = iota
 	// Repeated is time in steps that were recomputed after a rollback.
 	Repeated
 	// Waiting is excess step time without a failure or a checkpoint.
@@ -37,7 +37,7 @@ const (
 
 var partNames = [NumParts]string{"productive", "repeated", "waiting", "checkpoint", "recovery"}
 
-func (p Part) String() string { return partNames[p] }
+func (p Category) String() string { return partNames[p] }
 
 const (
 	// window is the number of intervals on each side of an interval that define the typical step time.
@@ -81,14 +81,14 @@ type Interval struct {
 	// Work is useful time spent outside training steps.
 	Work time.Duration
 	// Part and Reason explain any excess time. Part is Productive if no cause is known.
-	Part   Part
+	Part   Category
 	Reason string
 	Task   string
 }
 
 // Cause is a reason for lost time.
 type Cause struct {
-	Part   Part
+	Part   Category
 	Reason string
 	// Task is the process that was lost, if any.
 	Task  string
@@ -160,7 +160,7 @@ func (l *Ledger) NoteCheckpoint() {
 // Work records useful time outside training steps, such as an evaluation.
 func (l *Ledger) Work(elapsed time.Duration) { l.Next.Work += max(elapsed, 0) }
 
-func (l *Ledger) setCause(part Part, reason, task string) {
+func (l *Ledger) setCause(part Category, reason, task string) {
 	l.Next.Part, l.Next.Reason, l.Next.Task = part, reason, task
 	if n := len(l.Open); n > 0 && l.Open[n-1].Part < part { // The assignment may arrive after the version that it delayed.
 		last := &l.Open[n-1]

@@ -246,7 +246,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 			finalized := run.Finalized()
 			for part, elapsed := range finalized.Parts {
 				if elapsed < 0 {
-					t.Fatalf("seed %d: %v of %v", seed, elapsed, Part(part))
+					t.Fatalf("seed %d: %v of %v", seed, elapsed, Category(part))
 				}
 				sum += elapsed
 			}

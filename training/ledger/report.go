@@ -66,7 +66,7 @@ func taskOutcome(task string, events []*weirv1.Event) string {
 // summarize returns one line with the productive share, followed by each kind of overhead and its main cause.
 func summarize(r *weirv1.Ledger) string {
 	lost := []struct {
-		part    Part
+		part    Category
 		seconds float64
 		text    string
 	}{

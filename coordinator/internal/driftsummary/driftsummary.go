@@ -31,7 +31,7 @@ const resetNote = "Drift statistics and alerts are reset when a serving process 
 // Summarize summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since
 // is when the count of its records began, or zero if that is unknown. imported is set for a model that Weir has not
 // trained.
-func Of(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summary string) {
+func Summarize(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summary string) {
 	switch {
 	case imported:
 		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data."

@@ -32,7 +32,7 @@ func TestStatusAndSummary(t *testing.T) {
 		"moderate":          {&figures{Records: 900, DriftRecords: 900, MeasuredInputs: 2, Drifted: drifted(0.2)}, false, Drift, "Moderate drift: age"},
 		"large":             {&figures{Records: 900, DriftRecords: 900, MeasuredInputs: 2, Drifted: drifted(3)}, false, Drift, "Drift detected: age (PSI 3.00: missing)."},
 	} {
-		if status, text := Of(c.v, time.Date(2027, 1, 5, 9, 30, 0, 0, time.UTC), c.imported); status != c.status || !strings.Contains(text, c.text) {
+		if status, text := Summarize(c.v, time.Date(2027, 1, 5, 9, 30, 0, 0, time.UTC), c.imported); status != c.status || !strings.Contains(text, c.text) {
 			t.Errorf("%s: got %q, %q; want %q, %q", name, status, text, c.status, c.text)
 		}
 	}

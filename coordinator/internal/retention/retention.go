@@ -40,13 +40,13 @@ type Manager struct {
 	term      *leader.Term
 	store     *fsm.Store
 	runs      lookup.View
-	tracker   *RunMemory
+	tracker   *RunTracker
 	collector *gc.Collector
 	sources   gc.Sources
 }
 
 // New returns the manager for a term.
-func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, tracker *RunMemory) *Manager {
+func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, tracker *RunTracker) *Manager {
 	mgr := &Manager{term: t, store: store, runs: finder.For(t), tracker: tracker}
 	mgr.collector = gc.New(t.Blobs(), gcCluster{mgr}, t.Config().Keep, t.Logger())
 	return mgr
@@ -405,7 +405,7 @@ func (mgr *Manager) purgeRemoved(ctx context.Context) error {
 
 // RunTracker remembers which runs were in the state, so that their files can be deleted after eviction. Every
 // coordinator keeps one, so a new leader can continue the cleanup.
-type RunMemory struct {
+type RunTracker struct {
 	mu   sync.Mutex           // guards seen
 	seen map[string]time.Time // when a run was last in the state, by id
 }
@@ -414,7 +414,7 @@ type RunMemory struct {
 const rememberFor = time.Hour
 
 // record marks runs as being in the state at time now.
-func (r *RunMemory) record(runs []string, now time.Time) {
+func (r *RunTracker) record(runs []string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.seen == nil {
@@ -428,7 +428,7 @@ func (r *RunMemory) record(runs []string, now time.Time) {
 
 // evicted returns the sorted ids of the runs that have been absent from the state for SweepInterval. It calls runs
 // after reading seen, so that a run submitted in between is not mistaken for an evicted one.
-func (r *RunMemory) evicted(now time.Time, runs func() []string) []string {
+func (r *RunTracker) evicted(now time.Time, runs func() []string) []string {
 	r.mu.Lock()
 	var ids []string
 	for id, last := range r.seen {
@@ -447,14 +447,14 @@ func (r *RunMemory) evicted(now time.Time, runs func() []string) []string {
 }
 
 // forget forgets a run whose files are gone.
-func (r *RunMemory) forget(id string) {
+func (r *RunTracker) forget(id string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.seen, id)
 }
 
 // Run records the runs in store periodically until ctx is canceled.
-func (r *RunMemory) Run(ctx context.Context, store *fsm.Store) {
+func (r *RunTracker) Run(ctx context.Context, store *fsm.Store) {
 	for ctx.Err() == nil {
 		r.record(runIDs(store), time.Now())
 		wait.Until(ctx, nil, time.Now().Add(SweepInterval/2))

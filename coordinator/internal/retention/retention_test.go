@@ -7,7 +7,7 @@ import (
 )
 
 func TestRunTrackerReportsEvictedRuns(t *testing.T) {
-	var tracker RunMemory
+	var tracker RunTracker
 	start := time.Unix(0, 0)
 	tracker.record([]string{"A", "B", "C"}, start)
 	now := start.Add(2 * SweepInterval)
@@ -30,7 +30,7 @@ func TestRunTrackerReportsEvictedRuns(t *testing.T) {
 }
 
 func TestConcurrentlySubmittedRunIsNotEvicted(t *testing.T) {
-	var tracker RunMemory
+	var tracker RunTracker
 	now := time.Unix(0, 0)
 	submitted := func() []string {
 		tracker.record([]string{"new"}, now)

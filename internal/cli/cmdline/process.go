@@ -60,7 +60,7 @@ func LogHandler(w io.Writer, format string, level slog.Level) slog.Handler {
 // SelectKernels applies WEIR_CPU, which overrides the compute kernels that were detected for the CPU.
 func SelectKernels() error {
 	if class := os.Getenv("WEIR_CPU"); class != "" {
-		if err := kernel.SetClass(class); err != nil {
+		if err := kernel.SetISA(class); err != nil {
 			return exitcode.Usagef("WEIR_CPU: %w", err)
 		}
 	}
@@ -84,7 +84,7 @@ type VersionInfo struct {
 func CurrentVersion() VersionInfo {
 	info := VersionInfo{
 		Version: BuildVersion, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-		Numerics: kernel.Numerics, CPU: kernel.Class(),
+		Numerics: kernel.Numerics, CPU: kernel.ISA(),
 	}
 	if build, ok := debug.ReadBuildInfo(); ok {
 		info.Version = cmp.Or(info.Version, build.Main.Version)

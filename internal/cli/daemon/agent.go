@@ -129,7 +129,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.Class(), kernel.Numerics, cmdline.CurrentVersion().Version
+	cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.ISA(), kernel.Numerics, cmdline.CurrentVersion().Version
 	cfg.TaskLogLevel, cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)
 	if cfg.Node == "" {
 		if cfg.Node, err = os.Hostname(); err != nil {

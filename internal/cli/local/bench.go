@@ -43,7 +43,9 @@ meaningful even on a busy machine.`,
 	}
 	listener := &cobra.Command{
 		Use: "listener", Short: "Receive and discard agent heartbeats", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return bench.Listen(cmd.Context(), cmd.OutOrStdout()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return bench.ServeReference(cmd.Context(), cmd.OutOrStdout())
+		},
 	}
 	cmd.AddCommand(
 		newSimpleBenchmark("kernel", "Benchmark the compute kernels against plain Go loops", "--seconds 5 -o json", bench.Kernel),

@@ -242,7 +242,7 @@ func (r *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections 
 	if err != nil {
 		return nil, err
 	}
-	job := &trainingJob{runner: r, run: run, step: step, pending: injections, progressedAt: time.Now(), nextInjectionAt: time.Now().Add(r.Plan.Every() / 2)}
+	job := &trainingJob{runner: r, run: run, step: step, pending: injections, progressedAt: time.Now(), nextInjectionAt: time.Now().Add(r.Plan.Interval() / 2)}
 	defer func() {
 		if job.run.GetEndedAt() == nil { // Cancel an abandoned run.
 			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
@@ -392,7 +392,7 @@ func (job *trainingJob) isReady() bool {
 			return false
 		}
 		job.reachedAt = time.Now()
-		job.nextInjectionAt = job.reachedAt.Add(max(last.MinDuration(), job.Plan.Every()))
+		job.nextInjectionAt = job.reachedAt.Add(max(last.MinDuration(), job.Plan.Interval()))
 	}
 	if !job.isHealthy() {
 		job.healthyAt = 0

@@ -23,7 +23,7 @@ import (
 
 // EnvVar is the environment variable that specifies, as "ID:HOME", the user under which Weir's task processes start
 // programs. If it is unset, programs run as the task's own user.
-const Variable = "WEIR_USER"
+const EnvVar = "WEIR_USER"
 
 // User is the account under which the programs of a run execute.
 type User struct {
@@ -52,8 +52,8 @@ func (u *User) Sandbox() *sandbox.Sandbox {
 }
 
 // FromEnv returns the user specified by EnvVar, or nil if there is none.
-func Current() *User {
-	id, home, found := strings.Cut(os.Getenv(Variable), ":")
+func FromEnv() *User {
+	id, home, found := strings.Cut(os.Getenv(EnvVar), ":")
 	number, err := strconv.ParseUint(id, 10, 32)
 	if !found || err != nil || number == 0 {
 		return nil
@@ -73,7 +73,7 @@ func (u *User) UID() uint32 {
 }
 
 // userVariables are the host's environment variables that do not apply to a run's user.
-var userVariables = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", Variable}
+var userVariables = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar}
 
 // Environment returns a copy of environment with the user-specific variables replaced.
 func (u *User) Environment(environment []string) []string {
@@ -181,7 +181,7 @@ func InUse() bool {
 }
 
 // IsRunUser reports whether id is a user id that agents on this machine allocate to runs.
-func IsRun(id uint32) bool {
+func IsRunUser(id uint32) bool {
 	_, err := os.Stat(filepath.Join(LockDir, strconv.FormatUint(uint64(id), 10)))
 	return err == nil || DefaultRange.First <= id && id <= DefaultRange.Last
 }

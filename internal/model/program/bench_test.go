@@ -30,7 +30,7 @@ func BenchmarkGradient(b *testing.B) {
 		b.Run(fmt.Sprintf("batch=%d", rows), func(b *testing.B) {
 			s := schema(784, 10)
 			p, err := program.Start(b.Context(), program.Config{
-				Program: model.Program{Class: "net:Net", Arguments: json.RawMessage(`{"hidden": 128}`)}, Schema: s, Folder: "testdata", Python: interpreter,
+				Program: model.Program{Class: "net:Net", Arguments: json.RawMessage(`{"hidden": 128}`)}, Schema: s, Dir: "testdata", Python: interpreter,
 			})
 			if err != nil {
 				b.Fatal(err)

@@ -29,7 +29,7 @@ func TestPythonProtocolExampleWorks(t *testing.T) {
 		t.Fatal(err)
 	}
 	p, err := program.Start(t.Context(), program.Config{
-		Program: model.Program{Command: []string{interpreter, "line.py"}}, Folder: dir, Output: t.Output(),
+		Program: model.Program{Command: []string{interpreter, "line.py"}}, Dir: dir, Output: t.Output(),
 		Schema: model.Schema{Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Target: &model.Feature{Name: "y", Scale: 1}},
 	})
 	if err != nil {

@@ -38,7 +38,7 @@ func TestPythonModuleErrorsAreReported(t *testing.T) {
 		t.Run(c.class, func(t *testing.T) {
 			var output syncBuffer
 			p, err := program.Start(t.Context(), program.Config{
-				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Folder: "testdata", Output: &output,
+				Program: model.Program{Class: c.class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Dir: "testdata", Output: &output,
 				Python: interpreter, Parent: openParent(t, interpreter),
 			})
 			if err != nil {

@@ -76,7 +76,7 @@ func TestPythonScaledFeaturesUsedAsIntegersGetANote(t *testing.T) {
 		arguments := json.RawMessage(fmt.Sprintf(`{"ids": %q, "lazy": %t}`, c.ids, c.lazy))
 		p, err := program.Start(t.Context(), program.Config{
 			Program: model.Program{Class: "probes:Indexed", Arguments: arguments}, Schema: s, Sample: sample,
-			Python: interpreter, Parent: parent, Folder: "testdata", Output: t.Output(),
+			Python: interpreter, Parent: parent, Dir: "testdata", Output: t.Output(),
 		})
 		if err != nil {
 			t.Fatal(err)

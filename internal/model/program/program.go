@@ -30,8 +30,8 @@ type Config struct {
 	// Sample has the features and labels of a few training records. A module is checked and exported with them, because
 	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
-	// Folder is the working directory, which contains the code.
-	Folder string
+	// Dir is the working directory, which contains the code.
+	Dir string
 	// Seed seeds the initial parameters.
 	Seed uint64
 	// Threads is the number of compute threads; default 1. It is part of the numerics class.
@@ -87,7 +87,7 @@ func (p *Program) start() (err error) {
 		return fmt.Errorf("memory for %s: %w", p.cfg.Program.Title(), err)
 	}
 	capability := capabilityOf(p.cfg.Numerics)
-	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Folder, Output: p.cfg.Output, Memory: p.memory.File()}
+	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Dir, Output: p.cfg.Output, Memory: p.memory.File()}
 	path := ""
 	if p.cfg.Program.Class != "" {
 		if p.source, err = plugin.PythonPackage(); err != nil {
@@ -123,7 +123,7 @@ func capabilityOf(numerics string) string {
 // need not be copied. If the program cannot map it, later calls fall back to copying.
 func (p *Program) Share(memory *shm.Memory) error {
 	p.shared = nil
-	if memory == nil || uid.Current() != nil { // A program running as another user cannot open it.
+	if memory == nil || uid.FromEnv() != nil { // A program running as another user cannot open it.
 		return nil
 	}
 	err := p.call(struct {

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 // runFakeWorker starts a program, prints its PID and blocks.
 func runFakeWorker(parent string) {
 	p, err := program.Start(context.Background(), program.Config{
-		Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Folder: "testdata", Parent: parent,
+		Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Dir: "testdata", Parent: parent,
 	})
 	if err != nil {
 		panic(err)

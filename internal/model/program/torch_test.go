@@ -42,7 +42,7 @@ func sampleOf(s model.Schema) model.Batch {
 // start starts a class from testdata and calls Describe.
 func start(t *testing.T, cfg program.Config) (*program.Program, *program.Description) {
 	t.Helper()
-	cfg.Python, cfg.Folder = python.With(t, "torch"), "testdata"
+	cfg.Python, cfg.Dir = python.With(t, "torch"), "testdata"
 	if cfg.Parent == "" {
 		cfg.Parent = openParent(t, cfg.Python)
 	}

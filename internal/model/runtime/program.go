@@ -56,7 +56,7 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	if module == "" {
 		return nil, fmt.Errorf("unknown runtime %q", runtime)
 	}
-	dir, lock, err := plugin.NewTempDir(cfg.Folder, dirPattern)
+	dir, lock, err := plugin.NewTempDir(cfg.Dir, dirPattern)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	p.closing, p.close = context.WithCancel(context.Background())
 	if err = os.Mkdir(filepath.Join(dir, modelDir), 0o755); err == nil {
 		err = errors.Join(fetch(filepath.Join(dir, modelDir)), os.CopyFS(filepath.Join(dir, sourceDir), python.Weir))
-		err = errors.Join(err, uid.Current().Chown(dir))
+		err = errors.Join(err, uid.FromEnv().Chown(dir))
 	}
 	var resp *response
 	if err == nil {

@@ -39,8 +39,8 @@ type Model interface {
 type Config struct {
 	Store  blob.Store
 	Logger *slog.Logger
-	// Folder is the directory for the model files of runtime processes. Empty means the system's temporary directory.
-	Folder string
+	// Dir is the directory for the model files of runtime processes. Empty means the system's temporary directory.
+	Dir string
 }
 
 // Load loads a version of an imported model.

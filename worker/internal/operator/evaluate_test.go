@@ -190,9 +190,9 @@ func TestLinearRegressionFindsLeastSquares(t *testing.T) {
 
 // Statistics, record order, initialization, gradients and updates must all be independent of the CPU's instruction set.
 func TestAllKernelClassesTrainSameModel(t *testing.T) {
-	best := kernel.Class()
+	best := kernel.ISA()
 	defer func() {
-		if err := kernel.SetClass(best); err != nil {
+		if err := kernel.SetISA(best); err != nil {
 			t.Error(err)
 		}
 	}()
@@ -205,7 +205,7 @@ func TestAllKernelClassesTrainSameModel(t *testing.T) {
 	// architecture.
 	const want = "3bde1d3b6eef1ce3d3286bb75fa3cc5c6589d61c888e9db4be409b4b09cfc9a5"
 	for _, class := range []string{"portable", "avx2", "avx512"} {
-		if err := kernel.SetClass(class); err != nil {
+		if err := kernel.SetISA(class); err != nil {
 			t.Logf("not compared: %v", err)
 			continue
 		}

@@ -433,7 +433,7 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 			current, since = response.Versions[0], stats.Models[0].Details.Since
 		}
 	}
-	response.Drift, response.Summary = driftsummary.Of(current, since, d.Runtime != "")
+	response.Drift, response.Summary = driftsummary.Summarize(current, since, d.Runtime != "")
 	if d.Point != "" {
 		response.Summary = "Drift is not measured: the deployment serves checkpoints of a training job."
 	}
