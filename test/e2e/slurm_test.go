@@ -52,7 +52,7 @@ func TestDigitsTrainsOnSlurm(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		fault func(job string)
-		jobs  int // the expected number of Slurm jobs
+		jobs  int // the minimum number of Slurm jobs
 	}{
 		{"its job is canceled", func(job string) { machines.Run(t, "scancel", job) }, 2},
 		{"its workers are killed", func(string) { c.kill(t, "worker") }, 1},
@@ -72,7 +72,8 @@ func TestDigitsTrainsOnSlurm(t *testing.T) {
 			}
 			jobs = jobsOf(run.Number)
 		}
-		if len(jobs) != test.jobs {
+		// The tasks of a canceled job do not exit at the same time, so their replacements may be spread over several jobs.
+		if len(jobs) < test.jobs || test.jobs == 1 && len(jobs) > 1 {
 			t.Errorf("%s: unexpected number of Slurm jobs: %v", test.name, jobs)
 		}
 		t.Logf("%s at version %d of %d", test.name, version, want.Versions)

@@ -41,14 +41,14 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a limited token creates an unlimited one", "internal/security/rbac/token.go",
-			"(wanted.MaxRole == None || wanted.MaxRole > held.MaxRole)",
-			"wanted.MaxRole > held.MaxRole",
+			"(requested.MaxRole == None || requested.MaxRole > callerScope.MaxRole)",
+			"requested.MaxRole > callerScope.MaxRole",
 			"TestTokenCreationCannotEscalatePrivileges",
 		},
 		{
 			"an operator creates tokens for others", "internal/security/rbac/token.go",
-			"!c.HasRole(Admin, wanted.Team)",
-			"!c.HasRole(Operator, wanted.Team)",
+			"!c.HasRole(Admin, requested.Team)",
+			"!c.HasRole(Operator, requested.Team)",
 			"TestTokenCreationCannotEscalatePrivileges",
 		},
 		{
@@ -183,26 +183,26 @@ var mutants = map[string][]mutant{
 	"queue": {
 		{
 			"a run preempts one of equal priority", "coordinator/schedule/preempt.go",
-			"h.priority < c.priority && !h.Overdue",
-			"h.priority <= c.priority && !h.Overdue",
+			"al.priority < c.priority && !al.Overdue",
+			"al.priority <= c.priority && !al.Overdue",
 			"TestEqualPriorityNeverPreempts",
 		},
 		{
 			"an overdue run is preempted by priority", "coordinator/schedule/preempt.go",
-			"h.priority < c.priority && !h.Overdue",
-			"h.priority < c.priority",
+			"al.priority < c.priority && !al.Overdue",
+			"al.priority < c.priority",
 			"TestTranscripts",
 		},
 		{
 			"quota reclamation preempts within the same team", "coordinator/schedule/preempt.go",
-			"c.tier == Guaranteed && h.member.team != c.member.team",
+			"c.tier == Guaranteed && al.member.team != c.member.team",
 			"c.tier == Guaranteed",
 			"TestQuotaIsReclaimedOnlyFromOtherTeams",
 		},
 		{
 			"a higher priority preempts work within a quota", "coordinator/schedule/preempt.go",
-			"v.why != WhyQuota && v.why != WhyPriority",
-			"v.why != WhyQuota",
+			"v.reason != WhyQuota && v.reason != WhyPriority",
+			"v.reason != WhyQuota",
 			"TestTranscripts",
 		},
 		{
@@ -213,20 +213,20 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a named limit drops the common GPU limit", "coordinator/schedule/settings.go",
-			"cmp.Or(mine.Gpus, theirs.Gpus)",
-			"mine.Gpus",
+			"cmp.Or(namedLimit.Gpus, defaultLimit.Gpus)",
+			"namedLimit.Gpus",
 			"TestNamedLimitInheritsUnsetFields",
 		},
 		{
 			"steps started in the same pass do not count against a limit", "coordinator/schedule/limits.go",
-			"taken := a.used[m] + a.planned[m]",
-			"taken := a.used[m]",
+			"used := a.used[m] + a.planned[m]",
+			"used := a.used[m]",
 			"TestTranscripts",
 		},
 		{
 			"the weight of a user is ignored", "coordinator/schedule/accounts.go",
-			"m.now+m.ahead, m.user.allowance.Weight)",
-			"m.now+m.ahead, 1)",
+			"m.now+m.pendingShare, m.user.allowance.Weight)",
+			"m.now+m.pendingShare, 1)",
 			"TestUsersShareATeamByWeight",
 		},
 		{
@@ -237,7 +237,7 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"backfill outlasts the reserved start", "coordinator/schedule/reserve.go",
-			" && borrows <= r.Start.Sub(now)",
+			" && borrowFor <= r.Start.Sub(now)",
 			"",
 			"TestTranscripts",
 		},
@@ -249,8 +249,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"any priority preempts other teams", "coordinator/schedule/preempt.go",
-			"c.confined && h.member.team != c.member.team",
-			"c.confined && h.member == nil",
+			"c.confined && al.member.team != c.member.team",
+			"c.confined && al.member == nil",
 			"TestCrossTeamPreemptionNeedsPermission",
 		},
 		{
@@ -275,7 +275,7 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a cache hit completes a step that has started", "coordinator/state/stepcache.go",
-			"step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !untouched(step)",
+			"step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !isUntouched(step)",
 			"step.Attempt != r.Attempt",
 			"TestLateCacheHitDoesNotEndAStartedStep",
 		},
@@ -337,8 +337,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a canary ignores the direction of its metric", "serve/traffic/canary.go",
-			"best, worse = -v.Low, 1",
-			"best, worse = v.High, 1",
+			"upperBound, regressionSign = -v.Low, 1",
+			"upperBound, regressionSign = v.High, 1",
 			"TestCanaryRollsBackAccordingToItsGoal",
 		},
 		{
