@@ -27,12 +27,13 @@ type privatePath struct {
 	deniedPerm fs.FileMode
 }
 
-// privatePaths returns what runs must not read on this node. Earlier releases and operators create some of it with wider
-// permissions.
+// privatePaths returns the paths on this node that runs must not read. Earlier releases or administrators may have
+// created them with wider permissions.
 func (r *runner) privatePaths() []privatePath {
 	var paths []privatePath
 	if cache := r.cfg.Cache; cache != "" {
-		// Runs may pass through the cache directory, which can be a disk that holds other things too. Tables have mode 0600.
+		// Runs may traverse the cache directory, which can be a disk that holds other things too. The cached tables in
+		// it need no entry here, because they are created with mode 0600.
 		paths = append(paths, privatePath{cache, otherReadWrite},
 			privatePath{filepath.Join(cache, "files"), otherAll}, privatePath{filepath.Join(cache, portsFile), otherAll})
 	}
@@ -109,7 +110,8 @@ func (r *runner) isolateRuns() {
 	}
 }
 
-// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node.
+// checkRuns returns the findings of 'weir doctor --cluster' about what runs can see and use on this node. As a side
+// effect it restricts the permissions of the private paths again, and reports those that it could not fix.
 func (r *runner) checkRuns() []*weirv1.Examined {
 	if r.cfg.Engine != nil {
 		return nil // Its tasks run elsewhere.

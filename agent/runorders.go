@@ -46,7 +46,7 @@ var engineVariables = []string{
 	"LD_LIBRARY_PATH", "TMPDIR",
 }
 
-// slurmGPUs returns the GPUs that Slurm has assigned to the allocation, whose tasks may or may not need them.
+// slurmGPUs returns the GPUs that Slurm has assigned to the allocation, even if no task requested them.
 func slurmGPUs(environment []string) (found []device.Device) {
 	for _, variable := range environment {
 		name, ids, _ := strings.Cut(variable, "=")
@@ -141,7 +141,8 @@ const (
 	replacementTimeout = 2 * time.Minute
 )
 
-// runSlot runs one task in a slot. It returns the task's exit if it failed, or the order of the task that replaces it.
+// runSlot runs one task in a slot. It returns the order of the task that replaces it, if there is one. Otherwise it
+// returns the task's exit if the task ended in TASK_STATE_LOST, which covers every abnormal termination.
 func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lostExit *weirv1.Exit, next *Order, err error) {
 	spec := new(weirv1.TaskSpec)
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
@@ -183,14 +184,14 @@ func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Mess
 	if replacement == nil {
 		return lostExit, nil, nil
 	}
-	values, err := ReadOrders(bytes.NewReader(replacement))
-	if err == nil && (len(values) != 1 || len(values[0]) != 1) {
+	orders, err := ReadOrders(bytes.NewReader(replacement))
+	if err == nil && (len(orders) != 1 || len(orders[0]) != 1) {
 		err = errors.New("expected exactly one task spec")
 	}
 	if err != nil {
 		return lostExit, nil, fmt.Errorf("read the spec of the task that replaces task %s: %w", spec.GetTaskId(), err)
 	}
-	return nil, &values[0][0], nil
+	return nil, &orders[0][0], nil
 }
 
 // awaitReplacement polls an inbox and returns the order of a replacement task, or nil if ctx is canceled. It calls stop

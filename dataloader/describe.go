@@ -92,8 +92,8 @@ type Description struct {
 	// Unused, if not nil, is called for each partition column, and each column that only later files have, that the
 	// settings do not name and that cannot be a numeric feature. Such a column is dropped.
 	Unused func(column string)
-	// Code, if not nil, is called for each string column in which the default markers merge NA, which may be a code,
-	// with empty fields.
+	// Code, if not nil, is called for each string column in which the default markers merge empty fields with "NA",
+	// which may be a real value such as a country code.
 	Code func(column string)
 }
 
@@ -235,7 +235,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, errNumericLabels
 	}
 	s.reportSpellings()
-	s.reportCodes()
+	s.reportAmbiguousNA()
 	s.reportOutliers()
 	if s.Normalize == normalizeRobust {
 		if err := s.winsorize(ctx, open, all[:len(files)]); err != nil {
@@ -442,7 +442,7 @@ func (s *splitter) hasConstantLabel() bool {
 func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
 		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories,
-		MissingValues: s.MissingValues, Quantities: s.quantities(), Vocabulary: s.vocabulary(),
+		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(),
 	}
 	if s.Normalize == normalizeTogether {
 		s.poolMoments()

@@ -127,17 +127,19 @@ func (s *splitter) trackTraits(l *tabular.Layout) {
 	}
 }
 
-// reportCodes reports the string columns in which NA and empty fields become the same category.
-func (s *splitter) reportCodes() {
+// reportAmbiguousNA calls s.Code for each string column that contains both "NA" and empty fields. Both count as
+// missing, although "NA" may be a real value there, such as the country code of Namibia.
+func (s *splitter) reportAmbiguousNA() {
 	for _, column := range slices.Sorted(maps.Keys(s.traits)) {
-		if seen := s.traits[column]; seen.HasWords && seen.HasCode && seen.HasEmpty && s.Code != nil {
+		if seen := s.traits[column]; seen.HasWords && seen.HasNA && seen.HasEmpty && s.Code != nil {
 			s.Code(column)
 		}
 	}
 }
 
-// quantities returns the categorical columns that hold only numbers or times, followed by the label if it does too.
-func (s *splitter) quantities() []string {
+// numericOrTimeColumns returns the categorical columns that hold only numbers or times, followed by the label if it
+// does too.
+func (s *splitter) numericOrTimeColumns() []string {
 	markers := s.rules().MissingMarkers()
 	if !markers.HavePlaceholders() {
 		return nil
@@ -148,7 +150,7 @@ func (s *splitter) quantities() []string {
 			columns = append(columns, column)
 		}
 	}
-	if slices.Sort(columns); s.labelsAreQuantities() {
+	if slices.Sort(columns); s.labelsAreNumericOrTime() {
 		columns = append(columns, s.Label)
 	}
 	return columns
@@ -157,8 +159,8 @@ func (s *splitter) quantities() []string {
 // errNumericLabels makes Divide repeat the split with placeholders as missing labels.
 var errNumericLabels = errors.New("all labels are numbers or times")
 
-// labelsAreQuantities reports whether all labels are numbers or times, apart from placeholders.
-func (s *splitter) labelsAreQuantities() bool {
+// labelsAreNumericOrTime reports whether all labels are numbers or times, apart from placeholders.
+func (s *splitter) labelsAreNumericOrTime() bool {
 	markers := s.rules().MissingMarkers()
 	if s.Classes != nil || s.Threshold != nil || s.Predict == "number" || !markers.HavePlaceholders() {
 		return false
@@ -181,7 +183,7 @@ func (s *splitter) hasPlaceholderClass() bool {
 	markers := s.rules().MissingMarkers()
 	for class := range s.classes.byName {
 		if markers.Placeholder(class) {
-			return !s.numericLabels && s.labelsAreQuantities()
+			return !s.numericLabels && s.labelsAreNumericOrTime()
 		}
 	}
 	return false

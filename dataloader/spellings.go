@@ -29,7 +29,7 @@ const maxVocabularyBytes = 256 << 10
 func (s *splitter) vocabulary() map[string][]string {
 	var all map[string][]string
 	remaining := maxVocabularyBytes
-	markers, quantities := model.NewMarkers(s.Edition, s.MissingValues), s.quantities()
+	markers, quantities := model.NewMarkers(s.Edition, s.MissingValues), s.numericOrTimeColumns()
 	for _, column := range slices.Sorted(maps.Keys(s.spellings)) {
 		// Only after the full pass is it known whether a column is numeric, in which case placeholders are missing
 		// values too.

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/serve"
 )
 
-// Requests must not create new series, or a client could exhaust the monitoring system's memory.
+// Unknown model names must not create new series, or a client could exhaust the monitoring system's memory.
 func TestRequestsAreCountedByModelVersionAndCode(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	r := start(t, serve.Config{Registry: registry})

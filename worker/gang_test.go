@@ -87,7 +87,7 @@ type gang struct {
 	manifest       string   // of the last version's checkpoint
 	finished       bool     // the outputs were delivered
 	modelOutput    string   // the output "model"
-	all            map[string]string
+	allOutputs     map[string]string
 
 	numActive    int // workers that have replicas
 	incarnations int // number of replaced tasks
@@ -322,16 +322,16 @@ func (tk *task) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
 		if err := json.Unmarshal(report.Part.GetPart(), &part); err != nil {
 			return err
 		}
-		name := [2]uint64{uint64(report.Part.GetLineage()), report.Part.GetVersion()}
-		if g.parts[name] == nil {
-			g.parts[name] = make(map[uint32]checkpoint.Part)
+		checkpointID := [2]uint64{uint64(report.Part.GetLineage()), report.Part.GetVersion()}
+		if g.parts[checkpointID] == nil {
+			g.parts[checkpointID] = make(map[uint32]checkpoint.Part)
 		}
-		g.parts[name][report.Part.GetPartition()] = part
-		return g.commit(name)
+		g.parts[checkpointID][report.Part.GetPartition()] = part
+		return g.commit(checkpointID)
 	case *weirv1.TaskReport_Digest:
-		name := [2]uint64{uint64(report.Digest.GetLineage()), report.Digest.GetVersion()}
-		g.digests[name] = report.Digest.GetModelDigest()
-		return g.commit(name)
+		checkpointID := [2]uint64{uint64(report.Digest.GetLineage()), report.Digest.GetVersion()}
+		g.digests[checkpointID] = report.Digest.GetModelDigest()
+		return g.commit(checkpointID)
 	case *weirv1.TaskReport_Outputs:
 		g.outputs <- report.Outputs.GetOutputs()
 	case *weirv1.TaskReport_Failure:
@@ -340,21 +340,22 @@ func (tk *task) Deliver(ctx context.Context, report *weirv1.TaskReport) error {
 	return nil
 }
 
-// commit commits a checkpoint once all its parts and its digest have arrived. g.mu is held.
-func (g *gang) commit(name [2]uint64) error {
-	if len(g.parts[name]) < g.config.Partitions || g.digests[name] == "" || uint32(name[0]) < g.assignment.GetLineage() {
+// commit commits the checkpoint with the given id, a pair of lineage and version, once all its parts and its digest
+// have arrived. g.mu is held.
+func (g *gang) commit(id [2]uint64) error {
+	if len(g.parts[id]) < g.config.Partitions || g.digests[id] == "" || uint32(id[0]) < g.assignment.GetLineage() {
 		return nil // Like the coordinator, ignore earlier lineages, whose versions are recomputed.
 	}
 	key, err := checkpoint.Commit(context.Background(), g.store, checkpoint.Manifest{
-		Training: g.name, Lineage: uint32(name[0]), Version: name[1], ModelDigest: g.digests[name], Numerics: kernel.Numerics,
-		Parts: slices.Collect(maps.Values(g.parts[name])),
+		Training: g.name, Lineage: uint32(id[0]), Version: id[1], ModelDigest: g.digests[id], Numerics: kernel.Numerics,
+		Parts: slices.Collect(maps.Values(g.parts[id])),
 	})
 	if err != nil {
 		return err
 	}
-	if name[1] >= g.checkpoint.GetVersion() {
+	if id[1] >= g.checkpoint.GetVersion() {
 		g.manifest = key
-		g.checkpoint = &weirv1.Checkpoint{Training: g.name, Lineage: uint32(name[0]), Version: name[1], Manifest: key, ModelDigest: g.digests[name]}
+		g.checkpoint = &weirv1.Checkpoint{Training: g.name, Lineage: uint32(id[0]), Version: id[1], Manifest: key, ModelDigest: g.digests[id]}
 		g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: g.checkpoint}})
 	}
 	return nil
@@ -389,7 +390,7 @@ func (g *gang) wait() result {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.modelOutput, g.all = outputs["model"], outputs
+	g.modelOutput, g.allOutputs = outputs["model"], outputs
 	r := result{Digest: outputs["digest"], Loss: outputs["loss"], Versions: outputs["versions"], Skipped: outputs["skipped"], Lost: outputs["lost"], Notes: outputs["notes"]}
 	manifest, err := checkpoint.Read(g.t.Context(), g.store, g.manifest)
 	if err != nil {

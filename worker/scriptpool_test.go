@@ -102,8 +102,8 @@ func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 			g.begin(2, 2)
 			injectFault(g)
 			got := g.wait()
-			if g.all["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
-				t.Errorf("%s: got outputs %v", name, g.all)
+			if g.allOutputs["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
+				t.Errorf("%s: got outputs %v", name, g.allOutputs)
 			}
 			if want.Digest != "" && got != want {
 				t.Errorf("got %+v, want %+v", got, want)
@@ -118,8 +118,8 @@ func TestHalvingPausesCustomLoop(t *testing.T) {
 		g := newScriptGang(t)
 		g.spec.Fraction = 3
 		g.begin(2, 2)
-		if got := g.wait(); got.Versions != "14" || g.all["said"] != `"done"` {
-			t.Errorf("got outputs %v, want 14 of 40 steps and the script's output", g.all)
+		if got := g.wait(); got.Versions != "14" || g.allOutputs["said"] != `"done"` {
+			t.Errorf("got outputs %v, want 14 of 40 steps and the script's output", g.allOutputs)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {

@@ -69,7 +69,7 @@ type validatedResult struct {
 
 func (g *gang) waitValidated(t *testing.T) validatedResult {
 	t.Helper()
-	j := validatedResult{result: g.wait(), score: g.all["score"], best: g.all["best"]}
+	j := validatedResult{result: g.wait(), score: g.allOutputs["score"], best: g.allOutputs["best"]}
 	series, err := series.Read(t.Context(), g.store, "01TEST", "train")
 	if err != nil {
 		t.Fatal(err)

@@ -31,7 +31,7 @@ const (
 	NextRound
 	// RunEnds moves the run to State.
 	RunEnds
-	// Later changes nothing. It reports that a deadline expires at Until, so Advance must be called again then.
+	// Later changes nothing. It asks the caller to call Advance again at Until, when a deadline expires.
 	Later
 )
 
@@ -85,7 +85,8 @@ func Advance(run *weirv1.Run, now time.Time) []Action {
 	return p.actions
 }
 
-// Proceed applies all transitions that are due in a run. It must be called after every change of a step.
+// Proceed modifies a run by calling Advance and Apply until no transition is due. It must be called after every change
+// of a step.
 func Proceed(run *weirv1.Run, now time.Time) {
 	for changed := true; changed; {
 		actions := Advance(run, now)
@@ -207,7 +208,7 @@ func (p *planner) advance(i int) bool {
 	return false
 }
 
-// TookTooLong is part of the message of every timeout failure.
+// TookTooLong is the phrase that the message of every timeout failure contains, by which callers recognize one.
 const TookTooLong = "took longer than its timeout"
 
 // deadline returns when a running step times out, or the zero time if it cannot.
@@ -323,7 +324,7 @@ func (p *planner) advanceHandler(i int) bool {
 }
 
 // queue resolves the settings of step i and queues it. It skips the step if its condition is false or a value that it
-// reads is missing. failed is the value of that keyword in the condition.
+// reads is missing. failed is the value of the keyword "failed" in the step's condition.
 func (p *planner) queue(i int, failed bool) bool {
 	step := p.run.Steps[i]
 	var missing *missingValueError

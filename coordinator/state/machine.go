@@ -11,10 +11,10 @@
 //   - The state records the format in force. It starts at 1, and an entry with a higher format raises it. The leader
 //     proposes such an entry once all coordinators support the format, and writes all other entries in the format in
 //     force.
-//   - An entry is applied under the rules in force at its position in the log, even if it was proposed before they were
-//     raised.
-//   - To change the effect of an entry, or to add an entry type, add a Rule to the newest unreleased format and test it
-//     with Has. Keep the old behavior beside the new one.
+//   - An entry is applied under the rules in force at its position in the log, even if it was proposed before the
+//     format was raised.
+//   - To change the effect of an entry, or to add an entry type, add a Rule to the newest unreleased format and guard
+//     the new behavior with Has. Keep the old behavior beside the new one.
 //   - Values that steps pass to each other are validated during a transition, against the operator table of package
 //     workflow. Adding a setting there is safe, but changing the limits or choices of an existing one needs a Rule.
 //
@@ -56,8 +56,8 @@ var (
 
 // Result is the outcome of applying an entry.
 type Result struct {
-	// RunID is the run that the entry created or changed, if any. For an entry that changes deployments, it is the
-	// number of the change; see weirv1.DeploymentNote.
+	// RunID is the id of the run that the entry created or changed, if any. An entry that changes deployments has no
+	// run, and reuses the field for the number of the change; see weirv1.DeploymentNote.
 	RunID string
 	// Err is nil, or wraps ErrInvalid, ErrNotFound, ErrStale or ErrNewer.
 	Err error
@@ -194,7 +194,7 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	case *weirv1.Entry_NodeJoined:
 		return "", c.joinNode(command.NodeJoined)
 	case *weirv1.Entry_NodeLost:
-		return "", c.loseNode(command.NodeLost)
+		return "", c.markNodeLost(command.NodeLost)
 	case *weirv1.Entry_Placements:
 		return "", c.place(command.Placements.GetPlacements())
 	case *weirv1.Entry_TaskStatus:
@@ -343,9 +343,9 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 	return "", fmt.Errorf("%w: unknown command", ErrInvalid)
 }
 
-// migrate converts the state after the format has been raised from before.
-func (c change) migrate(before uint32) {
-	if before < uint32(RulePools) && c.Has(RulePools) {
+// migrate converts the state from oldFormat to the format that has just come into force.
+func (c change) migrate(oldFormat uint32) {
+	if oldFormat < uint32(RulePools) && c.Has(RulePools) {
 		c.adoptExchanges()
 	}
 }

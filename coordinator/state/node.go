@@ -22,8 +22,8 @@ func (m *Machine) node(name string) *weirv1.Node {
 	return m.state.Nodes[i]
 }
 
-// joinNode adds or reconnects a node. The agent supplies its record, but the drain and the labels that users have set
-// carry over from the previous one.
+// joinNode adds or reconnects a node. The agent supplies the node's record, but the drain status and the labels that
+// users have set carry over from the previous record.
 func (c change) joinNode(node *weirv1.Node) error {
 	if node.GetName() == "" {
 		return fmt.Errorf("%w: the node has no name", ErrInvalid)
@@ -55,9 +55,9 @@ func (c change) joinNode(node *weirv1.Node) error {
 	return nil
 }
 
-// loseNode marks a node as disconnected. Before RuleNodesReturn it also marks all of the node's processes as lost; any
-// that survive are fenced off.
-func (c change) loseNode(lost *weirv1.NodeLost) error {
+// markNodeLost marks a node as disconnected. Before RuleNodesReturn it also marks all of the node's processes as lost;
+// any that survive are fenced off.
+func (c change) markNodeLost(lost *weirv1.NodeLost) error {
 	node := c.node(lost.GetName())
 	if node == nil {
 		return fmt.Errorf("%w: node %q", ErrNotFound, lost.GetName())
@@ -135,7 +135,7 @@ func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 // schedulerNode converts a node to the scheduler's representation.
 func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 	return schedule.Node{
-		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeOf(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
+		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeResources(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
 		Record: &weirv1.Node{ // Label maps and faults are immutable, so they can be shared.
 			Name: node.Name, CpuClass: node.CpuClass, Labels: node.Labels, GivenLabels: node.GivenLabels, Engine: node.Engine, Largest: node.Largest,
 			Fault: node.Fault,
@@ -143,8 +143,8 @@ func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 	}
 }
 
-// freeOf returns the unallocated resources of a node.
-func (m *Machine) freeOf(node *weirv1.Node) schedule.Resources {
+// freeResources returns the unallocated resources of a node.
+func (m *Machine) freeResources(node *weirv1.Node) schedule.Resources {
 	free := schedule.FromProto(node.Capacity)
 	if l := m.currentIndex().nodes[node.Name]; l != nil {
 		return free.Minus(l.used)
@@ -164,8 +164,8 @@ func (m *Machine) Edition() edition.Edition {
 }
 
 // LegacyPorts returns the ports on a node at which replicas of the first release serve, or served until their agent
-// stopped, by task id. Clients of that release call these ports directly. The record of a replica lasts only until its
-// successor is placed.
+// stopped, by task id. Clients of that release call these ports directly. A stopped replica's port is returned only
+// until its replacement is placed.
 func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 	ports := make(map[string]uint32)
 	for _, deployment := range m.state.Deployments {

@@ -157,7 +157,7 @@ func (c change) place(placements []*weirv1.Placement) error {
 	isQuarantined := c.quarantineChecker()
 	for _, p := range placements {
 		if node := c.node(p.GetNode()); !isEvacuating(node) && !isQuarantined(node) {
-			free[node.Name] = c.freeOf(node)
+			free[node.Name] = c.freeResources(node)
 		}
 	}
 	if err := c.checkWholeGangs(placements); err != nil {

@@ -121,7 +121,7 @@ func BenchmarkExchange(b *testing.B) {
 		dialed.Close()
 		echo.Wait()
 	}
-	b.Run("bare", func(b *testing.B) {
+	b.Run("plain", func(b *testing.B) {
 		certificate, digest, err := pki.NewSelfSigned()
 		if err != nil {
 			b.Fatal(err)
@@ -141,7 +141,7 @@ func BenchmarkExchange(b *testing.B) {
 		}
 		run(b, tls.Client(raw, pki.PinnedClient(digest)), accepted)
 	})
-	b.Run("gathered", func(b *testing.B) {
+	b.Run("batched", func(b *testing.B) {
 		dialed, accepted := encryptedPair(b)
 		run(b, dialed, accepted)
 	})

@@ -31,9 +31,9 @@ func recurrent(n *node) opFunc {
 		activationNamed(name) // fails for unsupported ones
 	}
 	direction := n.str("direction", "forward")
-	known := n.constant(1) != nil && n.constant(2) != nil && (len(n.constants) < 4 || n.GetInput()[3] == "" || n.constant(3) != nil)
+	hasConstantWeights := n.constant(1) != nil && n.constant(2) != nil && (len(n.constants) < 4 || n.GetInput()[3] == "" || n.constant(3) != nil)
 	var cells []*cell
-	if known {
+	if hasConstantWeights {
 		cells = n.cells(n.constants)
 		n.pack(1)
 		n.pack(2)
@@ -132,21 +132,21 @@ func (c *cell) run(x []float32, length int, lengths []int64, backward bool, stat
 	inputGates := make([]float32, length*records*width)
 	kernel.Product(false, false, length*records, width, c.inputs, x, c.inputs, c.input, width, inputGates, width)
 	kernel.AddRow(inputGates, length*records, width, c.biasInput)
-	from := make([]float32, records*width)
+	stateGates := make([]float32, records*width)
 	scratch := make([]float32, 2*c.units)
 	for i := range length {
 		t := i
 		if backward {
 			t = length - 1 - i
 		}
-		kernel.Product(false, false, records, width, c.units, state, c.units, c.state, width, from, width)
-		kernel.AddRow(from, records, width, c.biasState)
-		now := inputGates[t*records*width : (t+1)*records*width]
+		kernel.Product(false, false, records, width, c.units, state, c.units, c.state, width, stateGates, width)
+		kernel.AddRow(stateGates, records, width, c.biasState)
+		stepInputGates := inputGates[t*records*width : (t+1)*records*width]
 		for r := range records {
 			if int64(t) >= lengths[r] {
 				continue
 			}
-			c.step(now[r*width:(r+1)*width], from[r*width:(r+1)*width], state[r*c.units:(r+1)*c.units], memory[r*c.units:(r+1)*c.units], scratch)
+			c.step(stepInputGates[r*width:(r+1)*width], stateGates[r*width:(r+1)*width], state[r*c.units:(r+1)*c.units], memory[r*c.units:(r+1)*c.units], scratch)
 			done(t, r)
 		}
 	}

@@ -9,9 +9,8 @@ import (
 	"github.com/weir-ml/weir/agent/internal/procfs"
 )
 
-// groupRoot is the cgroup mount point, relative to the root. For no limit, v2 files contain "max", and v1 files -1 or a
-// huge number.
-const groupRoot = "sys/fs/cgroup"
+// cgroupRoot is the cgroup mount point, relative to the file system root.
+const cgroupRoot = "sys/fs/cgroup"
 
 // cpuMillis returns the usable CPU capacity in thousandths of a CPU: cpus, or less if a cgroup has a quota.
 func cpuMillis(root fs.FS, cpus int) uint32 {
@@ -28,7 +27,8 @@ func cpuMillis(root fs.FS, cpus int) uint32 {
 	return uint32(max(millis, 1))
 }
 
-// quotaMillis returns quota/period in thousandths, or the maximum value if there is no quota.
+// quotaMillis returns quota/period in thousandths, or the maximum value if there is no quota, which cgroup v2 writes as
+// "max" and v1 as -1.
 func quotaMillis(quota, period string) uint64 {
 	q, errQ := strconv.ParseUint(quota, 10, 53)
 	p, errP := strconv.ParseUint(period, 10, 53)
@@ -54,7 +54,7 @@ func freeMemory(root fs.FS) (uint64, error) {
 		for _, directory := range Ancestry(root, l.controller) {
 			limit, err := strconv.ParseUint(procfs.Read(root, path.Join(directory, l.limit)), 10, 64)
 			if err != nil {
-				continue // no limit
+				continue // No limit. Cgroup v2 writes "max"; v1 writes a huge number, which needs no special case.
 			}
 			usage, _ := strconv.ParseUint(procfs.Read(root, path.Join(directory, l.usage)), 10, 64)
 			cache, _ := procfs.Field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
@@ -77,7 +77,7 @@ func Ancestry(root fs.FS, controller string) []string {
 			if name != controller {
 				continue
 			}
-			base := path.Join(groupRoot, controller)
+			base := path.Join(cgroupRoot, controller)
 			directories := []string{base}
 			for group := path.Clean("/" + parts[2]); group != "/"; group = path.Dir(group) {
 				directories = append(directories, path.Join(base, group))

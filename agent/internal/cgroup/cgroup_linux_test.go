@@ -70,9 +70,9 @@ func TestLockDirTimesOut(t *testing.T) {
 
 // Hosts with cgroup v1 often also mount v2 without the cpu and memory controllers, which suffices for this test.
 func TestV2GroupContainsProcesses(t *testing.T) {
-	mount := groupMount
+	mount := cgroupMount
 	if cgroups.Mode() == cgroups.Hybrid {
-		mount = filepath.Join(groupMount, "unified")
+		mount = filepath.Join(cgroupMount, "unified")
 	}
 	groupPath, err := cgroup2.NestedGroupPath(fmt.Sprintf("test-%d.weir", os.Getpid()))
 	if err != nil {

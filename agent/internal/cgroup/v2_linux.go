@@ -32,11 +32,11 @@ func openV2() (hierarchy, error) {
 	if path.Base(agentPath) == agentGroup { // an earlier agent moved this process's parent
 		agentPath = path.Dir(agentPath)
 	}
-	v := hierarchyV2{groupMount, agentPath}
+	v := hierarchyV2{cgroupMount, agentPath}
 	return v, v.delegate()
 }
 
-const groupMount = "/" + groupRoot
+const cgroupMount = "/" + cgroupRoot
 
 // delegate enables the cpu and memory controllers for the children of the agent's cgroup. A v2 cgroup cannot both
 // contain processes and have controllers enabled for its children, so its processes move to a leaf first, provided that

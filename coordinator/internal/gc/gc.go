@@ -2,8 +2,8 @@
 //
 // A pass is mark and sweep. It reads the replicated state and the archive of runs (catalog.go), walks the store and
 // applies one rule per key prefix (rules.go), and then marks and sweeps the content-addressed objects (objects.go). It
-// never holds a listing: its memory grows with the number of runs and of objects that are referenced or recent, and not
-// with the number of keys.
+// never loads the full key list: its memory grows with the number of runs and of objects that are referenced or recent,
+// and not with the number of keys.
 //
 // Keeping garbage is cheap and deleting data is not, so:
 //
@@ -13,7 +13,7 @@
 //  3. Nothing is deleted unless every reference could be read.
 //  4. Nothing is deleted before the state that justifies it would survive a restore (Cluster.AwaitDurable).
 //
-// Start with New. One goroutine calls Run, which makes the passes; any number may call the other methods.
+// Start with New. One goroutine calls Run, which runs the passes; any number may call the other methods.
 package gc
 
 import (
@@ -30,7 +30,8 @@ import (
 )
 
 const (
-	// MinAge is how long every key is kept after its last write. A touched key's timestamp may lag by up to a day.
+	// MinAge is how long every key is kept after its last write. It must be well above a day, because a touched key's
+	// timestamp may lag by that much.
 	MinAge = 3 * 24 * time.Hour
 	// pruneInterval is the interval between automatic passes that delete.
 	pruneInterval = 6 * time.Hour

@@ -9,7 +9,8 @@ import (
 	"github.com/weir-ml/weir/model/foreign"
 )
 
-// The pass has read the state before the new version is added, so only the age of the description protects it.
+// Registering a model again must refresh the timestamp of its model.json. The test adds no version to the state, as if
+// the pass had read the state just before the version was added, so only that timestamp protects the model.
 func TestModelThatIsRegisteredAgainIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "mem://")

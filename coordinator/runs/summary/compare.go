@@ -190,9 +190,9 @@ func rankRuns(c *weirv1.CompareRunsResponse, runs []*weirv1.Run, summaries []*we
 			direction, tiers = sweep.direction, sweep.tiers
 		}
 		if m.Name == c.Metric {
-			c.Ranking = setDirection(m, cmp.Or(o.Best, direction), tiers)
+			c.Ranking = rankMetric(m, cmp.Or(o.Best, direction), tiers)
 		} else {
-			setDirection(m, direction, tiers)
+			rankMetric(m, direction, tiers)
 		}
 	}
 	if o.Metric == "" && o.Best == Unknown {

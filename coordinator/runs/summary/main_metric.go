@@ -15,20 +15,21 @@ import (
 // metricInCondition matches the outputs that a condition references, such as steps.evaluate.accuracy.
 var metricInCondition = regexp.MustCompile(`\bsteps\.([\w-]+)\.([\w-]+)`)
 
-// usualMetrics lists common evaluation metrics, most preferred first. Other metrics to maximize rank at anyScore.
-var usualMetrics = []string{
+// commonMetrics lists common evaluation metrics, most preferred first. anyScore marks the position of all unlisted
+// metrics for which higher is better.
+var commonMetrics = []string{
 	"groupauc", "auc", "accuracy", "f1", "reward", "r2", "rmse", "mae", "logloss", "perplexity", anyScore, "loss",
 }
 
 const anyScore = "*"
 
-// synonyms maps other spellings to those in usualMetrics.
+// synonyms maps other spellings to those in commonMetrics.
 var synonyms = map[string]string{
 	"acc": "accuracy", "auroc": "auc", "rocauc": "auc", "aucroc": "auc", "rootsquarederror": "rmse", "absoluteerror": "mae", "ppl": "perplexity",
 }
 
-// notAResult matches logged hyperparameters and system metrics.
-var notAResult = regexp.MustCompile(`(?i)^system/|(^|[^a-z])(lr|learning.?rate|momentum|weight.?decay|grad.?norm)($|[^a-z])`)
+// nonResultPattern matches logged hyperparameters and system metrics.
+var nonResultPattern = regexp.MustCompile(`(?i)^system/|(^|[^a-z])(lr|learning.?rate|momentum|weight.?decay|grad.?norm)($|[^a-z])`)
 
 // countWords are the last words of metrics that count something and do not measure quality.
 var countWords = []string{
@@ -64,7 +65,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
-		if isCount(name) || notAResult.MatchString(baseName) && !IsScore(baseName) {
+		if isCount(name) || nonResultPattern.MatchString(baseName) && !IsScore(baseName) {
 			continue
 		}
 		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {
@@ -91,14 +92,14 @@ func preferenceKey(name string) []int {
 	} else if hasAny(words, trainingWords...) {
 		group = training
 	}
-	kind := slices.Index(usualMetrics, cmp.Or(synonyms[word], word))
+	kind := slices.Index(commonMetrics, cmp.Or(synonyms[word], word))
 	if kind < 0 && slices.Contains(maximizedMetrics, word) {
-		kind = slices.Index(usualMetrics, anyScore)
+		kind = slices.Index(commonMetrics, anyScore)
 	} else if kind < 0 {
-		kind = len(usualMetrics)
+		kind = len(commonMetrics)
 	}
-	prefix, own := splitPath(name)
-	return []int{group, kind, data, min(len(prefix), 1), len(wordsOf(own))}
+	prefix, baseName := splitPath(name)
+	return []int{group, kind, data, min(len(prefix), 1), len(wordsOf(baseName))}
 }
 
 // sweepScore returns the name of the metric by which a sweep step chose its best run, and that run's value.

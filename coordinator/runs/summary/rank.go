@@ -31,9 +31,9 @@ func Rank(m *weirv1.ComparedMetric) []uint32 {
 	return order
 }
 
-// setDirection sets the direction and the best runs of a metric, and returns its ranking. If tiers is not nil, a run
-// in a higher tier comes before all runs in lower ones.
-func setDirection(m *weirv1.ComparedMetric, d Direction, tiers []int) []uint32 {
+// rankMetric ranks the runs by a metric and returns their order. It also records the direction and the best runs in m.
+// If tiers is not nil, a run in a higher tier comes before all runs in lower ones.
+func rankMetric(m *weirv1.ComparedMetric, d Direction, tiers []int) []uint32 {
 	m.LowerIsBetter, m.DirectionUnknown, m.Best = d == Lowest, d == Unknown, nil
 	if tiers == nil {
 		tiers = make([]int, len(m.Values))

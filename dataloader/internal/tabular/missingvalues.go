@@ -12,12 +12,12 @@ import (
 // ColumnTraits records what kinds of values a categorical column contains. If it has only numbers and times,
 // placeholders such as "?" denote missing values; among words they are ordinary values.
 type ColumnTraits struct {
-	HasWords          bool
-	HasCode, HasEmpty bool // The column contains model.AmbiguousMarker; it contains an empty field.
+	HasWords        bool
+	HasNA, HasEmpty bool // The column contains "NA" (model.AmbiguousMarker); it contains an empty field.
 }
 
 func (t *ColumnTraits) add(text string, markers *model.Markers) {
-	t.HasCode, t.HasEmpty = t.HasCode || text == model.AmbiguousMarker, t.HasEmpty || text == ""
+	t.HasNA, t.HasEmpty = t.HasNA || text == model.AmbiguousMarker, t.HasEmpty || text == ""
 	if t.HasWords {
 		return
 	}

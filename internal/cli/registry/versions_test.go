@@ -10,11 +10,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-func TestRevokedSharingReportsRunningWork(t *testing.T) {
+func TestUnshareMessageWarnsThatDeploymentsKeepServing(t *testing.T) {
 	for _, remaining := range [][]string{nil, {"text"}} {
 		for _, revoked := range []bool{false, true} {
 			if got := Models.describeSharing("first", "speech", revoked, remaining); strings.Contains(got, "keep serving") != revoked {
-				t.Errorf("ended %v: %q", revoked, got)
+				t.Errorf("revoked=%v: got message %q", revoked, got)
 			}
 		}
 	}

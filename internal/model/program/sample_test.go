@@ -34,7 +34,8 @@ func TestPythonModuleIsCheckedAndExportedWithRealRecords(t *testing.T) {
 	}
 }
 
-func TestPythonLossMayUseItsForwardPass(t *testing.T) {
+// The module Weighted saves the first feature of each record in forward, and its loss uses it as the record's weight.
+func TestPythonLossCanUseValuesSavedByForward(t *testing.T) {
 	for _, arguments := range []string{
 		`{"reduction": "none"}`, `{"reduction": "mean"}`, `{"reduction": "sum"}`,
 		`{"reduction": "mean", "training_only": true}`, `{"reduction": "sum", "training_only": true}`,

@@ -25,7 +25,8 @@ type tableOutput struct {
 	fingerprint string // identifies the table's inputs, so that stale resume states are ignored
 }
 
-// resumeState records how much of a table has been written.
+// resumeState records how much of a table has been written. It is a stored format, so Fingerprint keeps the JSON key
+// "purpose" for compatibility.
 type resumeState struct {
 	Fingerprint string          `json:"purpose"`
 	Encoder     json.RawMessage `json:"encoder"`

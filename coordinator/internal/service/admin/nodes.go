@@ -60,7 +60,7 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 	c, name := h.newCall(ctx), request.GetNode()
 	node := c.findNode(name)
 	if node.GetConnected() || request.GetForce() {
-		if err := c.evictNode(ctx, node, name, request.GetForce()); err != nil {
+		if err := c.expelNode(ctx, node, name, request.GetForce()); err != nil {
 			return nil, err
 		}
 	}
@@ -79,8 +79,8 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 // removeTimeout is how long a forced removal waits for the last reference to a node to go away.
 const removeTimeout = 3 * time.Second
 
-// evictNode revokes a node's membership, closes its stream and marks its tasks as lost.
-func (c *call) evictNode(ctx context.Context, node *weirv1.Node, name string, force bool) error {
+// expelNode revokes a node's membership, closes its stream and marks its tasks as lost.
+func (c *call) expelNode(ctx context.Context, node *weirv1.Node, name string, force bool) error {
 	if !force && (node.GetTasks() > 0 || node.GetDrainedAt() == nil) {
 		return status.Errorf(codes.FailedPrecondition, "node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
 	}
@@ -151,7 +151,8 @@ func (h Handler) ListNodes(ctx context.Context, _ *weirv1.ListNodesRequest) (*we
 	return response, err
 }
 
-// MachineHandler implements weirv1.MachineServiceServer. Examine needs no term, because every coordinator serves it.
+// MachineHandler implements weirv1.MachineServiceServer. Enter runs on the leader, through Control. Examine
+// (diagnostics.go) runs on any coordinator and uses only Config and Blobs.
 type MachineHandler struct {
 	weirv1.UnimplementedMachineServiceServer
 	Control Handler
