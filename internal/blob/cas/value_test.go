@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -46,11 +45,7 @@ func randomValue(random *rand.Rand, depth int) any {
 func TestPackResolveRoundTrip(t *testing.T) {
 	s, _ := newStore(t)
 	numPacked := 0
-	seeds := uint64(30)
-	if os.Getenv("WEIR_SOAK") != "" {
-		seeds = 100
-	}
-	for seed := range seeds {
+	for seed := range uint64(100) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		data := randomValue(random, 0)
 		encoded, err := json.Marshal(data)
