@@ -23,9 +23,8 @@ test: build ## run all Go tests (offline, once the modules are downloaded)
 	WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -json -vet=off -count 1 -p 3 -timeout 15m ./test/e2e ./test/hosts ./test/cluster ./... | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. 'make soak' checks all packages.
-RACE := ./agent/... ./coordinator ./coordinator/internal/... ./coordinator/runlog ./internal/blob ./internal/control \
-	./internal/serve/mux ./internal/transport/... ./paramserver ./serve ./serve/front ./serve/gateway ./training/server \
-	./training/worker
+RACE ?= ./coordinator/internal/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway \
+	./training/server ./training/worker
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
 	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 -timeout 10m $(RACE) | $(REPORT)

@@ -86,7 +86,7 @@ func TestCoordinatorExitsOnNewerEntry(t *testing.T) {
 			p := newPeers(t)
 			listener, _ := p.network.Listen("a:1")
 			raftListener, _ := p.network.Listen("a:2")
-			c, err := New(Config{ID: "a", Peers: []Peer{{"a", "a:1", "a:2"}}, Token: "s"},
+			c, err := New(Config{ID: "a", Peers: []Peer{{ID: "a", Address: "a:1", RaftAddress: "a:2"}}, Token: "s"},
 				Network{Listener: listener, RaftListener: raftListener, Dial: p.network.Dial}, storage, nil, nil)
 			if err != nil {
 				t.Fatal(err)

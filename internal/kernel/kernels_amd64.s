@@ -3416,11 +3416,11 @@ done:
 	VZEROUPPER
 	RET
 
-// func prefetch(pieces []*byte, size int)
+// func prefetch(regions []*byte, size int)
 // Requires: MMX+
 TEXT ·prefetch(SB), NOSPLIT, $0-32
-	MOVQ pieces_base+0(FP), AX
-	MOVQ pieces_len+8(FP), CX
+	MOVQ regions_base+0(FP), AX
+	MOVQ regions_len+8(FP), CX
 	MOVQ size+24(FP), DX
 
 piece:

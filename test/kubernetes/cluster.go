@@ -69,7 +69,7 @@ func Start(t testing.TB, config Config) *Cluster {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), startTimeout, errors.New("Kubernetes did not start in time"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), startTimeout, errors.New("kubernetes did not start in time"))
 	defer cancel()
 	client, end, err := startAll(ctx, dir)
 	t.Cleanup(end)

@@ -8,11 +8,11 @@ import (
 // prefetch emits the loop of kernel.Prefetch. Every amd64 CPU supports PREFETCHT0.
 func prefetch() {
 	const lineBytes, pointerBytes = 64, 8
-	TEXT("prefetch", NOSPLIT, "func(pieces []*byte, size int)")
+	TEXT("prefetch", NOSPLIT, "func(regions []*byte, size int)")
 	Pragma("noescape")
 	Doc("prefetch prefetches every cache line of each region.")
-	next := Load(Param("pieces").Base(), GP64())
-	remaining := Load(Param("pieces").Len(), GP64())
+	next := Load(Param("regions").Base(), GP64())
+	remaining := Load(Param("regions").Len(), GP64())
 	size := Load(Param("size"), GP64())
 	line, end := GP64(), GP64()
 	Label("piece")

@@ -48,7 +48,7 @@ func TestCurveMarks(t *testing.T) {
 		event(weirv1.EventKind_EVENT_KIND_TASK_LOST, "train", 99, 0),
 	}}
 	var got []string
-	for _, mark := range marksOf(lookup.MetricSource{run, "train"}, lossSeries(t), 1, 90) {
+	for _, mark := range marksOf(lookup.MetricSource{Run: run, Step: "train"}, lossSeries(t), 1, 90) {
 		got = append(got, fmt.Sprintf("%d %s", mark.Step, mark.Kind))
 	}
 	if want := "50 checkpoint, 60 back, 70 lost"; strings.Join(got, ", ") != want {
@@ -61,7 +61,7 @@ func TestLostTaskMarksSurviveThinning(t *testing.T) {
 	for i := range 999 {
 		run.Events = append(run.Events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: "train", Version: uint64(i/10 + 1)})
 	}
-	marks := marksOf(lookup.MetricSource{run, "train"}, lossSeries(t), 1, 100)
+	marks := marksOf(lookup.MetricSource{Run: run, Step: "train"}, lossSeries(t), 1, 100)
 	isLost := func(m *weirv1.CurveMark) bool { return m.Kind == "lost" }
 	if n := len(marks); n > maxCurveMarks || n < maxCurveMarks/4 || !slices.ContainsFunc(marks, isLost) {
 		t.Errorf("%d marks, lost task included: %v", n, slices.ContainsFunc(marks, isLost))
