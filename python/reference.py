@@ -27,7 +27,7 @@ SECTIONS = {
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "PyTorch models": "model Embedding records load features",
     "Custom training loops": "DistributedOptimizer kv keys.KeyValue",
-    "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint",
+    "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered",
     "Exceptions": "Refused Invalid Denied NotFound Conflict Unreachable RunFailed NoTable errors.NoOutput",
 }
 # Members without a leading underscore that only the package itself uses.

@@ -39,6 +39,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.operators import operator as operator
     from weir.pretrained import features as features
     from weir.pretrained import load as load
+    from weir.reduction import ordered as ordered
     from weir.run import Line as Line
     from weir.run import Run as Run
     from weir.run import Runs as Runs
@@ -66,6 +67,7 @@ _EXPORTS = {
     "steps": "",  # The module itself is public.
     "pretrained": "features load",
     "loop": "DistributedOptimizer",
+    "reduction": "ordered",
     "saving": "checkpoint",
     "task": "output report should_stop",
     "workflows": "each failure step when workflow",

@@ -1,0 +1,89 @@
+"""Checks weir.ordered against plain DistributedDataParallel on three ranks, the fewest whose sum has an order."""
+
+import contextlib
+import copy
+import multiprocessing
+import sys
+
+import torch
+import torch.distributed as dist
+import weir
+from torch.distributed.algorithms.ddp_comm_hooks.default_hooks import allreduce_hook
+from torch.nn.parallel import DistributedDataParallel as DDP
+
+RANKS, STEPS = 3, 6
+
+
+def network(dtype=torch.float32):
+    torch.manual_seed(1)
+    return torch.nn.Sequential(torch.nn.Linear(37, 101), torch.nn.Tanh(), torch.nn.Linear(101, 53), torch.nn.Linear(53, 1)).to(dtype)
+
+
+def backward(module, seed, dtype=torch.float32):
+    x = torch.randn(8, 37, generator=torch.Generator().manual_seed(seed)).to(dtype)
+    module(x).square().mean().backward()
+
+
+def flat(tensors):
+    return torch.cat([tensor.detach().flatten() for tensor in tensors])
+
+
+def train(wrap, rebuild_at=None, **options):
+    net = network()
+    optimizer = torch.optim.SGD(net.parameters(), lr=0.1)
+    for step in range(STEPS):
+        if step in (0, rebuild_at):
+            ddp = wrap(DDP(net, **options))
+        optimizer.zero_grad()
+        for last in (False, True):
+            with contextlib.nullcontext() if last else ddp.no_sync():
+                backward(ddp, 100 * step + 10 * last + dist.get_rank())
+        optimizer.step()
+    return flat(net.parameters())
+
+
+def refused(module, kind, text):
+    try:
+        weir.ordered(module)
+    except kind as error:
+        assert text in str(error), error
+    else:
+        raise AssertionError(f"not refused: {text}")
+
+
+def check(rank, store):
+    torch.set_num_threads(1)
+    dist.init_process_group("gloo", init_method="file://" + store, rank=rank, world_size=RANKS)
+    plain, want = train(lambda ddp: ddp), train(weir.ordered)
+    assert (plain - want).abs().max() < 1e-6  # a few roundings of weights below 1
+    assert not torch.equal(plain, train(lambda ddp: ddp, rebuild_at=3)), "plain DDP does not show the problem"
+    assert torch.equal(want, train(weir.ordered, rebuild_at=3))
+    assert torch.equal(want, train(lambda ddp: weir.ordered(weir.ordered(ddp)), bucket_cap_mb=0.001, gradient_as_bucket_view=True))
+
+    alone = [dist.new_group([r]) for r in range(RANKS)][rank]
+    for dtype in (torch.float32, torch.bfloat16, torch.float16, torch.float64):
+        each = []
+        for r in range(RANKS):
+            backward(net := network(dtype), r, dtype)
+            each.append(flat(p.grad for p in net.parameters()).to(torch.promote_types(dtype, torch.float32)))
+        for group, expected in ((None, (each[0] + each[1] + each[2]) / 3), (alone, each[rank])):
+            backward(ddp := weir.ordered(DDP(network(dtype), process_group=group)), rank, dtype)
+            assert torch.equal(flat(p.grad for p in ddp.parameters()), expected.to(dtype)), dtype
+
+    copy.deepcopy(weir.ordered(DDP(network())))
+    refused(network(), TypeError, "Sequential is not a DistributedDataParallel")
+    refused(DDP(torch.nn.Embedding(3, 2, sparse=True)), ValueError, "sparse gradients")
+    (hooked := DDP(network())).register_comm_hook(None, allreduce_hook)
+    refused(hooked, ValueError, "already has a communication hook")
+    dist.barrier()
+
+
+if __name__ == "__main__":
+    assert weir.ordered(net := network()) is net
+    torch.optim.SGD(net.parameters())  # imports much of PyTorch, once for all ranks
+    ranks = [multiprocessing.get_context("fork").Process(target=check, args=(rank, sys.argv[1])) for rank in range(RANKS)]
+    for process in ranks:
+        process.start()
+    for process in ranks:
+        process.join()
+    sys.exit(any(process.exitcode for process in ranks))
