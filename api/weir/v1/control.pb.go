@@ -5097,7 +5097,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
@@ -5492,7 +5492,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd15\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x946\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5519,7 +5519,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"ExplainRun\x12\x1a.weir.v1.ExplainRunRequest\x1a\x1b.weir.v1.ExplainRunResponse\x12K\n" +
 	"\fReadLogLines\x12\x1c.weir.v1.ReadLogLinesRequest\x1a\x1d.weir.v1.ReadLogLinesResponse\x12B\n" +
 	"\tSearchLog\x12\x19.weir.v1.SearchLogRequest\x1a\x1a.weir.v1.SearchLogResponse\x12A\n" +
-	"\bReadFile\x12\x18.weir.v1.ReadFileRequest\x1a\x19.weir.v1.ReadFileResponse0\x01\x12E\n" +
+	"\bReadFile\x12\x18.weir.v1.ReadFileRequest\x1a\x19.weir.v1.ReadFileResponse0\x01\x12A\n" +
+	"\bReadStep\x12\x18.weir.v1.ReadStepRequest\x1a\x19.weir.v1.ReadStepResponse0\x01\x12E\n" +
 	"\n" +
 	"ListPoints\x12\x1a.weir.v1.ListPointsRequest\x1a\x1b.weir.v1.ListPointsResponse\x12E\n" +
 	"\n" +
@@ -5740,116 +5741,118 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ExplainRunRequest)(nil),          // 117: weir.v1.ExplainRunRequest
 	(*ReadLogLinesRequest)(nil),        // 118: weir.v1.ReadLogLinesRequest
 	(*SearchLogRequest)(nil),           // 119: weir.v1.SearchLogRequest
-	(*ListPointsRequest)(nil),          // 120: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 121: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 122: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 123: weir.v1.CompareRunsRequest
-	(*ListLoadRequest)(nil),            // 124: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 125: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 126: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 127: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 128: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 129: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 130: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 131: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 132: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 133: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 134: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 135: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 136: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 137: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 138: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 139: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 140: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 141: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 142: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 143: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 144: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 145: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 146: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 147: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 148: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 149: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 150: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 151: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 152: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 153: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 154: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 155: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 156: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 157: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 158: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 159: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 160: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 161: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 162: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 163: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 164: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 165: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 166: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 167: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 168: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 169: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 170: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 171: weir.v1.ReadFilterResponse
-	(*PlanFaultsResponse)(nil),         // 172: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 173: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 174: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 175: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 176: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 177: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 178: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 179: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 180: weir.v1.SearchLogResponse
-	(*ListPointsResponse)(nil),         // 181: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 182: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 183: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 184: weir.v1.CompareRunsResponse
-	(*ListLoadResponse)(nil),           // 185: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 186: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 187: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 188: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 189: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 190: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 191: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 192: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 193: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 194: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 195: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 196: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 197: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 198: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 199: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 200: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 201: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 202: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 203: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 204: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 205: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 206: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 207: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 208: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 209: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 210: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 211: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 212: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 213: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 214: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 215: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 216: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 217: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 218: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 219: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 220: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 221: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 222: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 223: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 224: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 225: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 226: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 227: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 228: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 229: weir.v1.BackUpResponse
+	(*ReadStepRequest)(nil),            // 120: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 121: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 122: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 123: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 124: weir.v1.CompareRunsRequest
+	(*ListLoadRequest)(nil),            // 125: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 126: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 127: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 128: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 129: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 130: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 131: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 132: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 133: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 134: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 135: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 136: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 137: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 138: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 139: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 140: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 141: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 142: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 143: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 144: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),       // 145: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 146: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 147: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 148: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 149: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 150: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 151: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 152: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 153: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 154: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 155: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 156: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 157: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 158: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 159: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 160: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 161: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 162: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 163: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 164: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 165: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 166: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 167: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 168: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 169: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 170: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 171: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 172: weir.v1.ReadFilterResponse
+	(*PlanFaultsResponse)(nil),         // 173: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 174: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 175: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 176: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 177: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 178: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 179: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 180: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 181: weir.v1.SearchLogResponse
+	(*ReadStepResponse)(nil),           // 182: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 183: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 184: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 185: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 186: weir.v1.CompareRunsResponse
+	(*ListLoadResponse)(nil),           // 187: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 188: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 189: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 190: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 191: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 192: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 193: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 194: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 195: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 196: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 197: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 198: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 199: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 200: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 201: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 202: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 203: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 204: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 205: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 206: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),      // 207: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 208: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 209: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 210: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 211: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 212: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 213: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 214: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 215: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 216: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 217: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 218: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 219: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 220: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 221: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 222: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 223: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 224: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 225: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 226: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 227: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 228: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 229: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 230: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 231: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5944,174 +5947,176 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	118, // 89: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
 	119, // 90: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
 	22,  // 91: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	120, // 92: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	121, // 93: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	122, // 94: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	123, // 95: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 96: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 97: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	29,  // 98: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 99: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 100: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 101: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 102: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	124, // 103: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	125, // 104: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	126, // 105: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	127, // 106: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	128, // 107: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	129, // 108: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	130, // 109: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	131, // 110: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 111: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	132, // 112: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	133, // 113: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	134, // 114: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	135, // 115: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	136, // 116: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	137, // 117: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 118: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	138, // 119: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 120: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 121: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	139, // 122: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	140, // 123: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	141, // 124: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	142, // 125: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 126: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 127: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 128: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 129: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	143, // 130: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 131: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 132: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 133: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	144, // 134: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	145, // 135: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	146, // 136: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 137: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 138: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 139: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 140: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 141: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	147, // 142: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	148, // 143: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	149, // 144: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	150, // 145: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	151, // 146: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	152, // 147: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	153, // 148: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	154, // 149: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	155, // 150: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	156, // 151: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	157, // 152: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	158, // 153: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	159, // 154: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	160, // 155: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	161, // 156: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	162, // 157: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	163, // 158: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	164, // 159: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	165, // 160: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	166, // 161: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	167, // 162: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	168, // 163: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 164: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	169, // 165: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 166: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 167: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	170, // 168: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	171, // 169: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 170: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 171: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 172: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 173: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	172, // 174: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 175: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	173, // 176: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	174, // 177: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	175, // 178: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	176, // 179: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	177, // 180: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 181: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	178, // 182: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	179, // 183: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	180, // 184: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 185: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	181, // 186: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	182, // 187: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	183, // 188: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	184, // 189: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 190: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 191: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	30,  // 192: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 193: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 194: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 195: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 196: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	185, // 197: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	186, // 198: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	187, // 199: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	188, // 200: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	189, // 201: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	190, // 202: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	191, // 203: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	192, // 204: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 205: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	193, // 206: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	194, // 207: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	195, // 208: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	196, // 209: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	197, // 210: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	198, // 211: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 212: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	199, // 213: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 214: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 215: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	200, // 216: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	201, // 217: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	202, // 218: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	203, // 219: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 220: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 221: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 222: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 223: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	204, // 224: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 225: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 226: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 227: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	205, // 228: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	206, // 229: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	207, // 230: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 231: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 232: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 233: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 234: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 235: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	208, // 236: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	209, // 237: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	210, // 238: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	211, // 239: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	212, // 240: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	213, // 241: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	214, // 242: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	215, // 243: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	216, // 244: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	217, // 245: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	218, // 246: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	219, // 247: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	220, // 248: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	221, // 249: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	222, // 250: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	223, // 251: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	224, // 252: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	225, // 253: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	226, // 254: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	227, // 255: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	228, // 256: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	229, // 257: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	164, // [164:258] is the sub-list for method output_type
-	70,  // [70:164] is the sub-list for method input_type
+	120, // 92: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	121, // 93: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	122, // 94: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	123, // 95: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	124, // 96: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 97: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 98: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	29,  // 99: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 100: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 101: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 102: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 103: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	125, // 104: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	126, // 105: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	127, // 106: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	128, // 107: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	129, // 108: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	130, // 109: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	131, // 110: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	132, // 111: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 112: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	133, // 113: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	134, // 114: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	135, // 115: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	136, // 116: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	137, // 117: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	138, // 118: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 119: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	139, // 120: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 121: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 122: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	140, // 123: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	141, // 124: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	142, // 125: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	143, // 126: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 127: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 128: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 129: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 130: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	144, // 131: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 132: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 133: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 134: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	145, // 135: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	146, // 136: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	147, // 137: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 138: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 139: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 140: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 141: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 142: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	148, // 143: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	149, // 144: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	150, // 145: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	151, // 146: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	152, // 147: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	153, // 148: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	154, // 149: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	155, // 150: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	156, // 151: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	157, // 152: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	158, // 153: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	159, // 154: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	160, // 155: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	161, // 156: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	162, // 157: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	163, // 158: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	164, // 159: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	165, // 160: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	166, // 161: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	167, // 162: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	168, // 163: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	169, // 164: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 165: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	170, // 166: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 167: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 168: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	171, // 169: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	172, // 170: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 171: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 172: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 173: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	16,  // 174: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	173, // 175: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 176: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	174, // 177: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	175, // 178: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	176, // 179: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	177, // 180: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	178, // 181: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 182: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	179, // 183: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	180, // 184: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	181, // 185: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 186: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	182, // 187: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	183, // 188: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	184, // 189: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	185, // 190: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	186, // 191: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 192: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 193: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	30,  // 194: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 195: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 196: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 197: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 198: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	187, // 199: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	188, // 200: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	189, // 201: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	190, // 202: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	191, // 203: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	192, // 204: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	193, // 205: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	194, // 206: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 207: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	195, // 208: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	196, // 209: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	197, // 210: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	198, // 211: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	199, // 212: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	200, // 213: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 214: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	201, // 215: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 216: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 217: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	202, // 218: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	203, // 219: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	204, // 220: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	205, // 221: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 222: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 223: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 224: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 225: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	206, // 226: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 227: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 228: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 229: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	207, // 230: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	208, // 231: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	209, // 232: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 233: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 234: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 235: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 236: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 237: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	210, // 238: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	211, // 239: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	212, // 240: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	213, // 241: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	214, // 242: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	215, // 243: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	216, // 244: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	217, // 245: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	218, // 246: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	219, // 247: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	220, // 248: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	221, // 249: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	222, // 250: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	223, // 251: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	224, // 252: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	225, // 253: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	226, // 254: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	227, // 255: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	228, // 256: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	229, // 257: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	230, // 258: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	231, // 259: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	165, // [165:260] is the sub-list for method output_type
+	70,  // [70:165] is the sub-list for method input_type
 	70,  // [70:70] is the sub-list for extension type_name
 	70,  // [70:70] is the sub-list for extension extendee
 	0,   // [0:70] is the sub-list for field type_name
@@ -6126,6 +6131,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_changes_proto_init()
 	file_weir_v1_cluster_proto_init()
 	file_weir_v1_curves_proto_init()
+	file_weir_v1_debug_proto_init()
 	file_weir_v1_drafts_proto_init()
 	file_weir_v1_drill_proto_init()
 	file_weir_v1_explain_proto_init()

@@ -43,6 +43,7 @@ const (
 	Control_ReadLogLines_FullMethodName       = "/weir.v1.Control/ReadLogLines"
 	Control_SearchLog_FullMethodName          = "/weir.v1.Control/SearchLog"
 	Control_ReadFile_FullMethodName           = "/weir.v1.Control/ReadFile"
+	Control_ReadStep_FullMethodName           = "/weir.v1.Control/ReadStep"
 	Control_ListPoints_FullMethodName         = "/weir.v1.Control/ListPoints"
 	Control_ReadEvents_FullMethodName         = "/weir.v1.Control/ReadEvents"
 	Control_ListCurves_FullMethodName         = "/weir.v1.Control/ListCurves"
@@ -165,6 +166,8 @@ type ControlClient interface {
 	SearchLog(ctx context.Context, in *SearchLogRequest, opts ...grpc.CallOption) (*SearchLogResponse, error)
 	// Downloads a file or directory that a step produced.
 	ReadFile(ctx context.Context, in *ReadFileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadFileResponse], error)
+	// Downloads the settings, code, inputs or checkpoint of a step, to debug it on another machine.
+	ReadStep(ctx context.Context, in *ReadStepRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStepResponse], error)
 	// Returns the metrics of a step, one page at a time.
 	ListPoints(ctx context.Context, in *ListPointsRequest, opts ...grpc.CallOption) (*ListPointsResponse, error)
 	// Returns the metrics of a run as TensorBoard event files.
@@ -562,6 +565,25 @@ func (c *controlClient) ReadFile(ctx context.Context, in *ReadFileRequest, opts 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ReadFileClient = grpc.ServerStreamingClient[ReadFileResponse]
 
+func (c *controlClient) ReadStep(ctx context.Context, in *ReadStepRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStepResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_ReadStep_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadStepRequest, ReadStepResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ReadStepClient = grpc.ServerStreamingClient[ReadStepResponse]
+
 func (c *controlClient) ListPoints(ctx context.Context, in *ListPointsRequest, opts ...grpc.CallOption) (*ListPointsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListPointsResponse)
@@ -814,7 +836,7 @@ func (c *controlClient) LabelNode(ctx context.Context, in *LabelNodeRequest, opt
 
 func (c *controlClient) ExamineCluster(ctx context.Context, in *ExamineClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamineClusterResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[4], Control_ExamineCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_ExamineCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1093,7 +1115,7 @@ func (c *controlClient) SetStoreQuota(ctx context.Context, in *SetStoreQuotaRequ
 
 func (c *controlClient) WatchChanges(ctx context.Context, in *WatchChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchChangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[5], Control_WatchChanges_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_WatchChanges_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1292,7 +1314,7 @@ func (c *controlClient) RemoveSecret(ctx context.Context, in *RemoveSecretReques
 
 func (c *controlClient) BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[6], Control_BackUp_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_BackUp_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1357,6 +1379,8 @@ type ControlServer interface {
 	SearchLog(context.Context, *SearchLogRequest) (*SearchLogResponse, error)
 	// Downloads a file or directory that a step produced.
 	ReadFile(*ReadFileRequest, grpc.ServerStreamingServer[ReadFileResponse]) error
+	// Downloads the settings, code, inputs or checkpoint of a step, to debug it on another machine.
+	ReadStep(*ReadStepRequest, grpc.ServerStreamingServer[ReadStepResponse]) error
 	// Returns the metrics of a step, one page at a time.
 	ListPoints(context.Context, *ListPointsRequest) (*ListPointsResponse, error)
 	// Returns the metrics of a run as TensorBoard event files.
@@ -1563,6 +1587,9 @@ func (UnimplementedControlServer) SearchLog(context.Context, *SearchLogRequest) 
 }
 func (UnimplementedControlServer) ReadFile(*ReadFileRequest, grpc.ServerStreamingServer[ReadFileResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadFile not implemented")
+}
+func (UnimplementedControlServer) ReadStep(*ReadStepRequest, grpc.ServerStreamingServer[ReadStepResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadStep not implemented")
 }
 func (UnimplementedControlServer) ListPoints(context.Context, *ListPointsRequest) (*ListPointsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPoints not implemented")
@@ -2168,6 +2195,17 @@ func _Control_ReadFile_Handler(srv interface{}, stream grpc.ServerStream) error 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ReadFileServer = grpc.ServerStreamingServer[ReadFileResponse]
+
+func _Control_ReadStep_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadStepRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ControlServer).ReadStep(m, &grpc.GenericServerStream[ReadStepRequest, ReadStepResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Control_ReadStepServer = grpc.ServerStreamingServer[ReadStepResponse]
 
 func _Control_ListPoints_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListPointsRequest)
@@ -3819,6 +3857,11 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ReadFile",
 			Handler:       _Control_ReadFile_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ReadStep",
+			Handler:       _Control_ReadStep_Handler,
 			ServerStreams: true,
 		},
 		{

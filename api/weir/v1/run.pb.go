@@ -1194,7 +1194,9 @@ type Step struct {
 	Software *Software `protobuf:"bytes,520,opt,name=software,proto3" json:"software,omitempty"`
 	// Cached results for the current attempt. The node that gets the step decides which one applies, if any. Since log
 	// format 6.
-	Cached        []*CachedResult `protobuf:"bytes,521,rep,name=cached,proto3" json:"cached,omitempty"`
+	Cached []*CachedResult `protobuf:"bytes,521,rep,name=cached,proto3" json:"cached,omitempty"`
+	// The container image of the step's processes; empty for the node's default. Since log format 6.
+	Image         string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1549,6 +1551,13 @@ func (x *Step) GetCached() []*CachedResult {
 		return x.Cached
 	}
 	return nil
+}
+
+func (x *Step) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
 }
 
 // Children holds the child runs of a step: a single run, or one per loop value.
@@ -5318,7 +5327,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
-	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\x97\x0e\n" +
+	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xae\x0e\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5375,7 +5384,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tworked_ms\x18\xcb\x01 \x01(\x04R\bworkedMs\x12\"\n" +
 	"\fstarts_short\x18\xcc\x01 \x01(\bR\vstartsShort\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12.\n" +
-	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x1a:\n" +
+	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12\x15\n" +
+	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +

@@ -886,8 +886,13 @@ type TaskSpec struct {
 	RequiresHealthyNode bool `protobuf:"varint,370,opt,name=requires_healthy_node,json=requiresHealthyNode,proto3" json:"requires_healthy_node,omitempty"`
 	// Set for tasks that run the user's code. Since log format 6.
 	SoftwareCheck *SoftwareCheck `protobuf:"bytes,520,opt,name=software_check,json=softwareCheck,proto3" json:"software_check,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// See Step.image. Parameter servers run no user code and have none.
+	Image string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
+	// Set for a command that logs to its run with the MLflow client: the cluster's CA certificates as PEM. The token is
+	// one of the secrets.
+	MlflowCertificates string `protobuf:"bytes,611,opt,name=mlflow_certificates,json=mlflowCertificates,proto3" json:"mlflow_certificates,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1170,6 +1175,20 @@ func (x *TaskSpec) GetSoftwareCheck() *SoftwareCheck {
 		return x.SoftwareCheck
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *TaskSpec) GetMlflowCertificates() string {
+	if x != nil {
+		return x.MlflowCertificates
+	}
+	return ""
 }
 
 // TaskFolder describes the work directory of a command.
@@ -2577,8 +2596,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xd7\n" +
-	"\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xa0\v\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2619,7 +2637,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x12!\n" +
 	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x123\n" +
 	"\x15requires_healthy_node\x18\xf2\x02 \x01(\bR\x13requiresHealthyNode\x12>\n" +
-	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x1a>\n" +
+	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x12\x15\n" +
+	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x120\n" +
+	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
