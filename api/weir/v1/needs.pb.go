@@ -102,7 +102,9 @@ type FindNeedsResponse struct {
 	Files     []*NeededFile `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
 	// Code directories that commands use, relative to the spec's directory; "" is that directory itself. Each becomes a
 	// CodeFolder of the submission.
-	Code          []string `protobuf:"bytes,3,rep,name=code,proto3" json:"code,omitempty"`
+	Code []string `protobuf:"bytes,3,rep,name=code,proto3" json:"code,omitempty"`
+	// Python environments to resolve. The lock of each becomes a CodeFolder of the submission.
+	Python        []*PythonEnvironment `protobuf:"bytes,4,rep,name=python,proto3" json:"python,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,6 +156,13 @@ func (x *FindNeedsResponse) GetFiles() []*NeededFile {
 func (x *FindNeedsResponse) GetCode() []string {
 	if x != nil {
 		return x.Code
+	}
+	return nil
+}
+
+func (x *FindNeedsResponse) GetPython() []*PythonEnvironment {
+	if x != nil {
+		return x.Python
 	}
 	return nil
 }
@@ -232,7 +241,7 @@ var File_weir_v1_needs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_needs_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/needs.proto\x12\aweir.v1\"\xc3\x02\n" +
+	"\x13weir/v1/needs.proto\x12\aweir.v1\x1a\x16weir/v1/software.proto\"\xc3\x02\n" +
 	"\x10FindNeedsRequest\x12\x1b\n" +
 	"\tspec_name\x18\x01 \x01(\tR\bspecName\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\tR\x04spec\x12=\n" +
@@ -243,11 +252,12 @@ const file_weir_v1_needs_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eWorkflowsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"p\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa4\x01\n" +
 	"\x11FindNeedsResponse\x12\x1c\n" +
 	"\tworkflows\x18\x01 \x03(\tR\tworkflows\x12)\n" +
 	"\x05files\x18\x02 \x03(\v2\x13.weir.v1.NeededFileR\x05files\x12\x12\n" +
-	"\x04code\x18\x03 \x03(\tR\x04code\"h\n" +
+	"\x04code\x18\x03 \x03(\tR\x04code\x122\n" +
+	"\x06python\x18\x04 \x03(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\"h\n" +
 	"\n" +
 	"NeededFile\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x12\n" +
@@ -274,16 +284,18 @@ var file_weir_v1_needs_proto_goTypes = []any{
 	(*NeededFile)(nil),        // 2: weir.v1.NeededFile
 	nil,                       // 3: weir.v1.FindNeedsRequest.InputsEntry
 	nil,                       // 4: weir.v1.FindNeedsRequest.WorkflowsEntry
+	(*PythonEnvironment)(nil), // 5: weir.v1.PythonEnvironment
 }
 var file_weir_v1_needs_proto_depIdxs = []int32{
 	3, // 0: weir.v1.FindNeedsRequest.inputs:type_name -> weir.v1.FindNeedsRequest.InputsEntry
 	4, // 1: weir.v1.FindNeedsRequest.workflows:type_name -> weir.v1.FindNeedsRequest.WorkflowsEntry
 	2, // 2: weir.v1.FindNeedsResponse.files:type_name -> weir.v1.NeededFile
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 3: weir.v1.FindNeedsResponse.python:type_name -> weir.v1.PythonEnvironment
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_needs_proto_init() }
@@ -291,6 +303,7 @@ func file_weir_v1_needs_proto_init() {
 	if File_weir_v1_needs_proto != nil {
 		return
 	}
+	file_weir_v1_software_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1195,6 +1195,8 @@ type Step struct {
 	// Cached results for the current attempt. The node that gets the step decides which one applies, if any. Since log
 	// format 6.
 	Cached []*CachedResult `protobuf:"bytes,521,rep,name=cached,proto3" json:"cached,omitempty"`
+	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
+	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
 	Image         string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1549,6 +1551,13 @@ func (x *Step) GetSoftware() *Software {
 func (x *Step) GetCached() []*CachedResult {
 	if x != nil {
 		return x.Cached
+	}
+	return nil
+}
+
+func (x *Step) GetPython() *PythonEnvironment {
+	if x != nil {
+		return x.Python
 	}
 	return nil
 }
@@ -2659,12 +2668,13 @@ func (x *Content) GetBytes() uint64 {
 	return 0
 }
 
-// CodeFolder is a code directory that is unpacked into the work directory of commands.
+// CodeFolder is a code directory that is unpacked into the work directory of commands, or the lock of a Python
+// environment; see PythonEnvironment.name.
 type CodeFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The value of the "code" setting; empty for the directory of the workflow file.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A tar archive.
+	// A tar archive, or a lock.
 	Content       *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5327,7 +5337,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
-	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xae\x0e\n" +
+	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xe3\x0e\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5384,7 +5394,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tworked_ms\x18\xcb\x01 \x01(\x04R\bworkedMs\x12\"\n" +
 	"\fstarts_short\x18\xcc\x01 \x01(\bR\vstartsShort\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12.\n" +
-	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12\x15\n" +
+	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x123\n" +
+	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -5929,12 +5940,13 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Yield)(nil),                 // 64: weir.v1.Yield
 	(*Software)(nil),              // 65: weir.v1.Software
 	(*CachedResult)(nil),          // 66: weir.v1.CachedResult
-	(*Logged)(nil),                // 67: weir.v1.Logged
-	(*JobControl)(nil),            // 68: weir.v1.JobControl
-	(*Trial)(nil),                 // 69: weir.v1.Trial
-	(*ServedVersion)(nil),         // 70: weir.v1.ServedVersion
-	(*Measures)(nil),              // 71: weir.v1.Measures
-	(*RemovedRun)(nil),            // 72: weir.v1.RemovedRun
+	(*PythonEnvironment)(nil),     // 67: weir.v1.PythonEnvironment
+	(*Logged)(nil),                // 68: weir.v1.Logged
+	(*JobControl)(nil),            // 69: weir.v1.JobControl
+	(*Trial)(nil),                 // 70: weir.v1.Trial
+	(*ServedVersion)(nil),         // 71: weir.v1.ServedVersion
+	(*Measures)(nil),              // 72: weir.v1.Measures
+	(*RemovedRun)(nil),            // 73: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -5970,99 +5982,100 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	64,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
 	65,  // 31: weir.v1.Step.software:type_name -> weir.v1.Software
 	66,  // 32: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	14,  // 33: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 34: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 35: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 36: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 37: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 38: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 39: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 40: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 41: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 42: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 43: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 44: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 45: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 46: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 47: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 48: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 49: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 50: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 51: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 52: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 53: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 54: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 55: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 56: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 57: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 58: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 59: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 60: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 61: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 62: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 63: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 64: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 65: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 66: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 67: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 68: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 69: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 70: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	67,  // 71: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 72: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	68,  // 73: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 74: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 75: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 76: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 77: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 78: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	62,  // 79: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 80: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 81: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 82: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 83: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 84: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 85: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 86: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	69,  // 87: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	70,  // 88: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 89: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 90: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	60,  // 91: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	71,  // 92: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	58,  // 93: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	70,  // 94: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 95: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 96: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	60,  // 97: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 98: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 99: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 100: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 101: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 102: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 103: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 104: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 105: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 106: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 107: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 108: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 109: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 110: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 111: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 112: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	72,  // 113: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 114: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 115: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 116: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 117: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 118: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 119: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 120: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	121, // [121:121] is the sub-list for method output_type
-	121, // [121:121] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	67,  // 33: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	14,  // 34: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 35: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 36: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 37: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 38: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 39: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 40: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 41: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 42: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 43: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 44: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 45: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 46: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 47: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 48: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 49: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 50: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 51: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 52: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 53: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 54: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 55: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 56: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 57: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 58: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 59: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 60: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 61: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 62: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 63: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 64: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 65: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 66: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 67: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 68: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 69: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 70: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 71: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	68,  // 72: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 73: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	69,  // 74: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 75: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 76: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 77: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 78: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 79: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	62,  // 80: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 81: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 82: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 83: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 84: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 85: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 86: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 87: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	70,  // 88: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	71,  // 89: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 90: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 91: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	60,  // 92: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	72,  // 93: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	58,  // 94: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	71,  // 95: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 96: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 97: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	60,  // 98: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 99: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 100: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 101: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 102: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 103: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 104: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 105: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 106: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 107: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 108: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 109: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 110: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 111: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 112: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 113: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	73,  // 114: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 115: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 116: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 117: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 118: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 119: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 120: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 121: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

@@ -244,6 +244,89 @@ func (x *SoftwareCheck) GetCached() []string {
 	return nil
 }
 
+// PythonEnvironment is the "python" setting of a step: the packages with which it runs.
+type PythonEnvironment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the entry of Run.code that holds the lock. It follows from the other fields and from the path of the
+	// workflow file. The client resolves the requirements, and submits the lock under this name.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Requirement specifiers, such as "numpy<2". Empty if file is set.
+	Requirements []string `protobuf:"bytes,2,rep,name=requirements,proto3" json:"requirements,omitempty"`
+	// A requirements file or lock file, relative to the spec's directory.
+	File string `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
+	// Python version, such as "3.12"; empty for the submitter's.
+	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
+	// Packages that come from the node's own interpreter, and are not locked.
+	Preinstalled  []string `protobuf:"bytes,5,rep,name=preinstalled,proto3" json:"preinstalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PythonEnvironment) Reset() {
+	*x = PythonEnvironment{}
+	mi := &file_weir_v1_software_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PythonEnvironment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PythonEnvironment) ProtoMessage() {}
+
+func (x *PythonEnvironment) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_software_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PythonEnvironment.ProtoReflect.Descriptor instead.
+func (*PythonEnvironment) Descriptor() ([]byte, []int) {
+	return file_weir_v1_software_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PythonEnvironment) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PythonEnvironment) GetRequirements() []string {
+	if x != nil {
+		return x.Requirements
+	}
+	return nil
+}
+
+func (x *PythonEnvironment) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *PythonEnvironment) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *PythonEnvironment) GetPreinstalled() []string {
+	if x != nil {
+		return x.Preinstalled
+	}
+	return nil
+}
+
 var File_weir_v1_software_proto protoreflect.FileDescriptor
 
 const file_weir_v1_software_proto_rawDesc = "" +
@@ -271,7 +354,13 @@ const file_weir_v1_software_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
 	"\rSoftwareCheck\x12\x1c\n" +
 	"\tcacheable\x18\x01 \x01(\bR\tcacheable\x12\x16\n" +
-	"\x06cached\x18\x02 \x03(\tR\x06cachedB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x06cached\x18\x02 \x03(\tR\x06cached\"\x9d\x01\n" +
+	"\x11PythonEnvironment\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
+	"\frequirements\x18\x02 \x03(\tR\frequirements\x12\x12\n" +
+	"\x04file\x18\x03 \x01(\tR\x04file\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\tR\aversion\x12\"\n" +
+	"\fpreinstalled\x18\x05 \x03(\tR\fpreinstalledB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_software_proto_rawDescOnce sync.Once
@@ -285,17 +374,18 @@ func file_weir_v1_software_proto_rawDescGZIP() []byte {
 	return file_weir_v1_software_proto_rawDescData
 }
 
-var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_weir_v1_software_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_weir_v1_software_proto_goTypes = []any{
-	(*Software)(nil),      // 0: weir.v1.Software
-	(*CachedResult)(nil),  // 1: weir.v1.CachedResult
-	(*SoftwareCheck)(nil), // 2: weir.v1.SoftwareCheck
-	nil,                   // 3: weir.v1.Software.PackagesEntry
-	nil,                   // 4: weir.v1.CachedResult.OutputsEntry
+	(*Software)(nil),          // 0: weir.v1.Software
+	(*CachedResult)(nil),      // 1: weir.v1.CachedResult
+	(*SoftwareCheck)(nil),     // 2: weir.v1.SoftwareCheck
+	(*PythonEnvironment)(nil), // 3: weir.v1.PythonEnvironment
+	nil,                       // 4: weir.v1.Software.PackagesEntry
+	nil,                       // 5: weir.v1.CachedResult.OutputsEntry
 }
 var file_weir_v1_software_proto_depIdxs = []int32{
-	3, // 0: weir.v1.Software.packages:type_name -> weir.v1.Software.PackagesEntry
-	4, // 1: weir.v1.CachedResult.outputs:type_name -> weir.v1.CachedResult.OutputsEntry
+	4, // 0: weir.v1.Software.packages:type_name -> weir.v1.Software.PackagesEntry
+	5, // 1: weir.v1.CachedResult.outputs:type_name -> weir.v1.CachedResult.OutputsEntry
 	2, // [2:2] is the sub-list for method output_type
 	2, // [2:2] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
@@ -314,7 +404,7 @@ func file_weir_v1_software_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_software_proto_rawDesc), len(file_weir_v1_software_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

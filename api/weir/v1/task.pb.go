@@ -886,6 +886,8 @@ type TaskSpec struct {
 	RequiresHealthyNode bool `protobuf:"varint,370,opt,name=requires_healthy_node,json=requiresHealthyNode,proto3" json:"requires_healthy_node,omitempty"`
 	// Set for tasks that run the user's code. Since log format 6.
 	SoftwareCheck *SoftwareCheck `protobuf:"bytes,520,opt,name=software_check,json=softwareCheck,proto3" json:"software_check,omitempty"`
+	// The lock of the step's Python environment, which the agent builds before it starts the task. Since log format 6.
+	PythonLock *Content `protobuf:"bytes,530,opt,name=python_lock,json=pythonLock,proto3" json:"python_lock,omitempty"`
 	// See Step.image. Parameter servers run no user code and have none.
 	Image string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
 	// Set for a command that logs to its run with the MLflow client: the cluster's CA certificates as PEM. The token is
@@ -1173,6 +1175,13 @@ func (x *TaskSpec) GetRequiresHealthyNode() bool {
 func (x *TaskSpec) GetSoftwareCheck() *SoftwareCheck {
 	if x != nil {
 		return x.SoftwareCheck
+	}
+	return nil
+}
+
+func (x *TaskSpec) GetPythonLock() *Content {
+	if x != nil {
+		return x.PythonLock
 	}
 	return nil
 }
@@ -2596,7 +2605,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xa0\v\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xd4\v\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2637,7 +2646,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x12!\n" +
 	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x123\n" +
 	"\x15requires_healthy_node\x18\xf2\x02 \x01(\bR\x13requiresHealthyNode\x12>\n" +
-	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x12\x15\n" +
+	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x122\n" +
+	"\vpython_lock\x18\x92\x04 \x01(\v2\x10.weir.v1.ContentR\n" +
+	"pythonLock\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x120\n" +
 	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
@@ -2870,39 +2881,40 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	50, // 38: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
 	51, // 39: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
 	52, // 40: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	46, // 41: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	13, // 42: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	53, // 43: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	14, // 44: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	16, // 45: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	17, // 46: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	18, // 47: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	20, // 48: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	21, // 49: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	15, // 50: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	19, // 51: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	12, // 52: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	54, // 53: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 54: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	54, // 55: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	54, // 56: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	55, // 57: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 58: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	56, // 59: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	37, // 60: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	57, // 61: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 62: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	58, // 63: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	59, // 64: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	0,  // 65: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 66: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 67: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 68: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	67, // [67:69] is the sub-list for method output_type
-	65, // [65:67] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	46, // 41: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	46, // 42: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	13, // 43: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	53, // 44: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	14, // 45: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	16, // 46: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	17, // 47: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	18, // 48: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	20, // 49: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	21, // 50: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	15, // 51: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	19, // 52: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	12, // 53: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	54, // 54: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	26, // 55: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	54, // 56: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	54, // 57: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	55, // 58: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 59: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	56, // 60: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	37, // 61: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	57, // 62: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 63: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	58, // 64: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	59, // 65: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	0,  // 66: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 67: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 68: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 69: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	68, // [68:70] is the sub-list for method output_type
+	66, // [66:68] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
