@@ -548,9 +548,12 @@ type Exit struct {
 	// The task could not start or continue because its node failed a health probe. Since log format 6.
 	NodeFault bool `protobuf:"varint,370,opt,name=node_fault,json=nodeFault,proto3" json:"node_fault,omitempty"`
 	// The node could not start the task or its program, but another node may be able to. Since log format 6.
-	Rejected      bool `protobuf:"varint,371,opt,name=rejected,proto3" json:"rejected,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rejected bool `protobuf:"varint,371,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log
+	// format 6.
+	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Exit) Reset() {
@@ -658,6 +661,13 @@ func (x *Exit) GetRejected() bool {
 		return x.Rejected
 	}
 	return false
+}
+
+func (x *Exit) GetNeededMemoryBytes() uint64 {
+	if x != nil {
+		return x.NeededMemoryBytes
+	}
+	return 0
 }
 
 // Task is one process of a gang.
@@ -1036,7 +1046,9 @@ type TaskGroup struct {
 	// Resources per task.
 	Resources *Resources `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
 	// Maximum number of workers of an elastic training job; count is then the minimum. Since log format 5.
-	Most          uint32 `protobuf:"varint,200,opt,name=most,proto3" json:"most,omitempty"`
+	Most uint32 `protobuf:"varint,200,opt,name=most,proto3" json:"most,omitempty"`
+	// The step does not specify its memory, so the reservation is raised if the model needs more. Since log format 6.
+	MemoryGrows   bool `protobuf:"varint,660,opt,name=memory_grows,json=memoryGrows,proto3" json:"memory_grows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1097,6 +1109,13 @@ func (x *TaskGroup) GetMost() uint32 {
 		return x.Most
 	}
 	return 0
+}
+
+func (x *TaskGroup) GetMemoryGrows() bool {
+	if x != nil {
+		return x.MemoryGrows
+	}
+	return false
 }
 
 type Step struct {
@@ -5272,7 +5291,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xd7\x02\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x88\x03\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -5287,7 +5306,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"failedLink\x12\x1e\n" +
 	"\n" +
 	"node_fault\x18\xf2\x02 \x01(\bR\tnodeFault\x12\x1b\n" +
-	"\brejected\x18\xf3\x02 \x01(\bR\brejected\"\xcd\b\n" +
+	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xcd\b\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -5332,12 +5352,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12!\n" +
 	"\x04task\x18\x03 \x01(\v2\r.weir.v1.TaskR\x04task\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x8b\x01\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xaf\x01\n" +
 	"\tTaskGroup\x12!\n" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
-	"\x04most\x18\xc8\x01 \x01(\rR\x04most\"\xe3\x0e\n" +
+	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xe3\x0e\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +

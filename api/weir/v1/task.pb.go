@@ -886,6 +886,8 @@ type TaskSpec struct {
 	RequiresHealthyNode bool `protobuf:"varint,370,opt,name=requires_healthy_node,json=requiresHealthyNode,proto3" json:"requires_healthy_node,omitempty"`
 	// Set for tasks that run the user's code. Since log format 6.
 	SoftwareCheck *SoftwareCheck `protobuf:"bytes,520,opt,name=software_check,json=softwareCheck,proto3" json:"software_check,omitempty"`
+	// See TaskGroup.memory_grows.
+	MemoryGrows bool `protobuf:"varint,660,opt,name=memory_grows,json=memoryGrows,proto3" json:"memory_grows,omitempty"`
 	// The lock of the step's Python environment, which the agent builds before it starts the task. Since log format 6.
 	PythonLock *Content `protobuf:"bytes,530,opt,name=python_lock,json=pythonLock,proto3" json:"python_lock,omitempty"`
 	// See Step.image. Parameter servers run no user code and have none.
@@ -1177,6 +1179,13 @@ func (x *TaskSpec) GetSoftwareCheck() *SoftwareCheck {
 		return x.SoftwareCheck
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetMemoryGrows() bool {
+	if x != nil {
+		return x.MemoryGrows
+	}
+	return false
 }
 
 func (x *TaskSpec) GetPythonLock() *Content {
@@ -2027,9 +2036,11 @@ type TaskFailure struct {
 	Partition *uint32 `protobuf:"varint,161,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	Fence     *Fence  `protobuf:"bytes,162,opt,name=fence,proto3" json:"fence,omitempty"`
 	// See Exit.rejected.
-	Rejected      bool `protobuf:"varint,370,opt,name=rejected,proto3" json:"rejected,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rejected bool `protobuf:"varint,370,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	// See Exit.needed_memory_bytes.
+	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TaskFailure) Reset() {
@@ -2095,6 +2106,13 @@ func (x *TaskFailure) GetRejected() bool {
 		return x.Rejected
 	}
 	return false
+}
+
+func (x *TaskFailure) GetNeededMemoryBytes() uint64 {
+	if x != nil {
+		return x.NeededMemoryBytes
+	}
+	return 0
 }
 
 // Obstacle reports why a task is blocked; an empty reason means that it is unblocked. Only leaders that advertise it in
@@ -2605,7 +2623,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xd4\v\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf8\v\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2646,7 +2664,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobPlaceR\x03job\x12!\n" +
 	"\vpreemptions\x18\xc8\x01 \x01(\rR\vpreemptions\x123\n" +
 	"\x15requires_healthy_node\x18\xf2\x02 \x01(\bR\x13requiresHealthyNode\x12>\n" +
-	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x122\n" +
+	"\x0esoftware_check\x18\x88\x04 \x01(\v2\x16.weir.v1.SoftwareCheckR\rsoftwareCheck\x12\"\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x122\n" +
 	"\vpython_lock\x18\x92\x04 \x01(\v2\x10.weir.v1.ContentR\n" +
 	"pythonLock\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x120\n" +
@@ -2718,13 +2737,14 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x12ownership_recorded\x18\xc2\x03 \x01(\bR\x11ownershipRecorded\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x01\n" +
 	"\vTaskFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x02 \x01(\bR\tpermanent\x12\"\n" +
 	"\tpartition\x18\xa1\x01 \x01(\rH\x00R\tpartition\x88\x01\x01\x12%\n" +
 	"\x05fence\x18\xa2\x01 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x1b\n" +
-	"\brejected\x18\xf2\x02 \x01(\bR\brejectedB\f\n" +
+	"\brejected\x18\xf2\x02 \x01(\bR\brejected\x12/\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytesB\f\n" +
 	"\n" +
 	"_partition\"\"\n" +
 	"\bObstacle\x12\x16\n" +
