@@ -239,6 +239,89 @@ func (x *GangPlace) GetNodes() uint32 {
 	return 0
 }
 
+// CommandProgress decides when a command's restart count is reset, and from which checkpoint it resumes. Since log
+// format 6.
+type CommandProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The highest training step that was committed.
+	FurthestStep *uint64 `protobuf:"varint,1,opt,name=furthest_step,json=furthestStep,proto3,oneof" json:"furthest_step,omitempty"`
+	// Set if the command has progressed since its last failure: the restart count from which the next failure counts.
+	ResetTo *uint32 `protobuf:"varint,2,opt,name=reset_to,json=resetTo,proto3,oneof" json:"reset_to,omitempty"`
+	// Number of failures that counted as restarts. It is never reset.
+	Failures uint32 `protobuf:"varint,3,opt,name=failures,proto3" json:"failures,omitempty"`
+	// The current start has saved a checkpoint.
+	Saved bool `protobuf:"varint,4,opt,name=saved,proto3" json:"saved,omitempty"`
+	// The version of a checkpoint that may be incomplete, and that the current start skips; 0 for none.
+	Skipped       uint64 `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommandProgress) Reset() {
+	*x = CommandProgress{}
+	mi := &file_weir_v1_gangs_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommandProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommandProgress) ProtoMessage() {}
+
+func (x *CommandProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_gangs_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommandProgress.ProtoReflect.Descriptor instead.
+func (*CommandProgress) Descriptor() ([]byte, []int) {
+	return file_weir_v1_gangs_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CommandProgress) GetFurthestStep() uint64 {
+	if x != nil && x.FurthestStep != nil {
+		return *x.FurthestStep
+	}
+	return 0
+}
+
+func (x *CommandProgress) GetResetTo() uint32 {
+	if x != nil && x.ResetTo != nil {
+		return *x.ResetTo
+	}
+	return 0
+}
+
+func (x *CommandProgress) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *CommandProgress) GetSaved() bool {
+	if x != nil {
+		return x.Saved
+	}
+	return false
+}
+
+func (x *CommandProgress) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
 var File_weir_v1_gangs_proto protoreflect.FileDescriptor
 
 const file_weir_v1_gangs_proto_rawDesc = "" +
@@ -260,7 +343,15 @@ const file_weir_v1_gangs_proto_rawDesc = "" +
 	"\n" +
 	"local_size\x18\x04 \x01(\rR\tlocalSize\x12\x1b\n" +
 	"\tnode_rank\x18\x05 \x01(\rR\bnodeRank\x12\x14\n" +
-	"\x05nodes\x18\x06 \x01(\rR\x05nodesB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05nodes\x18\x06 \x01(\rR\x05nodes\"\xc6\x01\n" +
+	"\x0fCommandProgress\x12(\n" +
+	"\rfurthest_step\x18\x01 \x01(\x04H\x00R\ffurthestStep\x88\x01\x01\x12\x1e\n" +
+	"\breset_to\x18\x02 \x01(\rH\x01R\aresetTo\x88\x01\x01\x12\x1a\n" +
+	"\bfailures\x18\x03 \x01(\rR\bfailures\x12\x14\n" +
+	"\x05saved\x18\x04 \x01(\bR\x05saved\x12\x18\n" +
+	"\askipped\x18\x05 \x01(\x04R\askippedB\x10\n" +
+	"\x0e_furthest_stepB\v\n" +
+	"\t_reset_toB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_gangs_proto_rawDescOnce sync.Once
@@ -274,11 +365,12 @@ func file_weir_v1_gangs_proto_rawDescGZIP() []byte {
 	return file_weir_v1_gangs_proto_rawDescData
 }
 
-var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_weir_v1_gangs_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_weir_v1_gangs_proto_goTypes = []any{
-	(*Where)(nil),       // 0: weir.v1.Where
-	(*CommandGang)(nil), // 1: weir.v1.CommandGang
-	(*GangPlace)(nil),   // 2: weir.v1.GangPlace
+	(*Where)(nil),           // 0: weir.v1.Where
+	(*CommandGang)(nil),     // 1: weir.v1.CommandGang
+	(*GangPlace)(nil),       // 2: weir.v1.GangPlace
+	(*CommandProgress)(nil), // 3: weir.v1.CommandProgress
 }
 var file_weir_v1_gangs_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -293,13 +385,14 @@ func file_weir_v1_gangs_proto_init() {
 	if File_weir_v1_gangs_proto != nil {
 		return
 	}
+	file_weir_v1_gangs_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_gangs_proto_rawDesc), len(file_weir_v1_gangs_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1214,6 +1214,8 @@ type Step struct {
 	// Cached results for the current attempt. The node that gets the step decides which one applies, if any. Since log
 	// format 6.
 	Cached []*CachedResult `protobuf:"bytes,521,rep,name=cached,proto3" json:"cached,omitempty"`
+	// Set for a command that has saved a checkpoint or lost a process. Since log format 6.
+	CommandProgress *CommandProgress `protobuf:"bytes,570,opt,name=command_progress,json=commandProgress,proto3" json:"command_progress,omitempty"`
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
@@ -1570,6 +1572,13 @@ func (x *Step) GetSoftware() *Software {
 func (x *Step) GetCached() []*CachedResult {
 	if x != nil {
 		return x.Cached
+	}
+	return nil
+}
+
+func (x *Step) GetCommandProgress() *CommandProgress {
+	if x != nil {
+		return x.CommandProgress
 	}
 	return nil
 }
@@ -2153,7 +2162,11 @@ type Checkpoint struct {
 	Best bool `protobuf:"varint,60,opt,name=best,proto3" json:"best,omitempty"`
 	// Name of the file or directory that a command saved; empty for a training job's checkpoint. If set, version counts
 	// the saves and model_digest is the digest of the content. Since log format 3.
-	File          string `protobuf:"bytes,61,opt,name=file,proto3" json:"file,omitempty"`
+	File string `protobuf:"bytes,61,opt,name=file,proto3" json:"file,omitempty"`
+	// The checkpoint is the whole shared directory of a command. Since log format 6.
+	Shared bool `protobuf:"varint,570,opt,name=shared,proto3" json:"shared,omitempty"`
+	// The training step that all ranks of a command committed; unset without an explicit commit. Since log format 6.
+	CommittedStep *uint64 `protobuf:"varint,571,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2263,6 +2276,20 @@ func (x *Checkpoint) GetFile() string {
 		return x.File
 	}
 	return ""
+}
+
+func (x *Checkpoint) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *Checkpoint) GetCommittedStep() uint64 {
+	if x != nil && x.CommittedStep != nil {
+		return *x.CommittedStep
+	}
+	return 0
 }
 
 // Fault injects a failure into a process, for tests, drills and demonstrations.
@@ -5358,7 +5385,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xe3\x0e\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xa9\x0f\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5415,7 +5442,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tworked_ms\x18\xcb\x01 \x01(\x04R\bworkedMs\x12\"\n" +
 	"\fstarts_short\x18\xcc\x01 \x01(\bR\vstartsShort\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12.\n" +
-	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x123\n" +
+	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12D\n" +
+	"\x10command_progress\x18\xba\x04 \x01(\v2\x18.weir.v1.CommandProgressR\x0fcommandProgress\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
@@ -5477,7 +5505,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tinherited\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\tinherited\x12*\n" +
 	"\bpromoted\x18\x05 \x01(\v2\x0e.weir.v1.FenceR\bpromotedB\n" +
 	"\n" +
-	"\b_joining\"\xd6\x02\n" +
+	"\b_joining\"\xaf\x03\n" +
 	"\n" +
 	"Checkpoint\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
@@ -5490,7 +5518,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fcommitted_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vcommittedAt\x12\x12\n" +
 	"\x04base\x18\t \x01(\x04R\x04base\x12\x12\n" +
 	"\x04best\x18< \x01(\bR\x04best\x12\x12\n" +
-	"\x04file\x18= \x01(\tR\x04file\"\xe2\x01\n" +
+	"\x04file\x18= \x01(\tR\x04file\x12\x17\n" +
+	"\x06shared\x18\xba\x04 \x01(\bR\x06shared\x12+\n" +
+	"\x0ecommitted_step\x18\xbb\x04 \x01(\x04H\x00R\rcommittedStep\x88\x01\x01B\x11\n" +
+	"\x0f_committed_step\"\xe2\x01\n" +
 	"\x05Fault\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -5961,13 +5992,14 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Yield)(nil),                 // 64: weir.v1.Yield
 	(*Software)(nil),              // 65: weir.v1.Software
 	(*CachedResult)(nil),          // 66: weir.v1.CachedResult
-	(*PythonEnvironment)(nil),     // 67: weir.v1.PythonEnvironment
-	(*Logged)(nil),                // 68: weir.v1.Logged
-	(*JobControl)(nil),            // 69: weir.v1.JobControl
-	(*Trial)(nil),                 // 70: weir.v1.Trial
-	(*ServedVersion)(nil),         // 71: weir.v1.ServedVersion
-	(*Measures)(nil),              // 72: weir.v1.Measures
-	(*RemovedRun)(nil),            // 73: weir.v1.RemovedRun
+	(*CommandProgress)(nil),       // 67: weir.v1.CommandProgress
+	(*PythonEnvironment)(nil),     // 68: weir.v1.PythonEnvironment
+	(*Logged)(nil),                // 69: weir.v1.Logged
+	(*JobControl)(nil),            // 70: weir.v1.JobControl
+	(*Trial)(nil),                 // 71: weir.v1.Trial
+	(*ServedVersion)(nil),         // 72: weir.v1.ServedVersion
+	(*Measures)(nil),              // 73: weir.v1.Measures
+	(*RemovedRun)(nil),            // 74: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6003,100 +6035,101 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	64,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
 	65,  // 31: weir.v1.Step.software:type_name -> weir.v1.Software
 	66,  // 32: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	67,  // 33: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	14,  // 34: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 35: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 36: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 37: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 38: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 39: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 40: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 41: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 42: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 43: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 44: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 45: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 46: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 47: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 48: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 49: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 50: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 51: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 52: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 53: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 54: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 55: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 56: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 57: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 58: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 59: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 60: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 61: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 62: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 63: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 64: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 65: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 66: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 67: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 68: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 69: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 70: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 71: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	68,  // 72: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 73: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	69,  // 74: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 75: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 76: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 77: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 78: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 79: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	62,  // 80: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 81: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 82: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 83: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 84: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 85: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 86: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 87: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	70,  // 88: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	71,  // 89: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 90: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 91: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	60,  // 92: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	72,  // 93: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	58,  // 94: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	71,  // 95: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 96: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 97: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	60,  // 98: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 99: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 100: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 101: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 102: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 103: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 104: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 105: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 106: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 107: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 108: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 109: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 110: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 111: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 112: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 113: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	73,  // 114: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 115: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 116: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 117: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 118: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 119: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 120: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 121: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	67,  // 33: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	68,  // 34: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	14,  // 35: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 36: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 37: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 38: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 39: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 40: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 41: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 42: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 43: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 44: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 45: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 46: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 47: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 48: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 49: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 50: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 51: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 52: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 53: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 54: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 55: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 56: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 57: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 58: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 59: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 60: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 61: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 62: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 63: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 64: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 65: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 66: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 67: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 68: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 69: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 70: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 71: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 72: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	69,  // 73: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 74: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	70,  // 75: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 76: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 77: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 78: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 79: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 80: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	62,  // 81: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 82: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 83: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 84: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 85: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 86: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 87: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 88: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	71,  // 89: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	72,  // 90: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 91: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 92: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	60,  // 93: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	73,  // 94: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	58,  // 95: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	72,  // 96: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 97: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 98: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	60,  // 99: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 100: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 101: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 102: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 103: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 104: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 105: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 106: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 107: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 108: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 109: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 110: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 111: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 112: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 113: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 114: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	74,  // 115: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 116: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 117: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 118: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 119: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 120: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 121: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 122: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6115,6 +6148,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_store_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[11].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -866,6 +866,8 @@ type TaskSpec struct {
 	Packs bool `protobuf:"varint,44,opt,name=packs,proto3" json:"packs,omitempty"`
 	// Checkpoints from which a command resumes, newest first.
 	Saved []*Checkpoint `protobuf:"bytes,50,rep,name=saved,proto3" json:"saved,omitempty"`
+	// The version in saved that must not be restored. See CommandProgress.skipped.
+	SkippedCheckpoint uint64 `protobuf:"varint,570,opt,name=skipped_checkpoint,json=skippedCheckpoint,proto3" json:"skipped_checkpoint,omitempty"`
 	// Secret environment variables for the user's processes (see Step.secrets). Sent only to agents.
 	Secrets []*TaskSecret `protobuf:"bytes,140,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	// The team that owns the run.
@@ -1109,6 +1111,13 @@ func (x *TaskSpec) GetSaved() []*Checkpoint {
 		return x.Saved
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetSkippedCheckpoint() uint64 {
+	if x != nil {
+		return x.SkippedCheckpoint
+	}
+	return 0
 }
 
 func (x *TaskSpec) GetSecrets() []*TaskSecret {
@@ -2623,7 +2632,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf8\v\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xa8\f\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2654,6 +2663,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"inputPaths\x12\x14\n" +
 	"\x05packs\x18, \x01(\bR\x05packs\x12)\n" +
 	"\x05saved\x182 \x03(\v2\x13.weir.v1.CheckpointR\x05saved\x12.\n" +
+	"\x12skipped_checkpoint\x18\xba\x04 \x01(\x04R\x11skippedCheckpoint\x12.\n" +
 	"\asecrets\x18\x8c\x01 \x03(\v2\x13.weir.v1.TaskSecretR\asecrets\x12\x13\n" +
 	"\x04team\x18\x8d\x01 \x01(\tR\x04team\x12)\n" +
 	"\x05scope\x18\xc2\x03 \x01(\v2\x12.weir.v1.TaskScopeR\x05scope\x12%\n" +
