@@ -80,7 +80,9 @@ type Preemption struct {
 	// Human-readable reason, used in the run's event.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The training job is stalled and there is no capacity for its missing processes. It need not be preemptible.
-	Stalled       bool `protobuf:"varint,6,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	Stalled bool `protobuf:"varint,6,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// The step is an elastic command that restarts to take free capacity. It need not be preemptible. Since log format 6.
+	Grows         bool `protobuf:"varint,620,opt,name=grows,proto3" json:"grows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +159,13 @@ func (x *Preemption) GetStalled() bool {
 	return false
 }
 
+func (x *Preemption) GetGrows() bool {
+	if x != nil {
+		return x.Grows
+	}
+	return false
+}
+
 // Yield is the grace period in which a preempted training job commits its final checkpoint.
 type Yield struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -209,7 +218,7 @@ const file_weir_v1_preempt_proto_rawDesc = "" +
 	"\n" +
 	"\x15weir/v1/preempt.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"D\n" +
 	"\vPreemptions\x125\n" +
-	"\vpreemptions\x18\x01 \x03(\v2\x13.weir.v1.PreemptionR\vpreemptions\"\x9c\x01\n" +
+	"\vpreemptions\x18\x01 \x03(\v2\x13.weir.v1.PreemptionR\vpreemptions\"\xb3\x01\n" +
 	"\n" +
 	"Preemption\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
@@ -217,7 +226,8 @@ const file_weir_v1_preempt_proto_rawDesc = "" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x17\n" +
 	"\atask_id\x18\x04 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x18\n" +
-	"\astalled\x18\x06 \x01(\bR\astalled\"9\n" +
+	"\astalled\x18\x06 \x01(\bR\astalled\x12\x15\n" +
+	"\x05grows\x18\xec\x04 \x01(\bR\x05grows\"9\n" +
 	"\x05Yield\x120\n" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05untilB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 

@@ -334,6 +334,10 @@ const (
 	EventKind_EVENT_KIND_TASK_LATE EventKind = 170
 	// A step, or one of its elastic workers, is preempted.
 	EventKind_EVENT_KIND_PREEMPTED EventKind = 200
+	// All processes of a command are idle, or one is active again.
+	EventKind_EVENT_KIND_STALLED EventKind = 620
+	// An elastic command changes its number of processes.
+	EventKind_EVENT_KIND_RESIZED EventKind = 621
 )
 
 // Enum value maps for EventKind.
@@ -348,6 +352,8 @@ var (
 		6:   "EVENT_KIND_CHECKPOINT",
 		170: "EVENT_KIND_TASK_LATE",
 		200: "EVENT_KIND_PREEMPTED",
+		620: "EVENT_KIND_STALLED",
+		621: "EVENT_KIND_RESIZED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -359,6 +365,8 @@ var (
 		"EVENT_KIND_CHECKPOINT":   6,
 		"EVENT_KIND_TASK_LATE":    170,
 		"EVENT_KIND_PREEMPTED":    200,
+		"EVENT_KIND_STALLED":      620,
+		"EVENT_KIND_RESIZED":      621,
 	}
 )
 
@@ -723,7 +731,11 @@ type Task struct {
 	RejectedBy []string `protobuf:"bytes,370,rep,name=rejected_by,json=rejectedBy,proto3" json:"rejected_by,omitempty"`
 	// Number of processes of this slot that were placed again after a node fault or a rejection, without counting as a
 	// restart. Since log format 6.
-	Requeues      uint32 `protobuf:"varint,371,opt,name=requeues,proto3" json:"requeues,omitempty"`
+	Requeues uint32 `protobuf:"varint,371,opt,name=requeues,proto3" json:"requeues,omitempty"`
+	// Set while the process of a command is idle. Since log format 6, as is the next field.
+	Idle *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
+	// The number of the open StackRequest; 0 for none.
+	StackRequest  uint64 `protobuf:"varint,621,opt,name=stack_request,json=stackRequest,proto3" json:"stack_request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -968,6 +980,20 @@ func (x *Task) GetRequeues() uint32 {
 	return 0
 }
 
+func (x *Task) GetIdle() *Idle {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
+func (x *Task) GetStackRequest() uint64 {
+	if x != nil {
+		return x.StackRequest
+	}
+	return 0
+}
+
 // Failure identifies what made a run fail.
 type Failure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1045,7 +1071,7 @@ type TaskGroup struct {
 	Count uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Resources per task.
 	Resources *Resources `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
-	// Maximum number of workers of an elastic training job; count is then the minimum. Since log format 5.
+	// Maximum size of an elastic training job or command; count is then the minimum. Since log format 5.
 	Most uint32 `protobuf:"varint,200,opt,name=most,proto3" json:"most,omitempty"`
 	// The step does not specify its memory, so the reservation is raised if the model needs more. Since log format 6.
 	MemoryGrows   bool `protobuf:"varint,660,opt,name=memory_grows,json=memoryGrows,proto3" json:"memory_grows,omitempty"`
@@ -1219,7 +1245,11 @@ type Step struct {
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
-	Image         string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
+	Image string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
+	// A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field.
+	StallMs uint64 `protobuf:"varint,620,opt,name=stall_ms,json=stallMs,proto3" json:"stall_ms,omitempty"`
+	// The latest stalls and size changes of a command, oldest first. They outlast the run's events.
+	Notes         []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1595,6 +1625,20 @@ func (x *Step) GetImage() string {
 		return x.Image
 	}
 	return ""
+}
+
+func (x *Step) GetStallMs() uint64 {
+	if x != nil {
+		return x.StallMs
+	}
+	return 0
+}
+
+func (x *Step) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 // Children holds the child runs of a step: a single run, or one per loop value.
@@ -5304,7 +5348,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/store.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5334,7 +5378,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"node_fault\x18\xf2\x02 \x01(\bR\tnodeFault\x12\x1b\n" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
-	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xcd\b\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\x97\t\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -5371,7 +5415,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"guaranteed\x12 \n" +
 	"\vrejected_by\x18\xf2\x02 \x03(\tR\n" +
 	"rejectedBy\x12\x1b\n" +
-	"\brequeues\x18\xf3\x02 \x01(\rR\brequeues\x1a:\n" +
+	"\brequeues\x18\xf3\x02 \x01(\rR\brequeues\x12\"\n" +
+	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x12$\n" +
+	"\rstack_request\x18\xed\x04 \x01(\x04R\fstackRequest\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -5385,7 +5431,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xa9\x0f\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xdc\x0f\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5445,7 +5491,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12D\n" +
 	"\x10command_progress\x18\xba\x04 \x01(\v2\x18.weir.v1.CommandProgressR\x0fcommandProgress\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
-	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x1a:\n" +
+	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
+	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
+	"\x05notes\x18\xed\x04 \x03(\tR\x05notes\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -5898,7 +5946,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\xf1\x01\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xa3\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -5908,7 +5956,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x13EVENT_KIND_ASSIGNED\x10\x05\x12\x19\n" +
 	"\x15EVENT_KIND_CHECKPOINT\x10\x06\x12\x19\n" +
 	"\x14EVENT_KIND_TASK_LATE\x10\xaa\x01\x12\x19\n" +
-	"\x14EVENT_KIND_PREEMPTED\x10\xc8\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x14EVENT_KIND_PREEMPTED\x10\xc8\x01\x12\x17\n" +
+	"\x12EVENT_KIND_STALLED\x10\xec\x04\x12\x17\n" +
+	"\x12EVENT_KIND_RESIZED\x10\xed\x04B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
@@ -5984,22 +6034,23 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 56: weir.v1.RunSummary.ParamsEntry
 	nil,                           // 57: weir.v1.RunSummary.MetricsEntry
 	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
-	(*SecretUse)(nil),             // 59: weir.v1.SecretUse
-	(*Where)(nil),                 // 60: weir.v1.Where
-	(*CommandGang)(nil),           // 61: weir.v1.CommandGang
-	(*Ledger)(nil),                // 62: weir.v1.Ledger
-	(*JobSpec)(nil),               // 63: weir.v1.JobSpec
-	(*Yield)(nil),                 // 64: weir.v1.Yield
-	(*Software)(nil),              // 65: weir.v1.Software
-	(*CachedResult)(nil),          // 66: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 67: weir.v1.CommandProgress
-	(*PythonEnvironment)(nil),     // 68: weir.v1.PythonEnvironment
-	(*Logged)(nil),                // 69: weir.v1.Logged
-	(*JobControl)(nil),            // 70: weir.v1.JobControl
-	(*Trial)(nil),                 // 71: weir.v1.Trial
-	(*ServedVersion)(nil),         // 72: weir.v1.ServedVersion
-	(*Measures)(nil),              // 73: weir.v1.Measures
-	(*RemovedRun)(nil),            // 74: weir.v1.RemovedRun
+	(*Idle)(nil),                  // 59: weir.v1.Idle
+	(*SecretUse)(nil),             // 60: weir.v1.SecretUse
+	(*Where)(nil),                 // 61: weir.v1.Where
+	(*CommandGang)(nil),           // 62: weir.v1.CommandGang
+	(*Ledger)(nil),                // 63: weir.v1.Ledger
+	(*JobSpec)(nil),               // 64: weir.v1.JobSpec
+	(*Yield)(nil),                 // 65: weir.v1.Yield
+	(*Software)(nil),              // 66: weir.v1.Software
+	(*CachedResult)(nil),          // 67: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 68: weir.v1.CommandProgress
+	(*PythonEnvironment)(nil),     // 69: weir.v1.PythonEnvironment
+	(*Logged)(nil),                // 70: weir.v1.Logged
+	(*JobControl)(nil),            // 71: weir.v1.JobControl
+	(*Trial)(nil),                 // 72: weir.v1.Trial
+	(*ServedVersion)(nil),         // 73: weir.v1.ServedVersion
+	(*Measures)(nil),              // 74: weir.v1.Measures
+	(*RemovedRun)(nil),            // 75: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6012,124 +6063,125 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	43,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
 	58,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	9,   // 10: weir.v1.Failure.task:type_name -> weir.v1.Task
-	3,   // 11: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	7,   // 12: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	11,  // 13: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 14: weir.v1.Step.state:type_name -> weir.v1.StepState
-	9,   // 15: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	44,  // 16: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	16,  // 17: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	58,  // 18: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	58,  // 19: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 20: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	19,  // 21: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	18,  // 22: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	58,  // 23: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	13,  // 24: weir.v1.Step.children:type_name -> weir.v1.Children
-	59,  // 25: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	60,  // 26: weir.v1.Step.where:type_name -> weir.v1.Where
-	61,  // 27: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	62,  // 28: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	63,  // 29: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	64,  // 30: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	65,  // 31: weir.v1.Step.software:type_name -> weir.v1.Software
-	66,  // 32: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	67,  // 33: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	68,  // 34: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	14,  // 35: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 36: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 37: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 38: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 39: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 40: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 41: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 42: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 43: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 44: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 45: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 46: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 47: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 48: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 49: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 50: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 51: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 52: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 53: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 54: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 55: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 56: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 57: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 58: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 59: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 60: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 61: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 62: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 63: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 64: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 65: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 66: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 67: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 68: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 69: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 70: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 71: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 72: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	69,  // 73: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 74: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	70,  // 75: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 76: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 77: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 78: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 79: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 80: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	62,  // 81: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 82: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 83: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 84: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 85: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 86: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 87: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 88: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	71,  // 89: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	72,  // 90: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 91: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 92: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	60,  // 93: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	73,  // 94: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	58,  // 95: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	72,  // 96: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 97: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 98: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	60,  // 99: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 100: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 101: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 102: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 103: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 104: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 105: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 106: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 107: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 108: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 109: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 110: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 111: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 112: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 113: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 114: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	74,  // 115: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 116: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 117: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 118: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 119: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 120: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 121: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 122: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	59,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	9,   // 11: weir.v1.Failure.task:type_name -> weir.v1.Task
+	3,   // 12: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
+	7,   // 13: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	11,  // 14: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 15: weir.v1.Step.state:type_name -> weir.v1.StepState
+	9,   // 16: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	44,  // 17: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	16,  // 18: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	58,  // 19: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	58,  // 20: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 21: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	19,  // 22: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	18,  // 23: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	58,  // 24: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	13,  // 25: weir.v1.Step.children:type_name -> weir.v1.Children
+	60,  // 26: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	61,  // 27: weir.v1.Step.where:type_name -> weir.v1.Where
+	62,  // 28: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	63,  // 29: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	64,  // 30: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	65,  // 31: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	66,  // 32: weir.v1.Step.software:type_name -> weir.v1.Software
+	67,  // 33: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	68,  // 34: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	69,  // 35: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	14,  // 36: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 37: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 38: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 39: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 40: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 41: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 42: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 43: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 44: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 45: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 46: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 47: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 48: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 49: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 50: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 51: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 52: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 53: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 54: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 55: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 56: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 57: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 58: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 59: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 60: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 61: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 62: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 63: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 64: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 65: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 66: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 67: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 68: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 69: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 70: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 71: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 72: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 73: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	70,  // 74: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 75: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	71,  // 76: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 77: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 78: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 79: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 80: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 81: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 82: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 83: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 84: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 85: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 86: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 87: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 88: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 89: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	72,  // 90: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	73,  // 91: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 92: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 93: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	61,  // 94: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	74,  // 95: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	58,  // 96: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	73,  // 97: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 98: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 99: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 100: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 101: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 102: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 103: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 104: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 105: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 106: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 107: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 108: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 109: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 110: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 111: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 112: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 113: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 114: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 115: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	75,  // 116: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 117: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 118: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 119: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 120: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 121: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 122: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 123: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6145,6 +6197,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_software_proto_init()
+	file_weir_v1_stall_proto_init()
 	file_weir_v1_store_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[11].OneofWrappers = []any{}

@@ -363,7 +363,9 @@ type NodeHello struct {
 	// The agent supports Examination.
 	Examines bool `protobuf:"varint,110,opt,name=examines,proto3" json:"examines,omitempty"`
 	// Set if the node fails a health probe.
-	Fault         *NodeFault `protobuf:"bytes,370,opt,name=fault,proto3" json:"fault,omitempty"`
+	Fault *NodeFault `protobuf:"bytes,370,opt,name=fault,proto3" json:"fault,omitempty"`
+	// The agent supports CommandFault.
+	InjectsFaults bool `protobuf:"varint,620,opt,name=injects_faults,json=injectsFaults,proto3" json:"injects_faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +454,13 @@ func (x *NodeHello) GetFault() *NodeFault {
 		return x.Fault
 	}
 	return nil
+}
+
+func (x *NodeHello) GetInjectsFaults() bool {
+	if x != nil {
+		return x.InjectsFaults
+	}
+	return false
 }
 
 type NodeHeartbeat struct {
@@ -553,7 +562,9 @@ type TaskStatus struct {
 	// Set if TaskSpec.software_check requested it. Since log format 6.
 	Software *Software `protobuf:"bytes,520,opt,name=software,proto3" json:"software,omitempty"`
 	// With ENDED: no process was started, because the step has a cached result for this software. Since log format 6.
-	CacheHit      bool `protobuf:"varint,521,opt,name=cache_hit,json=cacheHit,proto3" json:"cache_hit,omitempty"`
+	CacheHit bool `protobuf:"varint,521,opt,name=cache_hit,json=cacheHit,proto3" json:"cache_hit,omitempty"`
+	// Set if TaskSpec.stall_check requested it, while the command is idle. Since log format 6.
+	Idle          *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +662,13 @@ func (x *TaskStatus) GetCacheHit() bool {
 	return false
 }
 
+func (x *TaskStatus) GetIdle() *Idle {
+	if x != nil {
+		return x.Idle
+	}
+	return nil
+}
+
 type NodeOrder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The desired tasks, in full or as a delta.
@@ -670,7 +688,11 @@ type NodeOrder struct {
 	// New resource limits of running tasks, sent alone or with other fields.
 	Sizes []*TaskSize `protobuf:"bytes,21,rep,name=sizes,proto3" json:"sizes,omitempty"`
 	// Job updates, sent alone or with other fields.
-	Jobs          []*JobOrder `protobuf:"bytes,220,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*JobOrder `protobuf:"bytes,220,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// Changed requests for the stacks of desired tasks, sent alone or with other fields.
+	StackRequests []*StackRequest `protobuf:"bytes,620,rep,name=stack_requests,json=stackRequests,proto3" json:"stack_requests,omitempty"`
+	// A separate request of a drill; the lists above are then ignored. Sent only to agents that support it.
+	Fault         *CommandFault `protobuf:"bytes,621,opt,name=fault,proto3" json:"fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -764,6 +786,20 @@ func (x *NodeOrder) GetSizes() []*TaskSize {
 func (x *NodeOrder) GetJobs() []*JobOrder {
 	if x != nil {
 		return x.Jobs
+	}
+	return nil
+}
+
+func (x *NodeOrder) GetStackRequests() []*StackRequest {
+	if x != nil {
+		return x.StackRequests
+	}
+	return nil
+}
+
+func (x *NodeOrder) GetFault() *CommandFault {
+	if x != nil {
+		return x.Fault
 	}
 	return nil
 }
@@ -897,8 +933,10 @@ type TaskSpec struct {
 	// Set for a command that logs to its run with the MLflow client: the cluster's CA certificates as PEM. The token is
 	// one of the secrets.
 	MlflowCertificates string `protobuf:"bytes,611,opt,name=mlflow_certificates,json=mlflowCertificates,proto3" json:"mlflow_certificates,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Set for gangs, and for other commands that set "stall". Since log format 6.
+	StallCheck    *StallCheck `protobuf:"bytes,620,opt,name=stall_check,json=stallCheck,proto3" json:"stall_check,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1216,6 +1254,13 @@ func (x *TaskSpec) GetMlflowCertificates() string {
 		return x.MlflowCertificates
 	}
 	return ""
+}
+
+func (x *TaskSpec) GetStallCheck() *StallCheck {
+	if x != nil {
+		return x.StallCheck
+	}
+	return nil
 }
 
 // TaskFolder describes the work directory of a command.
@@ -2573,7 +2618,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\"\xa3\x04\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\"\xa3\x04\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2593,7 +2638,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05files\x18\x02 \x03(\v2\x12.weir.v1.InputFileR\x05files\";\n" +
 	"\tFilesSeen\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06absent\x18\x02 \x03(\rR\x06absent\"\xa1\x02\n" +
+	"\x06absent\x18\x02 \x03(\rR\x06absent\"\xc9\x02\n" +
 	"\tNodeHello\x12!\n" +
 	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\x12)\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x13.weir.v1.TaskStatusR\x05tasks\x12#\n" +
@@ -2602,10 +2647,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\agateway\x18\x14 \x01(\tR\agateway\x12\x18\n" +
 	"\aresizes\x18\x15 \x01(\bR\aresizes\x12\x1a\n" +
 	"\bexamines\x18n \x01(\bR\bexamines\x12)\n" +
-	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\"\x0f\n" +
+	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x12&\n" +
+	"\x0einjects_faults\x18\xec\x04 \x01(\bR\rinjectsFaults\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
-	"\astaying\x18\x1e \x03(\tR\astaying\"\x9c\x03\n" +
+	"\astaying\x18\x1e \x03(\tR\astaying\"\xc0\x03\n" +
 	"\n" +
 	"TaskStatus\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12(\n" +
@@ -2616,10 +2662,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05saved\x182 \x01(\v2\x13.weir.v1.CheckpointR\x05saved\x12%\n" +
 	"\x03job\x18\xdc\x01 \x01(\v2\x12.weir.v1.JobReportR\x03job\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12\x1c\n" +
-	"\tcache_hit\x18\x89\x04 \x01(\bR\bcacheHit\x1a:\n" +
+	"\tcache_hit\x18\x89\x04 \x01(\bR\bcacheHit\x12\"\n" +
+	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf4\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe1\x03\n" +
 	"\tNodeOrder\x12'\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x11.weir.v1.TaskSpecR\x05tasks\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x03(\tR\tconfirmed\x12!\n" +
@@ -2629,10 +2676,12 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06routes\x18\x14 \x01(\v2\x0f.weir.v1.RoutesR\x06routes\x12.\n" +
 	"\aexamine\x18n \x01(\v2\x14.weir.v1.ExaminationR\aexamine\x12'\n" +
 	"\x05sizes\x18\x15 \x03(\v2\x11.weir.v1.TaskSizeR\x05sizes\x12&\n" +
-	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\"U\n" +
+	"\x04jobs\x18\xdc\x01 \x03(\v2\x11.weir.v1.JobOrderR\x04jobs\x12=\n" +
+	"\x0estack_requests\x18\xec\x04 \x03(\v2\x15.weir.v1.StackRequestR\rstackRequests\x12,\n" +
+	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xa8\f\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xdf\f\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2679,7 +2728,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\vpython_lock\x18\x92\x04 \x01(\v2\x10.weir.v1.ContentR\n" +
 	"pythonLock\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x120\n" +
-	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x1a>\n" +
+	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x125\n" +
+	"\vstall_check\x18\xec\x04 \x01(\v2\x13.weir.v1.StallCheckR\n" +
+	"stallCheck\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -2848,26 +2899,30 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Checkpoint)(nil),            // 37: weir.v1.Checkpoint
 	(*JobReport)(nil),             // 38: weir.v1.JobReport
 	(*Software)(nil),              // 39: weir.v1.Software
-	(*Routes)(nil),                // 40: weir.v1.Routes
-	(*Examination)(nil),           // 41: weir.v1.Examination
-	(*JobOrder)(nil),              // 42: weir.v1.JobOrder
-	(*Resources)(nil),             // 43: weir.v1.Resources
-	(Role)(0),                     // 44: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 45: google.protobuf.Timestamp
-	(*Content)(nil),               // 46: weir.v1.Content
-	(*TaskSecret)(nil),            // 47: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 48: weir.v1.TaskScope
-	(*Doors)(nil),                 // 49: weir.v1.Doors
-	(*GangPlace)(nil),             // 50: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 51: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 52: weir.v1.SoftwareCheck
-	(*Progress)(nil),              // 53: weir.v1.Progress
-	(*Fence)(nil),                 // 54: weir.v1.Fence
-	(*HeldStatus)(nil),            // 55: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 56: weir.v1.Assignment
-	(*Deployment)(nil),            // 57: weir.v1.Deployment
-	(*HeldModels)(nil),            // 58: weir.v1.HeldModels
-	(*Yield)(nil),                 // 59: weir.v1.Yield
+	(*Idle)(nil),                  // 40: weir.v1.Idle
+	(*Routes)(nil),                // 41: weir.v1.Routes
+	(*Examination)(nil),           // 42: weir.v1.Examination
+	(*JobOrder)(nil),              // 43: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 44: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 45: weir.v1.CommandFault
+	(*Resources)(nil),             // 46: weir.v1.Resources
+	(Role)(0),                     // 47: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
+	(*Content)(nil),               // 49: weir.v1.Content
+	(*TaskSecret)(nil),            // 50: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 51: weir.v1.TaskScope
+	(*Doors)(nil),                 // 52: weir.v1.Doors
+	(*GangPlace)(nil),             // 53: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 54: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 55: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 56: weir.v1.StallCheck
+	(*Progress)(nil),              // 57: weir.v1.Progress
+	(*Fence)(nil),                 // 58: weir.v1.Fence
+	(*HeldStatus)(nil),            // 59: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 60: weir.v1.Assignment
+	(*Deployment)(nil),            // 61: weir.v1.Deployment
+	(*HeldModels)(nil),            // 62: weir.v1.HeldModels
+	(*Yield)(nil),                 // 63: weir.v1.Yield
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -2890,61 +2945,65 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	37, // 17: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
 	38, // 18: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
 	39, // 19: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
-	9,  // 20: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 21: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	40, // 22: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	41, // 23: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 24: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	42, // 25: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	43, // 26: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	44, // 27: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	25, // 28: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	43, // 29: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	32, // 30: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	45, // 31: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	46, // 32: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	10, // 33: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	37, // 34: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	47, // 35: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	48, // 36: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	49, // 37: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	50, // 38: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	51, // 39: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	52, // 40: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	46, // 41: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	46, // 42: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	13, // 43: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	53, // 44: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	14, // 45: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	16, // 46: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	17, // 47: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	18, // 48: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	20, // 49: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	21, // 50: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	15, // 51: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	19, // 52: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	12, // 53: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	54, // 54: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 55: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	54, // 56: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	54, // 57: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	55, // 58: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 59: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	56, // 60: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	37, // 61: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	57, // 62: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 63: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	58, // 64: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	59, // 65: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	0,  // 66: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 67: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 68: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 69: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	68, // [68:70] is the sub-list for method output_type
-	66, // [66:68] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	40, // 20: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
+	9,  // 21: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 22: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	41, // 23: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	42, // 24: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 25: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	43, // 26: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	44, // 27: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	45, // 28: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	46, // 29: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	47, // 30: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	25, // 31: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	46, // 32: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	32, // 33: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	48, // 34: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	49, // 35: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	10, // 36: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	37, // 37: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	50, // 38: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	51, // 39: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	52, // 40: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	53, // 41: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	54, // 42: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	55, // 43: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	49, // 44: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	56, // 45: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	49, // 46: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	13, // 47: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	57, // 48: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	14, // 49: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	16, // 50: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	17, // 51: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	18, // 52: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	20, // 53: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	21, // 54: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	15, // 55: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	19, // 56: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	12, // 57: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	58, // 58: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	26, // 59: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	58, // 60: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	58, // 61: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	59, // 62: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 63: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	60, // 64: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	37, // 65: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	61, // 66: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 67: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	62, // 68: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	63, // 69: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	0,  // 70: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 71: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 72: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 73: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	72, // [72:74] is the sub-list for method output_type
+	70, // [70:72] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -2963,6 +3022,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_software_proto_init()
+	file_weir_v1_stall_proto_init()
 	file_weir_v1_task_proto_msgTypes[0].OneofWrappers = []any{
 		(*NodeReport_Hello)(nil),
 		(*NodeReport_Status)(nil),
