@@ -77,17 +77,19 @@ $(PYTHON_TOOLS)/pyproject-build: $(PYTHON_TOOLS)/mypy
 	$(PYTHON_TOOLS)/pip -q install build==1.6.1
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-package: build ## build archives, deb and rpm packages, container images and checksums in dist/
+package: build ## build archives, deb and rpm packages, container images, wheels and checksums in dist/
 	@rm -rf dist/build && mkdir -p dist/build/completions && for p in $(PLATFORMS); do \
 		echo "building for $$p" && GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -ldflags "-s -w -X main.version=$(VERSION)" \
 			-o dist/build/$${p%/*}_$${p#*/}/weir ./cmd/weir || exit 1; done
 	@bin/weir manual dist/build/man > dist/build/manual.log && bin/weir completion bash > dist/build/completions/weir.bash && \
 		bin/weir completion zsh > dist/build/completions/_weir && bin/weir completion fish > dist/build/completions/weir.fish
-	@cd tools/package && go test . && go run . -built ../../dist/build -out ../../dist -version $(VERSION) -time $$(git log -1 --format=%ct)
+	@if $(MAKE) -s $(PYTHON_TOOLS)/pyproject-build; then builder=$(CURDIR)/$(PYTHON_TOOLS)/pyproject-build; \
+		else ( $(call missing,Python 3.10 and its package index for the wheels) ) || exit 1; fi; \
+	cd tools/package && go test . && go run . -built ../../dist/build -out ../../dist -version $(VERSION) -time $$(git log -1 --format=%ct) -wheel-builder "$$builder"
 	@rm -r dist/build && ls -sh dist
 
-python: $(PYTHON_TOOLS)/pyproject-build ## build the Python wheel in dist/
-	@WEIR_VERSION=$(VERSION) $(PYTHON_TOOLS)/pyproject-build -q --outdir dist python && ls dist
+python: build $(PYTHON_TOOLS)/pyproject-build ## build the Python wheel for this machine, with bin/weir in it, in dist/
+	@WEIR_VERSION=$(VERSION) WEIR_BINARY=$(CURDIR)/bin/weir $(PYTHON_TOOLS)/pyproject-build -q --outdir dist python && ls dist
 
 DOCS_TOOLS := .tools/docs/bin
 $(DOCS_TOOLS)/mkdocs:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.cluster import submit as submit
     from weir.cluster import train as train
     from weir.declare import model as model
+    from weir.devcluster import dev as dev
     from weir.embedding import Embedding as Embedding
     from weir.embedding import records as records
     from weir.errors import Conflict as Conflict
@@ -58,6 +59,7 @@ _EXPORTS = {
     "client": "Answer Client",
     "cluster": "Cluster deploy init models predict push run runs submit train",
     "declare": "model",
+    "devcluster": "dev",
     "embedding": "Embedding records",
     "errors": "Conflict Denied Invalid NoTable NotFound Refused RunFailed Unreachable",
     "keys": "kv",

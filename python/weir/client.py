@@ -101,13 +101,14 @@ class Client:
         """Create a client.
 
         Args:
-            *addresses: The gateway addresses. Defaults to `http://localhost:8000`.
+            *addresses: The gateway addresses. Defaults to that of `dev`, or else to `http://localhost:8000`.
             token: The token for gateways on other machines. Defaults to the token that `weir login` saved.
             timeout: The time limit for a request in seconds, including retries and failover.
         """
         token = token or context.load()["token"]
+        addresses = addresses or (context.dev_gateway or LOCAL_GATEWAY,)
         # Never send a cluster secret to a gateway. Gateways on this machine need no authentication.
-        self._servers = ServerPool("gateway", addresses or (LOCAL_GATEWAY,), timeout, token=token if tls.authority(token) else "")
+        self._servers = ServerPool("gateway", addresses, timeout, token=token if tls.authority(token) else "")
         self._classes: dict[str, list[str]] = {}  # cached by model version digest
         self._inputs: dict[str, list[dict[str, Any]]] = {}  # cached by the requested model name
 

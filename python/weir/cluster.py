@@ -30,7 +30,8 @@ class Cluster:
     """A thread-safe connection to a cluster.
 
     The functions `weir.submit`, `weir.train` and so on call these methods on the default cluster. That is the cluster
-    that the CLI uses: the one in `$WEIR_ADDR` and `$WEIR_TOKEN`, or the one that `weir dev` started.
+    that `weir.dev()` started, or else the one that the CLI uses: the one in `$WEIR_ADDR` and `$WEIR_TOKEN`, or the one
+    that `weir dev` started.
 
     Every method raises a `Refused` error if the cluster rejects the request, and `Unreachable` if no coordinator
     responds.
@@ -54,7 +55,7 @@ class Cluster:
             config = context.load()
             addresses, token, team = tuple(config["addresses"]), token or config["token"], team or config["team"]
         if not addresses:
-            raise Unreachable("no cluster is configured; start one with 'weir dev', or set WEIR_ADDR and WEIR_TOKEN")
+            raise Unreachable("no cluster is configured; start one with weir.dev() or 'weir dev', or set WEIR_ADDR and WEIR_TOKEN")
         header = {"Weir-User": user or _user()}
         if team:
             header["Weir-Team"] = team
@@ -311,7 +312,7 @@ class Cluster:
         """Return gateway addresses. Every gateway serves every deployment."""
         deployments = self.call("GET", "/deployments")["deployments"]
         deployments.sort(key=lambda deployment: deployment["name"] != model)
-        return next((d["addresses"] for d in deployments if d["addresses"]), [LOCAL_GATEWAY])
+        return next((d["addresses"] for d in deployments if d["addresses"]), [context.dev_gateway or LOCAL_GATEWAY])
 
     def call(self, method: str, path: str, body: Mapping[str, Any] | None = None, **query: Any) -> dict[str, Any]:
         """Call the HTTP API. Write requests carry an idempotency key, so a retry takes effect only once.

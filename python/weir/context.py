@@ -8,6 +8,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
+# The gateway of the cluster that weir.dev() started in this process, or "".
+dev_gateway = ""
+
 
 def load() -> dict[str, Any]:
     """Return the addresses, token and team of the default cluster."""

@@ -4,7 +4,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -26,27 +25,23 @@ func TestPythonGuideRunsInANotebook(t *testing.T) {
 	}
 }
 
-// The package works without a clone of the project, whether it is installed from source or from a git URL. The test
-// runs the example in its README.
+// The client alone works without a clone of the project, whether it is installed from source or from a git URL. The test
+// runs the example in its README on an existing cluster.
 func TestPythonPackageIsInstalled(t *testing.T) {
 	interpreter := python.With(t, "setuptools", "pip")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")
-	readme, err := os.ReadFile(filepath.Join(root, "python", "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	example := regexp.MustCompile("(?s)```python\n(.*?)```").FindSubmatch(readme)[1]
+	example := strings.Replace(readmeExample(t), "weir.dev()", "", 1)
 	for name, source := range map[string]string{"a wheel": filepath.Join(root, "python"), "git": "git+file://" + root + "#subdirectory=python"} {
 		dir := t.TempDir()
 		for _, arguments := range [][]string{
 			{"-m", "pip", "install", "--quiet", "--no-index", "--no-build-isolation", "--no-deps", "--target", filepath.Join(dir, "installed"), source},
 			{"-c", `print("rooms,area,price"); [print(f"{i % 5},{i % 37},{i % 5 * 20 + i % 37 * 3}") for i in range(300)]`},
-			{"-c", string(example)},
+			{"-c", example},
 		} {
 			program := exec.CommandContext(t.Context(), interpreter, arguments...)
 			program.Dir = dir
-			program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(dir, "installed"))
+			program.Env = append(c.environment, "TMPDIR="+t.TempDir(), "PYTHONPATH="+filepath.Join(dir, "installed"), "WEIR_BINARY=none")
 			var stderr strings.Builder
 			program.Stderr = &stderr
 			out, err := program.Output()

@@ -90,8 +90,9 @@ func create(path string, write func(io.Writer) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-// checksums writes checksums.txt for all artifacts, in the format that 'sha256sum -c' verifies.
-func (r release) checksums() error {
+// checksums writes checksums.txt for all artifacts, in the format that 'sha256sum -c' verifies. The names of
+// wheels spell the version differently, so the caller lists them.
+func (r release) checksums(wheels []string) error {
 	paths, err := filepath.Glob(filepath.Join(r.out, "weir*"))
 	if err != nil {
 		return err
@@ -99,7 +100,7 @@ func (r release) checksums() error {
 	slices.Sort(paths)
 	var list strings.Builder
 	for _, path := range paths {
-		if !strings.Contains(path, r.version) {
+		if !slices.Contains(wheels, path) && (!strings.Contains(path, r.version) || strings.HasSuffix(path, ".whl")) {
 			continue // from another release
 		}
 		f, err := os.Open(path)

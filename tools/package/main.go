@@ -1,5 +1,5 @@
 // Command package builds release artifacts from compiled binaries: archives, deb and rpm packages, container images,
-// and checksums. 'make package' builds the binaries and runs it.
+// Python wheels and checksums. 'make package' builds the binaries and runs it.
 package main
 
 import (
@@ -22,6 +22,10 @@ type release struct {
 	out           string
 	version       string
 	commitTime    time.Time
+	// described is the version as 'git describe' prints it.
+	described string
+	// wheelBuilder is the path of pyproject-build; empty omits the wheels.
+	wheelBuilder string
 }
 
 func main() {
@@ -30,11 +34,12 @@ func main() {
 	flag.StringVar(&r.source, "source", "../..", "repository root")
 	flag.StringVar(&r.built, "built", "", "directory that contains the binaries (as OS_ARCH/weir), man and completions")
 	flag.StringVar(&r.out, "out", "", "output directory")
-	flag.StringVar(&r.version, "version", "", "version, such as v1.2.3, or a commit hash before the first release")
+	flag.StringVar(&r.described, "version", "", "version, such as v1.2.3, or a commit hash before the first release")
 	flag.Int64Var(&seconds, "time", 0, "commit time in Unix seconds, which makes the packages reproducible")
+	flag.StringVar(&r.wheelBuilder, "wheel-builder", "", "path of pyproject-build; without it, no Python wheels are built")
 	flag.Parse()
 	r.commitTime = time.Unix(seconds, 0).UTC()
-	r.version = packageVersion(r.version, r.commitTime)
+	r.version = packageVersion(r.described, r.commitTime)
 	if err := r.write(r.notices); err != nil {
 		fmt.Fprintln(os.Stderr, "package:", err)
 		os.Exit(1)
@@ -71,6 +76,7 @@ func (r release) write(notices func(binary string) ([]byte, error)) error {
 		return errors.New("no binary found in " + r.built)
 	}
 	slices.Sort(paths)
+	var wheels []string
 	for _, path := range paths {
 		goos, goarch, _ := strings.Cut(filepath.Base(filepath.Dir(path)), "_")
 		p, b := platform{goos, goarch}, binary{path: path}
@@ -86,8 +92,15 @@ func (r release) write(notices func(binary string) ([]byte, error)) error {
 				return fmt.Errorf("%s: %w", p, err)
 			}
 		}
+		if r.wheelBuilder != "" {
+			wheel, err := r.wheel(b)
+			if err != nil {
+				return fmt.Errorf("%s: %w", p, err)
+			}
+			wheels = append(wheels, wheel)
+		}
 	}
-	return r.checksums()
+	return r.checksums(wheels)
 }
 
 // artifactPath returns the output path of the artifact with the given suffix.
