@@ -220,7 +220,9 @@ type StackRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// Identifies the request; 0 withdraws it.
-	Number        uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// How much longer the command must stay idle, because another rank has exited recently.
+	DelayMs       uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +267,13 @@ func (x *StackRequest) GetTaskId() string {
 func (x *StackRequest) GetNumber() uint64 {
 	if x != nil {
 		return x.Number
+	}
+	return 0
+}
+
+func (x *StackRequest) GetDelayMs() uint64 {
+	if x != nil {
+		return x.DelayMs
 	}
 	return 0
 }
@@ -340,10 +349,11 @@ const file_weir_v1_stall_proto_rawDesc = "" +
 	"\x06frames\x18\x02 \x01(\tR\x06frames\x12\x18\n" +
 	"\astopped\x18\x03 \x01(\bR\astopped\x12#\n" +
 	"\rin_collective\x18\x04 \x01(\bR\finCollective\x12\x14\n" +
-	"\x05state\x18\x05 \x01(\tR\x05state\"?\n" +
+	"\x05state\x18\x05 \x01(\tR\x05state\"Z\n" +
 	"\fStackRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"=\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x19\n" +
+	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\"=\n" +
 	"\fCommandFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05fault\x18\x02 \x01(\tR\x05faultB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
