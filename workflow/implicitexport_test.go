@@ -33,7 +33,7 @@ steps:
 			t.Fatalf("%v\n%s", err, text)
 		}
 		oldSteps, newSteps := before.Steps(), after.Steps()
-		oldSteps[2].Groups[0].Resources.MemoryBytes = 512 << 20
+		oldSteps[2].Groups[0].Resources.MemoryBytes, oldSteps[2].Groups[0].MemoryGrows = 512<<20, false
 		for i := range oldSteps {
 			if len(newSteps) != len(oldSteps) || !proto.Equal(oldSteps[i], newSteps[i]) {
 				t.Fatalf("step %d is\n%v\nwant\n%v\n%s", i, newSteps[i], oldSteps[i], text)

@@ -41,7 +41,7 @@ func (o taskRef) faults() string {
 	var values []string
 	for _, f := range o.step.Faults {
 		planned, err := PlannedFault(f)
-		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Trace && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)) {
+		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Trace && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)+o.task.Requeues) {
 			continue
 		}
 		values = append(values, planned.String())

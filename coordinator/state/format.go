@@ -173,6 +173,9 @@ const (
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys
 	// entry that the gateways have switched or that the wait has timed out. See gatewaywait.go.
 	RuleGatewayWait Rule = 6
+	// RuleMemory: a default memory reservation grows if the step's model needs more. It added TaskGroup.memory_grows
+	// and Exit.needed_memory_bytes. See memory.go.
+	RuleMemory Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

@@ -27,7 +27,7 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	event.Version = reached.GetVersion()
 	simultaneous, harmless := c.diedTogether(o), isHarmless(o)
 	sameExits := c.countSameExits(o, reached, harmless || keepsVersions(o))
-	requeued := c.requeueTask(o, event)
+	requeued := c.requeueTask(o, event) || c.growMemory(o, event)
 	c.emit(o.run, event)
 	if requeued {
 		return nil

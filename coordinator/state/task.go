@@ -173,6 +173,7 @@ func mergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
 	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
 	exit.Permanent = exit.Permanent || reported.GetPermanent()
 	exit.Rejected = exit.Rejected || reported.GetRejected()
+	exit.NeededMemoryBytes = max(exit.NeededMemoryBytes, reported.GetNeededMemoryBytes())
 	return exit
 }
 
@@ -267,6 +268,9 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 		// The failure takes effect when the agent reports the exit.
 		o.task.Exit = &weirv1.Exit{Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && mayFailPermanently(o, reported.Failure)}
 		o.task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(RuleNodeHealth)
+		if c.Has(RuleMemory) {
+			o.task.Exit.NeededMemoryBytes = reported.Failure.GetNeededMemoryBytes()
+		}
 		return nil
 	case *weirv1.TaskDelivery_Serving:
 		if o.deployment == nil {

@@ -246,6 +246,7 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 			spec.Resources.DiskBytes = limit
 		}
 	}
+	spec.MemoryGrows = groupOf(o.step, o.task.Role).GetMemoryGrows()
 	spec.Operator, spec.Config = o.step.Operator, o.step.Config
 	spec.Seed, spec.Numerics, spec.Edition = o.run.Seed, o.run.Numerics, o.run.Edition
 	spec.StepStartedAt, spec.GraceMs, spec.Fraction = o.step.StartedAt, o.step.GraceMs, workflow.FractionOfStep(o.run, o.step)

@@ -58,7 +58,7 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 	if previous := open.Previous[index]; previous != nil {
 		compiled, err := workflow.CompileRun(previous, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}).find)
 		if err == nil {
-			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: compiled.Steps()}
+			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: c.dropMemoryGrowth(compiled.Steps())}
 			if previous.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
 				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
@@ -92,6 +92,7 @@ func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 		return nil, err
 	}
 	compiled.Fill(run)
+	c.dropMemoryGrowth(run.Steps)
 	run.Names = resolver.used
 	run.User, run.Tags = open.Parent.User, open.Parent.Tags
 	passFaults(step, index, run)

@@ -79,7 +79,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if err != nil {
 		return nil, err
 	}
-	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: compiled.Steps()}
+	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: c.dropMemoryGrowth(compiled.Steps())}
 	if len(request.GetInputs())+len(request.GetSettings()) > 0 {
 		if run.Parent != "" {
 			return nil, errors.New("a child run gets its inputs and settings from its parent; retry the parent run")
@@ -116,7 +116,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			retry.Names = state.NamesAfterRetry(run, used, retry.Inputs)
 		}
 		retry.Files = mergeFiles(retry.Inputs, run.Inputs, previousFiles, request.Files)
-		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), changed.Steps()
+		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
 		retry.Fresh = c.Has(state.RuleFlow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.

@@ -289,6 +289,7 @@ func (c *call) failedRun(ctx context.Context, due state.Due, problem error, hand
 		steps := &weirv1.Run{Steps: compiled.Steps()}
 		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(scoped.checkNamesFree(steps), scoped.checkDiskLimits(ctx, steps)) == nil {
 			compiled.Fill(run)
+			c.dropMemoryGrowth(run.Steps)
 			run.Names = found.used
 		}
 	}

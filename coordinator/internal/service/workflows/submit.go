@@ -350,6 +350,7 @@ func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.S
 // dropUnsupported strips the optional fields that older coordinators in the cluster do not support. It returns an error
 // if the run requires such a feature.
 func (c *call) dropUnsupported(run *weirv1.Run) error {
+	c.dropMemoryGrowth(run.Steps)
 	feature := ""
 	for _, step := range run.Steps {
 		if step.Children != nil || step.OutlivesFailure || step.TimeoutMs > 0 || step.GraceMs > 0 {
@@ -369,6 +370,18 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 		step.After, step.Reads, step.Reuse = nil, nil, false
 	}
 	return nil
+}
+
+// dropMemoryGrowth fixes the memory of steps until all coordinators can raise it. It returns steps.
+func (c *call) dropMemoryGrowth(steps []*weirv1.Step) []*weirv1.Step {
+	if !c.Has(state.RuleMemory) {
+		for _, step := range steps {
+			for _, group := range step.Groups {
+				group.MemoryGrows = false
+			}
+		}
+	}
+	return steps
 }
 
 // nameResolver resolves the registry names in a spec, each only once, and records the results for the run.

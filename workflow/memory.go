@@ -1,0 +1,17 @@
+package workflow
+
+import (
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+)
+
+// memoryDependsOnModel reports whether the default memory of a step may be too small for its model: the step trains
+// with PyTorch, or loads a trained model. Deployments are sized by their serving pool.
+func memoryDependsOnModel(op *operator.Operator, step *weirv1.Step) bool {
+	if op.Trains {
+		return pythonProcesses(step) > 0
+	}
+	return !op.Outlives && slices.ContainsFunc(op.Settings.Settings, func(s Setting) bool { return s.Type.Kind == Model })
+}
