@@ -27,7 +27,7 @@ SECTIONS = {
     "Workflows": "workflow operator step when failure each steps Table File Folder Model "
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "PyTorch models": "model Embedding records load features",
-    "Custom training loops": "DistributedOptimizer kv keys.KeyValue",
+    "Custom training loops": "DistributedOptimizer device kv keys.KeyValue",
     "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered",
     "Exceptions": "Refused Invalid Denied NotFound Conflict Unreachable RunFailed NoTable errors.NoOutput",
 }

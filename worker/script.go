@@ -22,6 +22,7 @@ import (
 type script struct {
 	replica int
 	process *plugin.Process
+	gpu     int // index of its GPU, if the worker has any
 	memory  *shm.Memory
 	request scriptRequest // latest request, which awaits a response
 	joined  bool
@@ -43,6 +44,8 @@ type scriptRequest struct {
 	// Averages and Reserved are as in model.Layout.
 	Averages int `json:"averages"`
 	Reserved int `json:"reserved"`
+	// Numerics is the numerics class of a script that computes on a GPU.
+	Numerics string `json:"numerics"`
 	// For "step": sums over the gradient's records. The loss is optional.
 	Records int      `json:"records"`
 	Loss    *float64 `json:"loss"`
@@ -67,12 +70,25 @@ func (s *scriptPool) start(replica int) (*script, error) {
 		command[0] = plugin.Interpreter()
 	}
 	p := &script{replica: replica, memory: memory}
+	if s.gpus > 0 {
+		p.gpu = s.leastUsedGPU()
+		environment = append(environment, "WEIR_DEVICE="+gpuName(p.gpu))
+	}
 	if p.process, err = plugin.Start(plugin.Config{
 		Command: command, Dir: s.dir, Environment: environment, Output: os.Stderr, Memory: memory.File(),
 	}); err != nil {
 		return nil, errors.Join(Permanent(fmt.Errorf("start %s: %w", strings.Join(s.config.Command, " "), err)), memory.Close())
 	}
 	return p, nil
+}
+
+// leastUsedGPU returns the GPU with the fewest running scripts. s.mu must be held.
+func (s *scriptPool) leastUsedGPU() int {
+	scripts := make([]int, s.gpus)
+	for _, p := range s.running {
+		scripts[p.gpu]++
+	}
+	return slices.Index(scripts, slices.Min(scripts))
 }
 
 // sendVersion responds to a script with the parameters of a version.
@@ -141,7 +157,7 @@ func (s *script) gradient() []float32 { return s.region(s.request.Gradient) }
 
 // layout returns what the script declared when it joined.
 func (s *script) layout() model.Layout {
-	return model.Layout{Tensors: s.request.Tensors, Averages: s.request.Averages, Reserved: s.request.Reserved}
+	return model.Layout{Tensors: s.request.Tensors, Averages: s.request.Averages, Reserved: s.request.Reserved, Numerics: s.request.Numerics}
 }
 
 // takeControl validates the control of a step and copies its writes out of the script's memory.

@@ -39,6 +39,7 @@ type scriptPool struct {
 	cleanup      func()      // deletes dir
 	user         *uid.User
 	edition      edition.Edition
+	gpus         int // among which the scripts are distributed
 	notes        *Notes
 	numTrainable int // number of tensors that the optimizer updates
 	rates        *loggedRates
@@ -94,6 +95,9 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	}
 	if len(s.config.Command) == 0 {
 		return nil, Permanent(errors.New("the command is empty"))
+	}
+	if s.edition.Has(edition.GPUTraining) {
+		s.gpus = int(step.Spec.GetResources().GetGpus())
 	}
 	var err error
 	if s.dir, s.cleanup, err = unpackCode(ctx, cfg, step); err != nil {
@@ -223,6 +227,10 @@ func (s *scriptPool) check(p *script) error {
 	layout := p.layout()
 	if difference := s.layout.Difference(&layout); difference != "" {
 		return Permanent(fmt.Errorf("%s trains different parameters than the other replicas: %s", p.title(), difference))
+	}
+	if layout.Numerics != s.layout.Numerics {
+		return Permanent(fmt.Errorf("%s computes with %q, but training started with %q, so the result would not be reproducible; install the same versions on all nodes, and select one GPU model with 'where'",
+			p.title(), layout.Numerics, s.layout.Numerics))
 	}
 	if layout.Reserved != s.layout.Reserved {
 		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; create the same schedulers and call opt.keep with the same objects in every replica",

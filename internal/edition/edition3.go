@@ -11,6 +11,17 @@ const KeptCheckpoints Edition = 3
 // editions use random inputs, which also enter the module's running averages.
 const LazyLayersFromData Edition = 3
 
+// Rules for PyTorch modules.
+const (
+	// FrozenBase stores a module's frozen tensors once, as its model.Base. Earlier editions treat them as running
+	// averages that never move, so servers and checkpoints hold them as float32.
+	FrozenBase Edition = 3
+
+	// GPUTraining makes a training job that reserves GPUs compute on them, or fail. In earlier editions, a module
+	// computes on the CPU, and scripts choose their devices themselves.
+	GPUTraining Edition = 3
+)
+
 // Rules for table values.
 const (
 	// TypedFormulas makes formulas and sort compare columns by their content type: times as split parses them, and

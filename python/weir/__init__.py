@@ -31,6 +31,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.errors import Refused as Refused
     from weir.errors import RunFailed as RunFailed
     from weir.errors import Unreachable as Unreachable
+    from weir.gpu import device as device
     from weir.keys import kv as kv
     from weir.kinds import File as File
     from weir.kinds import Folder as Folder
@@ -69,6 +70,7 @@ _EXPORTS = {
     "steps": "",  # The module itself is public.
     "pretrained": "features load",
     "loop": "DistributedOptimizer",
+    "gpu": "device",
     "reduction": "ordered",
     "saving": "checkpoint",
     "task": "output report should_stop",

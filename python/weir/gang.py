@@ -46,6 +46,7 @@ class Gang:
     values: Values  # all tensors, concatenated
     gradient: Values
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
+    numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
     controls = True  # whether step accepts a control message; false in editions 1 and 2
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
@@ -112,6 +113,7 @@ class ClusterGang(Gang):
             optimizer=optimizer,
             steps=steps,
             averages=averages,
+            numerics=self.numerics,
             reserved=start.size - sum(tensor.size for tensor in tensors),
             values={"offset": 0, "bytes": start.nbytes},
             gradient={"offset": gradient_offset, "bytes": start.nbytes},

@@ -9,7 +9,7 @@ from typing import Any
 
 import torch
 
-from weir import aliases
+from weir import aliases, gpu
 from weir.gang import ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, check
 from weir.replica import find, groups, optimizer_state, state
@@ -18,6 +18,8 @@ from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.lost_state import LostStateDetector
 from weir.replica.notes import FLAGS, Note, Notes
 from weir.replica.vector import Vector
+
+_MAX_FROZEN_BYTES = 1 << 20  # Exchanging fewer frozen values is not worth a note.
 
 
 class DistributedOptimizer(torch.optim.Optimizer):
@@ -270,6 +272,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._check_lost_state()
                 self._lost_state.scan()  # The first iteration may have created an iterator.
         self._check_lost_state()
+        if sum(p.nbytes for p in self._parameters.values() if not p.requires_grad) >= _MAX_FROZEN_BYTES:
+            self._notes.add(Note.FROZEN)
         if self._change_detector:
             self._change_detector.stop()
         if isinstance(self._gang, ClusterGang) and self._vector.take_writes()[0]:
@@ -304,6 +308,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._positions = {id(parameter): i for i, parameter in enumerate(self._parameters.values())}
         if any(parameter.dtype != torch.float32 for parameter in self._parameters.values()):
             self._notes.add(Note.PRECISION)
+        self._check_device()
         modules = find.modules(list(self._parameters.values())) if self._module is None else [self._module]
         kept = self._kept | self._find_schedulers()
         self._has_plateau = any(isinstance(item, torch.optim.lr_scheduler.ReduceLROnPlateau) for item in kept.values())
@@ -326,6 +331,19 @@ class DistributedOptimizer(torch.optim.Optimizer):
         for watched in self._states:
             watched.on_use = self._state_used
         self._joined = True
+
+    def _check_device(self) -> None:
+        """Refuse to train on the CPU if the step has reserved a GPU."""
+        if (assigned := gpu.assigned()) is None:
+            return
+        devices = {parameter.device for parameter in self._parameters.values()}
+        # The script may train on the CPU and use the GPU for something else, such as a frozen feature extractor.
+        if all(device.type != assigned.type for device in devices) and not torch.cuda.memory_allocated():
+            raise RuntimeError(
+                "resources.gpus: the step has a GPU, but the parameters are not on it; "
+                "move the model and its inputs with .to(weir.device()), or remove 'gpus' to train on the CPU"
+            )
+        self._gang.numerics = gpu.numerics(assigned)
 
     def _find_schedulers(self) -> dict[str, Any]:
         """Return the schedulers that were not passed to keep, by a name that is the same in every process."""

@@ -76,6 +76,10 @@ class Note(enum.Enum):
         "whereas with DistributedDataParallel the change applies to the mean; to clip the norm of the mean gradient, remove the call "
         "and set clip_norm in the replicate step"
     )
+    FROZEN = (
+        "the optimizer's groups contain frozen parameters, which are exchanged in every step in case the loop unfreezes them; "
+        "if it does not, pass only the trainable ones, as in AdamW(p for p in net.parameters() if p.requires_grad)"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags

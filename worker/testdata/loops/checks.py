@@ -26,6 +26,18 @@ def unfreeze_without_group(net: nn.Module) -> None:
     loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1), net[0].requires_grad_)
 
 
+def large_frozen_group(net: nn.Module) -> None:
+    net.table = nn.Parameter(torch.zeros(1 << 18), requires_grad=False)
+    loop(net, weir.DistributedOptimizer(optim.SGD(net.parameters())))
+    assert weir.gang.gang().values.size > 1 << 18
+
+
+def large_frozen_module(net: nn.Module) -> None:
+    net.table = nn.Parameter(torch.zeros(1 << 18), requires_grad=False)
+    loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1))
+    assert weir.gang.gang().values.size < 1 << 18
+
+
 def add_group(net: nn.Module) -> None:
     inner = optim.SGD(net[1].parameters())
     loop(net, weir.DistributedOptimizer(inner), lambda: inner.add_param_group({"params": net[0].parameters()}))
@@ -155,6 +167,8 @@ def batches(net: nn.Module, loader: DataLoader) -> None:
 
 WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     unfreeze_without_group: [Note.UNTRAINED],
+    large_frozen_group: [Note.FROZEN],
+    large_frozen_module: [],
     add_group: [Note.UNTRAINED],
     enable_momentum: [Note.SETTINGS],
     change_named_decay: [Note.SETTINGS],

@@ -1,0 +1,75 @@
+"""The device that a worker assigns to a training process."""
+
+from __future__ import annotations
+
+import functools
+import os
+
+import torch
+
+_VARIABLE = "WEIR_DEVICE"
+
+
+def device() -> torch.device:
+    """Return the device of this replica, and configure it for deterministic results. Call this before building the model.
+
+    Example:
+        net = Net().to(weir.device())
+
+    Returns:
+        The replica's GPU in a `replicate` step that sets `resources.gpus`, and otherwise the CPU.
+
+    Raises:
+        RuntimeError: The step has a GPU, but PyTorch cannot use it.
+    """
+    return select(str(assigned() or "cpu"))
+
+
+def assigned() -> torch.device | None:
+    """Return the device that the worker assigned to this script, if any, without configuring it."""
+    name = os.environ.get(_VARIABLE, "")
+    if name and (reason := problem(name)):
+        raise RuntimeError(reason)
+    return torch.device(name) if name else None
+
+
+def problem(name: str) -> str:
+    """Return why PyTorch cannot use a device, or "". It does not initialize CUDA."""
+    wanted = torch.device(name)
+    if wanted.type != "cuda":
+        return ""
+    if not torch.backends.cuda.is_built():
+        reason = f"PyTorch {torch.__version__} was built without CUDA; install a build with CUDA"
+    elif (count := torch.cuda.device_count()) <= (wanted.index or 0):
+        reason = f"PyTorch finds {count} usable GPUs; check the driver with nvidia-smi"
+    else:
+        return ""
+    return f"resources.gpus: cannot compute on {name}: {reason}, or remove 'gpus' to train on the CPU"
+
+
+@functools.cache
+def select(name: str) -> torch.device:
+    """Make a device the current one, and turn off the optimizations that make its results vary."""
+    selected = torch.device(name)
+    if selected.type == "cuda":
+        configure()
+        torch.cuda.set_device(selected)
+    return selected
+
+
+def configure() -> None:
+    """Apply PyTorch's settings for reproducible results on CUDA. They must precede the first operation."""
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
+    torch.backends.cudnn.benchmark = False
+    torch.backends.cudnn.deterministic = True
+    torch.backends.cudnn.allow_tf32 = False
+    torch.backends.cuda.matmul.allow_tf32 = False
+    if not torch.are_deterministic_algorithms_enabled():
+        torch.use_deterministic_algorithms(True, warn_only=True)
+
+
+def numerics(on: torch.device) -> str:
+    """Return the part of the numerics class that a GPU adds, or "" for another device."""
+    if on.type != "cuda":
+        return ""
+    return f"gpu {torch.cuda.get_device_name(on)} cuda {torch.version.cuda} cudnn {torch.backends.cudnn.version()}"
