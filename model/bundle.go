@@ -32,15 +32,19 @@ const (
 	MaxCodeBytes        = 1 << 30
 )
 
-// Bundle format versions. The layout is the same in both. Version 2 exists so that old readers reject bundles that they
-// would misinterpret, because they ignore the edition and do not support programs.
+// Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
+// because they ignore the edition, programs or the base. Version 3 is that of imported models.
 const (
 	formatFirst    = 1
 	formatEditions = 2
+	formatBase     = 4
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if b.Spec.Program.Base().Digest != "" {
+		return formatBase
+	}
 	if b.Schema.Edition > edition.First || b.Spec.Program != nil {
 		return formatEditions
 	}
@@ -73,6 +77,8 @@ type Bundle struct {
 	// them.
 	Graph []byte `json:"-"`
 	Code  []byte `json:"-"`
+	// Frozen is the content of the model's Base, if it has one.
+	Frozen []byte `json:"-"`
 	// Network executes a program's model with these parameters.
 	Network Network `json:"-"`
 }
@@ -134,8 +140,8 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if b.Format < formatFirst || b.Format > formatEditions {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatEditions)
+	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatBase)
 	}
 	m, err := New(b.Spec, b.Schema)
 	return b, m, err

@@ -152,3 +152,27 @@ func FuzzBundle(f *testing.F) {
 		}
 	})
 }
+
+func TestDigestAndFormatCoverTheBase(t *testing.T) {
+	digests := make(map[string]bool)
+	for base, format := range map[Base]string{{}: `"format": 2`, {Digest: "aa", Bytes: 9}: `"format": 4`, {Digest: "bb", Bytes: 9}: `"format": 4`} {
+		layout := &Layout{Tensors: []TensorShape{{Name: "weight", Shape: []int{2}}}, Base: base}
+		b := Bundle{Spec: Spec{Program: &Program{Class: "net:Net", Layout: layout}}, Parameters: []float32{1, 2}}
+		m, err := New(b.Spec, b.Schema)
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Digest = m.Digest(b.Parameters)
+		digests[b.Digest] = true
+		description, weights, err := b.Marshal()
+		if err == nil {
+			_, _, err = UnmarshalBundle(description, weights)
+		}
+		if err != nil || !strings.Contains(string(description), format) || BaseOf(description) != base {
+			t.Errorf("base %v: %v in %s", base, err, description)
+		}
+	}
+	if len(digests) != 3 {
+		t.Errorf("three bases yield the digests %v", digests)
+	}
+}

@@ -19,7 +19,8 @@ import (
 //	values, 4 bytes each
 //
 // The embedding table follows, if there is one: its name and type as above, the row dimension as uint64, and the
-// order-independent digest of its rows (sparse.Digest).
+// order-independent digest of its rows (sparse.Digest). A model with a Base ends with the name of BaseFile and the
+// base's digest, each preceded by its length.
 func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 	m.checkLength("params", len(params), m.size)
 	h := sha256.New()
@@ -35,6 +36,7 @@ func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 		head = binary.LittleEndian.AppendUint64(head, uint64(t.Dimension))
 		h.Write(tables[i].Append(head))
 	}
+	m.base.hashTo(h)
 	return hex.EncodeToString(h.Sum(nil))
 }
 

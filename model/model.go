@@ -47,6 +47,7 @@ type Model struct {
 	numAverages  int // see NumAverages
 
 	embeddings []boundEmbedding // nil unless the model is a program
+	base       Base             // frozen tensors of a program
 	rowWidth   int              // largest dimension of the embeddings
 }
 

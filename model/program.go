@@ -36,6 +36,8 @@ type Layout struct {
 	// Reserved is the number of values after the tensors in which a script stores the state of its loop. Servers and
 	// checkpoints treat them as running averages. They start at 0, and are part of neither digest nor exported model.
 	Reserved int `json:"reserved,omitempty"`
+	// Base identifies the frozen tensors, which are not among Tensors.
+	Base Base `json:"base,omitzero"`
 	// Embeddings are the table lookups that the program receives with each batch.
 	Embeddings []Embedding `json:"embeddings,omitempty"`
 	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian
@@ -216,6 +218,7 @@ func (m *Model) addProgram(p *Program, schema Schema) error {
 		m.tensors = append(m.tensors, Tensor{Name: t.Name, Shape: t.Shape, Offset: m.size, Size: t.Size()})
 		m.size += t.Size()
 	}
+	m.base = l.Base
 	m.size += l.Reserved
 	m.numAverages = l.Averages + l.Reserved
 	return nil

@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
@@ -48,7 +49,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	if err != nil {
 		return nil, 0, err
 	}
-	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + programBytes(bundle)
+	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + program.InferenceBytes(bundle.Spec.Program)
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
@@ -83,7 +84,7 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
 	}
-	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + programBytes(bundle)
+	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + program.InferenceBytes(bundle.Spec.Program)
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}

@@ -60,14 +60,6 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}, nil
 }
 
-// programBytes estimates the memory of the model's external process, if it needs one. The figure assumes PyTorch.
-func programBytes(b *model.Bundle) int64 {
-	if b.Spec.Program == nil || b.Spec.Program.Layout.Network != "" {
-		return 0
-	}
-	return 500 << 20
-}
-
 func (m *nativeModel) close() {
 	if m.program != nil {
 		_ = m.program.Close() // No predictions are in progress.

@@ -217,6 +217,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 	}
 	t.Run("module of train", func(t *testing.T) { testModuleWithoutGradients(t, f) })
 	t.Run("warnings and refusals", func(t *testing.T) { f.run(t, "checks") })
+	t.Run("devices", func(t *testing.T) { f.run(t, "devices") })
 	t.Run("edition 2 ignores a scheduler, with a note", func(t *testing.T) {
 		constant, _ := f.replicate(t, "Pattern", 2, nil)
 		scheduled, _ := f.replicate(t, "StepSchedule", 2, nil)

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"strconv"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/model/program"
 	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/optim"
@@ -27,11 +30,15 @@ import (
 )
 
 // processPool runs the processes of a user's model program, such as a PyTorch module. Each process computes one replica
-// at a time on one CPU, so the pool size is the smaller of the worker's CPUs and replicas. The choice of process does
-// not affect the result, because random streams are keyed by training step and replica.
+// at a time on one CPU, so the pool size is the smaller of the worker's CPUs and replicas. With GPUs, there is one process
+// for each. The choice of process does not affect the result, because random streams are keyed by training step and
+// replica.
 type processPool struct {
 	config        program.Config
 	layout        *model.Layout // that every process must match
+	store         blob.Store
+	base          model.Base // the stored frozen tensors that processes load; zero until known
+	gpus          int        // if not 0, process i computes on GPU i
 	maxProcs      int
 	objective     *objective
 	updates       uint64 // optimizer updates before the warm start
@@ -46,7 +53,7 @@ type processPool struct {
 
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
-func openProcessPool(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig) (pool *processPool, err error) {
+func openProcessPool(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig, from *warmstart.Model) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
 	}
@@ -59,11 +66,15 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if err != nil {
 		return nil, err
 	}
-	maxProcs := max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1)
+	gpus := moduleGPUs(step.Spec, config)
+	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Dir: dir, Seed: step.Spec.GetSeed()},
 		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
+		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}
+	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
+	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists()
 	defer func() {
 		if err != nil {
 			pool.close()
@@ -76,15 +87,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if pool.config.Sample, err = dataloader.Head(ctx, step.Files.Of(config.Data), config.Data, program.SampleRecords); err != nil {
 		return pool, operator.DataError(err)
 	}
-	first, desc, err := pool.start(ctx)
-	if err != nil {
-		return pool, err
-	}
-	pool.add(first)
-	d, err := modelspec.Read(ctx, cfg.Store, key)
-	if errors.Is(err, blob.ErrNotFound) {
-		d, err = storeDescription(ctx, cfg.Store, key, first, desc)
-	}
+	d, desc, err := pool.startFirst(ctx, step, config, key)
 	if err != nil {
 		return pool, err
 	}
@@ -136,12 +139,69 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 	return dir, cleanup, nil
 }
 
-// start starts another process and checks its layout. The caller adds it to the pool.
-func (pool *processPool) start(ctx context.Context) (p *program.Program, desc *program.Description, err error) {
-	if p, err = program.Start(ctx, pool.config); err != nil {
+// startFirst adds the first process to the pool. It returns the job's description, which it stores unless another
+// worker has, and that of the process.
+func (pool *processPool) startFirst(ctx context.Context, step Step, config *workflow.TrainConfig, key string) (d modelspec.Description, desc *program.Description, err error) {
+	d, err = modelspec.Read(ctx, pool.store, key)
+	described := err == nil
+	if described {
+		pool.base, pool.config.SeparateBase = d.Layout.Base, false
+		err = pool.requireMemory(step, config, &d.Layout)
+	}
+	if err != nil && !errors.Is(err, blob.ErrNotFound) {
+		return d, nil, err
+	}
+	first, desc, err := pool.start(ctx, 0)
+	if err != nil {
+		return d, nil, err
+	}
+	if !described {
+		if err = pool.requireMemory(step, config, &desc.Layout); err == nil {
+			d, err = storeDescription(ctx, pool.store, key, first, desc)
+		}
+	}
+	if err == nil && d.Layout.Base != desc.Layout.Base { // Another worker stored other frozen values first.
+		_ = first.Close() // It has computed nothing.
+		return pool.startFirst(ctx, step, config, key)
+	}
+	pool.add(first)
+	pool.base, pool.config.SeparateBase = d.Layout.Base, false
+	return d, desc, err
+}
+
+// requireMemory asks for a larger reservation if the default is too small for a module.
+func (pool *processPool) requireMemory(step Step, config *workflow.TrainConfig, layout *model.Layout) error {
+	if config.Model.Class == "" {
+		return nil
+	}
+	replicas := (config.Replicas + config.Workers - 1) / max(config.Workers, 1)
+	return operator.RequireMemory(step.Spec, program.TrainingBytes(layout, min(replicas, pool.maxProcs), replicas))
+}
+
+// moduleGPUs returns the number of GPUs on which a worker computes a PyTorch module.
+func moduleGPUs(spec *weirv1.TaskSpec, config *workflow.TrainConfig) int {
+	if p := config.Model.Program; p == nil || p.Class == "" || !edition.Edition(spec.GetEdition()).Has(edition.GPUTraining) {
+		return 0
+	}
+	return int(spec.GetResources().GetGpus())
+}
+
+// gpuName returns PyTorch's name for one of the GPUs that the agent has made visible to the task.
+func gpuName(index int) string { return "cuda:" + strconv.Itoa(index) }
+
+// start starts the process with the given index and checks its layout. The caller adds it to the pool.
+func (pool *processPool) start(ctx context.Context, index int) (p *program.Program, desc *program.Description, err error) {
+	config := pool.config
+	if pool.gpus > 0 {
+		config.Device = gpuName(index)
+	}
+	if p, err = program.Start(ctx, config); err != nil {
 		return nil, nil, operator.ProgramError(err)
 	}
-	if desc, err = p.Describe(ctx); err == nil && pool.layout != nil {
+	if err = pool.loadBase(ctx, p); err == nil {
+		desc, err = p.Describe(ctx)
+	}
+	if err == nil && pool.layout != nil {
 		err = pool.checkLayout(&desc.Layout)
 	}
 	if err != nil {
@@ -151,14 +211,31 @@ func (pool *processPool) start(ctx context.Context) (p *program.Program, desc *p
 	return p, desc, nil
 }
 
+func (pool *processPool) loadBase(ctx context.Context, p *program.Program) error {
+	if pool.base.Bytes == 0 {
+		return nil
+	}
+	content, err := cas.New(pool.store).Open(ctx, pool.base.Digest)
+	if err != nil {
+		return operator.CheckpointError(fmt.Errorf("read the model's frozen weights: %w", err))
+	}
+	return p.LoadBase(pool.base, content)
+}
+
 func (pool *processPool) add(p *program.Program) {
 	pool.procs = append(pool.procs, p)
 	pool.idle <- p
 }
 
-// storeDescription stores a program's model description and ONNX graph for all tasks of the job.
+// storeDescription stores a program's model description, base and ONNX graph for all tasks of the job.
 func storeDescription(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description) (d modelspec.Description, err error) {
 	d.Layout = desc.Layout
+	if base := p.Base(); len(base) > 0 {
+		defer debug.FreeOSMemory() // The programs need the memory of the graph's weights, which the Go heap would retain.
+		if _, err := cas.New(store).Put(ctx, base); err != nil {
+			return d, fmt.Errorf("store the model's frozen weights: %w", err)
+		}
+	}
 	graph, reason, err := p.Graph(ctx, desc)
 	if err != nil {
 		return d, operator.ProgramError(err)
@@ -180,7 +257,7 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs", name, difference))
 	}
 	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {
-		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes", name, layout.Numerics, pool.layout.Numerics))
+		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes, and select one GPU model with 'where'", name, layout.Numerics, pool.layout.Numerics))
 	}
 	return nil
 }
@@ -195,7 +272,7 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 	started := make([]*program.Program, max(want-len(pool.procs), 0))
 	for i := range started {
 		group.Go(func() (err error) {
-			started[i], _, err = pool.start(ctx)
+			started[i], _, err = pool.start(ctx, len(pool.procs)+i)
 			return err
 		})
 	}

@@ -353,7 +353,7 @@ func TestTrainWarnsOfSkippedStepsAndUnusedGPUs(t *testing.T) {
 		g.spec.Resources = &weirv1.Resources{Gpus: 1}
 		g.begin(1, 1)
 	})
-	wantText(t, got.Notes, "1 of 3 training steps were skipped", "the train operator uses only CPUs")
+	wantText(t, got.Notes, "1 of 3 training steps were skipped", "the GPUs are reserved but unused")
 }
 
 // Chains of edition 2 restart their counts, streams and schedules. The digest is from before edition 3.

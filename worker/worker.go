@@ -125,7 +125,7 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 	}
 	if err != nil {
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
-			Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: IsPermanent(err), Rejected: dependsOnNode(err)},
+			Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: IsPermanent(err), Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err)},
 		}}, err
 	}
 	delivered := &weirv1.TaskOutputs{Outputs: encoded, OwnershipRecorded: spec.GetScope() != nil}

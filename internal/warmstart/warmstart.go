@@ -86,6 +86,9 @@ func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfi
 // Exists reports whether the job has a base model.
 func (w *Model) Exists() bool { return w != nil && w.model != nil }
 
+// Frozen returns the frozen tensors of the base model, which the new model must keep.
+func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
+
 // Updates returns the update count of the inherited optimizer state, or 0 if there is none.
 func (w *Model) Updates() uint64 { return w.updates }
 

@@ -26,11 +26,19 @@ type Network struct {
 
 // OpenNetwork binds a graph to a model's parameters, which must not be modified afterward.
 func OpenNetwork(content []byte, m *model.Model, parameters []float32) (*Network, error) {
+	return OpenNetworkWithBase(content, m, parameters, nil)
+}
+
+// OpenNetworkWithBase is OpenNetwork for a model with frozen tensors. It retains base, the content of model.BaseFile.
+func OpenNetworkWithBase(content []byte, m *model.Model, parameters []float32, base []byte) (*Network, error) {
 	message, err := onnxpb.Parse(content)
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", errNoModel)
 	}
 	bindParameters(message.GetGraph(), m.Tensors())
+	if err := bindBase(message.GetGraph(), base); err != nil {
+		return nil, fmt.Errorf("the network of the model: %w", err)
+	}
 	graph, err := prepare(message, func(string) ([]byte, error) { return raw.Bytes(parameters), nil })
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", err)

@@ -19,6 +19,9 @@ func (w *writer) program(x string) (outputs string, opset, format int64) {
 	if err != nil {
 		fail("the model's ONNX graph: %w", errNoModel)
 	}
+	if err := bindBase(read.GetGraph(), w.bundle.Frozen); err != nil {
+		fail("the model's ONNX graph: %w", err)
+	}
 	names := w.embeddings()
 	names[featuresInput] = x
 	for _, input := range read.GetGraph().GetInput() {

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -34,6 +34,7 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         FileNotFoundError: The directory contains no model.
         ValueError: The model is not a PyTorch module, or its weights do not match the class.
     """
+    from weir.training import base
     from weir.training.load import build
 
     model = _read_model_json(folder)
@@ -44,7 +45,15 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         )
     derived = {"inputs": len(schema.get("features") or []), "outputs": len(schema.get("classes") or [0])}
     module: ModuleT = build(kind, spec.get("arguments") or {}, derived, 0)
-    tensors = _read_safetensors(Path(folder) / "weights.safetensors")
+    tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))
+    if stored := spec.get("layout", {}).get("base"):
+        content = bytearray((Path(folder) / "base.safetensors").read_bytes())
+        if hashlib.sha256(content).hexdigest() != stored["digest"]:
+            raise ValueError(f"{folder}: base.safetensors does not belong to this model; download it again with 'weir model pull'")
+        frozen = base.views(content)
+        if problem := base.difference(frozen, base.frozen_tensors(module)):
+            raise ValueError(f"{kind.__name__}: does not match the trained model; frozen tensor {problem}")
+        tensors |= frozen
     keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)
     if keys is not None and values is not None:
         for embedding in embeddings(module).values():
@@ -95,22 +104,3 @@ def _read_model_json(folder: str | os.PathLike[str]) -> dict[str, Any]:
         raise FileNotFoundError(f"{folder}: no model files found; download them with 'weir model pull NAME'")
     model: dict[str, Any] = json.loads(path.read_text("utf-8"))
     return model
-
-
-def _read_safetensors(path: Path) -> dict[str, torch.Tensor]:
-    """Read a safetensors file with the data types that Weir's models use."""
-    content = bytearray(path.read_bytes())
-    begin = 8 + int.from_bytes(content[:8], "little")
-    found = {}
-    for name, entry in json.loads(content[8:begin]).items():
-        if name == "__metadata__":
-            continue
-        first, end = entry["data_offsets"]
-        datatype = torch.int64 if entry["dtype"] == "U64" else torch.float32
-        shape: Sequence[int] = entry["shape"]
-        if end == first:
-            found[name] = torch.empty(shape, dtype=datatype)
-            continue
-        part = content[begin + first : begin + end]  # Slicing copies, which aligns the tensor.
-        found[name] = torch.frombuffer(part, dtype=datatype).view(shape)
-    return found

@@ -126,6 +126,9 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	if err != nil {
 		return ignorePermanent(err)
 	}
+	if base := model.BaseOf(description); base.Digest != "" && owner != g.scope.Team {
+		g.scope.Shared = append(g.scope.Shared, &weirv1.SharedObjects{Team: owner, Digests: []string{base.Digest}})
+	}
 	var source reference
 	_ = json.Unmarshal(description, &source) // as above
 	return g.allowCheckpoint(ctx, source.Checkpoint, g.scope.Team, owner)

@@ -53,7 +53,12 @@ func Key(taskID string, purpose any) (string, error) {
 func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) {
 	program := *config.Model.Program
 	program.Code, program.Layout = spec.GetFolder().GetCode().GetDigest(), nil
-	return Key(spec.GetTaskId(), []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()})
+	purpose := []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()}
+	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
+	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {
+		purpose = append(purpose, from.Digest)
+	}
+	return Key(spec.GetTaskId(), purpose)
 }
 
 // Write stores a description and the initial parameters, unless key already has a description. It returns the stored

@@ -135,9 +135,15 @@ func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
 
 // Network loads the ONNX graph of a program's model and opens it with the bundle's parameters. It reads from dir, the
 // directory of an exported version, or from the content-addressed store if dir is empty. If the model has no graph,
-// Network loads the program's code into the bundle instead. It does nothing for built-in models.
+// Network loads the program's code into the bundle instead. It also loads the model's base. It does nothing for
+// built-in models.
 func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle, m *model.Model) (err error) {
 	p := b.Spec.Program
+	if base := p.Base(); base.Digest != "" {
+		if b.Frozen, err = cas.New(store).Get(ctx, base.Digest, model.MaxBaseBytes); err != nil {
+			return fmt.Errorf("read the model's frozen weights: %w", err)
+		}
+	}
 	switch {
 	case p == nil:
 		return nil
@@ -148,7 +154,7 @@ func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle,
 		return err
 	}
 	if b.Graph, err = readFile(ctx, store, dir, model.NetworkFile, p.Layout.Network, model.MaxNetworkBytes); err == nil {
-		b.Network, err = onnx.OpenNetwork(b.Graph, m, b.Parameters)
+		b.Network, err = onnx.OpenNetworkWithBase(b.Graph, m, b.Parameters, b.Frozen)
 	}
 	return err
 }

@@ -373,6 +373,14 @@ func writeONNX(dir string) error {
 	if bundle.Graph, err = os.ReadFile(filepath.Join(dir, model.NetworkFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	if base := bundle.Spec.Program.Base(); base.Digest != "" {
+		if bundle.Frozen, err = os.ReadFile(filepath.Join(dir, model.BaseFile)); err != nil {
+			return err
+		}
+		if err := base.Verify(bundle.Frozen); err != nil {
+			return err
+		}
+	}
 	content, err := onnx.Write(bundle, m)
 	if err != nil {
 		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)

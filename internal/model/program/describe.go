@@ -35,9 +35,11 @@ type describeRequest struct {
 	Seed      uint64          `json:"seed"`
 	Threads   int             `json:"threads"`
 	// Only the Python package receives these fields; they are not part of the public protocol.
-	Sample       *sample `json:"sample,omitempty"`
-	LazyFromData bool    `json:"lazy_from_data,omitempty"`
-	Scaled       bool    `json:"scaled,omitempty"` // whether normalization changes any feature
+	Sample       *sample      `json:"sample,omitempty"`
+	Base         *baseRequest `json:"base,omitempty"`
+	Device       string       `json:"device,omitempty"`
+	LazyFromData bool         `json:"lazy_from_data,omitempty"`
+	Scaled       bool         `json:"scaled,omitempty"` // whether normalization changes any feature
 }
 
 // sample is the wire form of Config.Sample.
@@ -67,6 +69,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		r.Columns = append(r.Columns, f.Name)
 	}
 	if r.Class != "" {
+		r.Base, r.Device = p.baseRequest(), p.cfg.Device
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
@@ -78,6 +81,10 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	if err := p.call(r, &desc); err != nil {
 		return nil, err
 	}
+	if err := p.adoptBase(desc.Base.Bytes); err != nil {
+		return nil, err
+	}
+	desc.Base = p.base
 	spec := p.cfg.Program
 	spec.Layout = &desc.Layout
 	m, err := model.New(model.Spec{Program: &spec}, *schema)

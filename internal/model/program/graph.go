@@ -39,7 +39,7 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	for i, v := range parameters {
 		parameters[i] = d.Start[i] + max(v, -v)/8
 	}
-	network, err := onnx.OpenNetwork(content, m, parameters)
+	network, err := onnx.OpenNetworkWithBase(content, m, parameters, p.Base())
 	if err != nil {
 		return nil, err.Error(), nil
 	}

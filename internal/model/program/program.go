@@ -34,6 +34,11 @@ type Config struct {
 	Dir string
 	// Seed seeds the initial parameters.
 	Seed uint64
+	// SeparateBase makes a module keep its frozen tensors out of the flat vector; see Program.Base.
+	SeparateBase bool
+	// Device is the PyTorch device on which a module computes, such as cuda:0. If it is empty, the module computes on
+	// the CPU, directly in the shared memory.
+	Device string
 	// Threads is the number of compute threads; default 1. It is part of the numerics class.
 	Threads int
 	// Numerics is the job's numerics class (Layout.Numerics), if already known. The program uses it if this machine
@@ -57,6 +62,7 @@ type Program struct {
 	memory     *shm.Memory // scratch memory, passed to the process at startup
 	usedBytes  int         // bytes of memory allocated to the current request
 	shared     *shm.Memory // see Share
+	base       model.Base  // see Base
 	reason     string      // see Reason
 	exitLogged bool        // the exit has been written to cfg.Output
 
@@ -98,7 +104,8 @@ func (p *Program) start() (err error) {
 		if cfg.ForkServer = p.cfg.Parent; p.cfg.Python == "" && cfg.ForkServer == "" {
 			cfg.ForkServer = os.Getenv("WEIR_PARENT")
 		}
-		if capability != plugin.Capability() { // The fork server is fixed to this machine's default instruction set.
+		// The fork server is fixed to this machine's default instruction set, and CUDA may have cached its visible devices.
+		if capability != plugin.Capability() || strings.HasPrefix(p.cfg.Device, "cuda") {
 			cfg.ForkServer = ""
 		}
 	}

@@ -50,7 +50,13 @@ func (r *Runner) start(ctx context.Context) (*Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := p.Describe(ctx)
+	if base := r.bundle.Spec.Program.Base(); base.Bytes > 0 {
+		err = p.LoadBase(base, bytes.NewReader(r.bundle.Frozen))
+	}
+	var d *Description
+	if err == nil {
+		d, err = p.Describe(ctx)
+	}
 	if err == nil {
 		if difference := r.bundle.Spec.Program.Layout.Difference(&d.Layout); difference != "" {
 			err = &Fault{r.cfg.Program.Title(), "the program builds a different model than the one that was trained: " + difference}

@@ -201,6 +201,9 @@ func Summary(spec model.Spec, schema model.Schema) string {
 	}
 	size := humanize.Count(m.NumParameters()) + " parameters"
 	p := spec.Program
+	if base := p.Base(); base.Bytes > 0 {
+		size += " besides its frozen weights"
+	}
 	switch {
 	case p != nil && p.Layout.Network != "" && p.Class != "":
 		return fmt.Sprintf("The model is %s with %s. Weir runs it without Python.", p.Title(), size)

@@ -25,7 +25,7 @@ _RECORDS = 3
 
 
 class _Function(torch.nn.Module):
-    """A module's forward pass as a function of the records and of the tensors that change during training.
+    """A module's forward pass as a function of the records and of the tensors that Weir stores.
 
     Everything else in the module becomes a constant of the graph.
     """

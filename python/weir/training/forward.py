@@ -8,6 +8,7 @@ from typing import Any
 import torch
 
 from weir.embedding import embeddings, supply_rows
+from weir.training import device
 from weir.training.errors import UserError
 
 
@@ -16,6 +17,7 @@ def run_forward(module: torch.nn.Module, features: torch.Tensor, embedded: Seque
 
     `embedded` has the rows of each `weir.Embedding`, sorted by name, each followed by its mask if it has a length.
     """
+    features, embedded = device.put(features), device.put(embedded)
     if not embedded:
         return _rows(module(features), len(features))
     parts = iter(embedded)

@@ -22,6 +22,7 @@ class Loss:
 
     def sum(self, outputs: torch.Tensor, target: torch.Tensor) -> torch.Tensor:
         """Return the summed loss for logits or regression values of shape [records, outputs]."""
+        target = target.to(outputs.device)
         single_output = outputs.shape[1] == 1
         if self.classes and not single_output:
             target = target.long()

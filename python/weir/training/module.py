@@ -9,7 +9,8 @@ import torch
 
 from weir.declare import declaration
 from weir.embedding import embeddings
-from weir.training import export, nonfinite, numerics
+from weir.training import device, export, nonfinite, numerics
+from weir.training.base import Base, frozen_tensors
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, run_forward
 from weir.training.load import build, load
@@ -34,8 +35,11 @@ class TrainedModule:
         self.request = request
         numerics.configure(request["threads"])
         kind = load(request["class"])
+        device.select(request.get("device", ""))
         derived = {"inputs": request["features"], "outputs": request["outputs"]}
         self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
+        if device.current is not None:
+            self.module.to(device.current)
         self.embeddings = embeddings(self.module)
         self.sample = Sample(request) if "sample" in request else None  # Prediction-only processes get no sample.
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
@@ -49,7 +53,8 @@ class TrainedModule:
                     if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
                         raise UserError(f"{brief(error)}; {note}") from error
                     raise
-        self.values = Values(self.module)
+        self.base = Base(frozen_tensors(self.module) if "base" in request else {}, descriptor, request.get("base", {}))
+        self.values = Values(self.module, self.base.tensors)
         if not self.values.trainable:
             raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
         custom_loss = declaration(kind).loss or getattr(self.module, "loss", None)
@@ -65,7 +70,7 @@ class TrainedModule:
     def describe(self) -> dict[str, Any]:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
-        start = [tensor.detach().to(torch.float32, copy=True) for tensor in tensors.values()]
+        start = [tensor.detach().to("cpu", torch.float32, copy=True) for tensor in tensors.values()]
         check = SanityCheck(self.module, self.values, self.loss, self.backward, self.request, self.sample) if self.sample else None
         if check is None:
             allow_nondeterminism()
@@ -77,6 +82,7 @@ class TrainedModule:
             "embeddings": [
                 {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
             ],
+            "base": {"bytes": self.base.size},
             "numerics": numerics.name(),
             "repeatable": check is not None and check.reproducible,
             "notes": check.notes if check else [],
@@ -98,12 +104,13 @@ class TrainedModule:
 
     def step(self, request: Request) -> Step:
         """Resolve the tensors that a gradient request refers to."""
-        return Step(request, self.regions, self.values)
+        return Step(request, self.regions)
 
     def gradient(self, step: Step, seed: int, number: int | None = None) -> float:
         """Write the gradient of the summed loss and return that loss. `number` is the number of earlier steps."""
         # Retry if the calls per step were estimated wrongly, so that the result does not depend on the estimate.
         for _ in range(2):
+            self.base.reset()
             self.values.load(step.parameters)
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.seed_generators(seed)
@@ -127,6 +134,7 @@ class TrainedModule:
 
     def write_outputs(self, request: Request) -> None:
         """Write the module's outputs for a batch."""
+        self.base.reset()
         self.values.load(self.regions.values(request["parameters"]))
         self.module.eval()
         with torch.inference_mode():
@@ -138,6 +146,6 @@ class TrainedModule:
         """Write the module's ONNX graph to the shared memory."""
         if self.sample is None:
             raise UserError("cannot trace the model for ONNX export: no sample input is available")
-        graph = export.network(self.module, self.values.all(), self.sample, self.request["outputs"])
+        graph = export.network(self.module, {**self.values.all(), **self.base.tensors}, self.sample, self.request["outputs"])
         self.regions.local.write_bytes(graph)
         return {"bytes": len(graph)}

@@ -6,6 +6,9 @@ import sys
 
 import torch
 
+from weir import gpu
+from weir.training import device
+
 
 def configure(threads: int) -> None:
     """Make results depend only on the numerics class and the seed, as far as PyTorch allows."""
@@ -26,4 +29,5 @@ def name() -> str:
     """Return the numerics class of this process."""
     version = torch.__version__.partition("+")[0]
     capability = torch.backends.cpu.get_cpu_capability().lower()
-    return f"torch {version} cpu {capability} threads {torch.get_num_threads()}"
+    host = f"torch {version} cpu {capability} threads {torch.get_num_threads()}"
+    return f"{host} {gpu.numerics(device.current)}".strip() if device.current is not None else host

@@ -49,6 +49,7 @@ class Handlers:
 
     def share(self, request: Request) -> Request:
         self.steps.clear()
+        self._require_module().values.forget_views()
         self._require_module().regions.share(request["path"])
         return {}
 

@@ -7,6 +7,8 @@ from typing import Any
 
 import torch
 
+from weir.training import device
+
 
 def seed_all(seed: int) -> None:
     """Seed PyTorch, NumPy and `random`."""
@@ -18,8 +20,10 @@ def seed_all(seed: int) -> None:
 
 
 def seed_torch(seed: int) -> None:
-    """Seed only PyTorch's CPU generator. `torch.manual_seed` probes for other devices, which is 100 times slower."""
+    """Seed PyTorch's generators of the CPU and the GPU in use. `torch.manual_seed` probes for other devices, which is 100 times slower."""
     torch.default_generator.manual_seed(seed)
+    if device.current is not None and device.current.type == "cuda":
+        torch.cuda.manual_seed(seed)
 
 
 def other_generator_states() -> list[Any]:

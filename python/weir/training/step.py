@@ -6,17 +6,16 @@ from collections.abc import Mapping
 from typing import Any
 
 from weir.training.memory import Regions
-from weir.training.values import Values
 
 
 class Step:
     """Views of a request's tensors in shared memory. Most requests differ only in their seed, so the views are cached."""
 
-    def __init__(self, request: Mapping[str, Any], regions: Regions, values: Values) -> None:
+    def __init__(self, request: Mapping[str, Any], regions: Regions) -> None:
         self.parameters = regions.values(request["parameters"])
         self.inputs = [regions.tensor(part) for part in request["inputs"]]
         self.target = regions.tensor(request["target"])
-        self.result = values.split(regions.values(request["result"]))
+        self.result = regions.values(request["result"])
         # Pairs of embedding rows and the region for their gradient. Masks have no such region.
         wanted = request.get("input_gradients") or []
         self.rows = [

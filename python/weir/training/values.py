@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import torch
+
+from weir.training import device
 
 # In each step, the servers move a running average by this fraction of the distance that the replicas report.
 AVERAGE_RATE = 0.1
+_MAX_CACHED_VECTORS = 64
 
 
 class Values:
-    """The trainable parameters sorted by name, followed by running averages and frozen parameters sorted by name.
+    """The trainable parameters sorted by name, followed by running averages sorted by name.
 
-    All other buffers are not stored. They are reset to their constructor values before each gradient.
+    Frozen parameters that are not in the base count as running averages. All other buffers are not stored. They are reset to
+    their constructor values before each gradient.
     """
 
-    def __init__(self, module: torch.nn.Module) -> None:
-        parameters = dict(module.named_parameters())
+    def __init__(self, module: torch.nn.Module, base: Collection[str] = ()) -> None:
+        parameters = {name: parameter for name, parameter in module.named_parameters() if name not in base}
         persistent = module.state_dict()
         buffers = {name: buffer for name, buffer in module.named_buffers() if name in persistent and buffer.is_floating_point()}
         frozen = {name: parameter for name, parameter in parameters.items() if not parameter.requires_grad}
@@ -23,18 +29,46 @@ class Values:
         self.trainable = {name: parameters[name] for name in sorted(parameters) if parameters[name].requires_grad}
         self.averages = {name: averages[name] for name in sorted(averages)}
         self.is_buffer = [name in buffers for name in self.averages]
-        self.unstored = [(buffer, buffer.clone(), buffer._version) for name, buffer in module.named_buffers() if name not in buffers]
+        others = [buffer for name, buffer in module.named_buffers() if name not in buffers and name not in base]
+        self.unstored = [(buffer, buffer.clone(), buffer._version) for buffer in others]
+        self._mirror: device.Mirror | None = None
+        if device.current is not None:
+            self._mirror = device.Mirror(sum(tensor.numel() for tensor in self.all().values()), device.current)
+        self._views: dict[int, list[torch.Tensor]] = {}  # by address; the worker alternates between a few vectors
 
     def all(self) -> dict[str, torch.Tensor]:
         return {**self.trainable, **self.averages}
 
     def split(self, vector: torch.Tensor) -> list[torch.Tensor]:
         """Split a vector into views with the shapes of the tensors."""
-        tensors = list(self.all().values())
-        return [part.view(tensor.shape) for part, tensor in zip(vector.split([t.numel() for t in tensors]), tensors, strict=True)]
+        if (views := self._views.get(vector.data_ptr())) is None:
+            if len(self._views) == _MAX_CACHED_VECTORS:
+                self._views.clear()
+            tensors = list(self.all().values())
+            views = [part.view(tensor.shape) for part, tensor in zip(vector.split([t.numel() for t in tensors]), tensors, strict=True)]
+            self._views[vector.data_ptr()] = views  # They keep the memory mapped, so its address cannot be reused.
+        return views
+
+    def forget_views(self) -> None:
+        """Release the vectors that `split` has seen."""
+        self._views.clear()
 
     def load(self, vector: torch.Tensor) -> None:
-        """Load a vector into the module. Parameters become views of it, so nothing is copied."""
+        """Load a vector into the module."""
+        if self._mirror is None:
+            self._load_in_place(vector)
+        else:  # Parameters keep their own storage, because some GPU kernels require aligned weights.
+            self._mirror.upload(vector)
+            with torch.no_grad():
+                torch._foreach_copy_(list(self.all().values()), self.split(self._mirror.parameters))
+        for index, (buffer, initial, version) in enumerate(self.unstored):
+            if buffer._version != version:
+                with torch.no_grad():
+                    buffer.copy_(initial)
+                self.unstored[index] = (buffer, initial, buffer._version)
+
+    def _load_in_place(self, vector: torch.Tensor) -> None:
+        """Make the parameters views of the vector, so that only the running averages are copied."""
         address = vector.data_ptr()
         for parameter in self.trainable.values():
             if parameter.data_ptr() != address:  # The vector has changed, or the module has reallocated the parameter.
@@ -44,11 +78,6 @@ class Values:
         if self.averages:
             with torch.no_grad():
                 torch._foreach_copy_(list(self.averages.values()), self.split(vector)[len(self.trainable) :])
-        for index, (buffer, initial, version) in enumerate(self.unstored):
-            if buffer._version != version:
-                with torch.no_grad():
-                    buffer.copy_(initial)
-                self.unstored[index] = (buffer, initial, buffer._version)
 
     def _bind(self, vector: torch.Tensor) -> None:
         for parameter, part in zip(self.trainable.values(), self.split(vector), strict=False):
@@ -65,8 +94,15 @@ class Values:
         """Return the positions of the parameters without a gradient."""
         return [i for i, parameter in enumerate(self.trainable.values()) if parameter.grad is None]
 
-    def write_gradients(self, vector: torch.Tensor, result: list[torch.Tensor], records: int) -> None:
+    def write_gradients(self, vector: torch.Tensor, result: torch.Tensor, records: int) -> None:
         """Write the gradients. For a running average, write the distance that the batch moved it from its value in the vector."""
+        if self._mirror is None:
+            self._write_gradients(vector, self.split(result), records)
+        else:
+            self._write_gradients(self._mirror.parameters, self.split(self._mirror.result), records)
+            self._mirror.download(result)
+
+    def _write_gradients(self, vector: torch.Tensor, result: list[torch.Tensor], records: int) -> None:
         gradients = [parameter.grad for parameter in self.trainable.values()]
         learned = result[: len(gradients)]
         if any(gradient is None for gradient in gradients):

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -48,6 +49,11 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	b, _, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, err
+	}
+	if b.Frozen != nil { // The version refers to the stored base, which its team must own even if another team shared it.
+		if _, err := cas.New(step.Store).Put(ctx, b.Frozen); err != nil {
+			return nil, fmt.Errorf("store the model's frozen weights: %w", err)
+		}
 	}
 	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,

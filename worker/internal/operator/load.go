@@ -23,6 +23,9 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	if err != nil {
 		return nil, nil, Permanent(err)
 	}
+	if err := requireModelMemory(step, t.Spec, m); err != nil {
+		return nil, nil, err
+	}
 	manifest, err := checkpoint.Read(ctx, step.Store, t.Checkpoint)
 	if err != nil {
 		return nil, nil, CheckpointError(err)
@@ -40,12 +43,18 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	if err != nil {
 		return nil, nil, CheckpointError(err)
 	}
+	bundle, m, err := model.UnmarshalDescription(description)
+	if err != nil {
+		return nil, nil, Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
+	}
+	if err := requireModelMemory(step, bundle.Spec, m); err != nil {
+		return nil, nil, err
+	}
 	weights, err := step.Store.Get(ctx, path.Join(t.Prefix, model.WeightsFile), model.MaxWeightsBytes)
 	if err != nil {
 		return nil, nil, CheckpointError(err)
 	}
-	bundle, m, err := model.UnmarshalBundle(description, weights)
-	if err != nil {
+	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, nil, Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
 	if bundle.Digest != t.Digest {
@@ -53,9 +62,6 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	}
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))
 }
-
-// frameworkBytes is the memory that PyTorch uses before it computes anything.
-const frameworkBytes = 500 << 20
 
 // startProgram starts the program of a model that has no ONNX graph, and installs it as b.Network until stop is called.
 // It does nothing for other models.
@@ -65,7 +71,7 @@ func startProgram(ctx context.Context, step Step, b *model.Bundle) (stop func(),
 		return func() {}, nil
 	}
 	reason := fmt.Sprintf("predictions must run %s, because the model has no ONNX graph: %s", p.Title(), p.Layout.WhyNoNetwork())
-	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < frameworkBytes {
+	if limit := step.Spec.GetResources().GetMemoryBytes(); p.Class != "" && limit > 0 && limit < program.FrameworkBytes {
 		return nil, Permanent(fmt.Errorf("%s; PyTorch needs more memory than this step has, so set resources: {memory: 1GiB}", reason))
 	}
 	running, err := program.NewRunner(ctx, b, nil)

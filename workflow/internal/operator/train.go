@@ -185,14 +185,14 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 	return "", ""
 }
 
-// UnusedGPUs is the warning for a train step that reserves GPUs.
-const UnusedGPUs = "resources.gpus: the train operator uses only CPUs, so the GPUs are reserved but unused; " +
-	"remove 'gpus', or train in a command step (docs/guides/distributed-scripts.md)"
+// UnusedGPUs is the warning for a train step that reserves GPUs and cannot use them.
+const UnusedGPUs = "resources.gpus: built-in layers and runs before edition 3 use only CPUs, so the GPUs are reserved but unused; " +
+	"remove 'gpus', or train a PyTorch module in a new run (docs/guides/pytorch.md)"
 
-// warnOfGPUs warns if a train step reserves GPUs. Only a model plugin can use them.
+// warnOfGPUs warns if a train step reserves GPUs for built-in layers.
 func warnOfGPUs(step syntax.Field, p *syntax.Reporter) {
-	gpus := step.Value.Get("resources").Get("gpus")
-	if gpus != nil && gpus.Form == syntax.FormInteger && gpus.Text != "0" && step.Value.Get("with").Get("model").Get("command") == nil {
+	gpus, model := step.Value.Get("resources").Get("gpus"), step.Value.Get("with").Get("model")
+	if gpus != nil && gpus.Form == syntax.FormInteger && gpus.Text != "0" && model.Get("command") == nil && model.Get("class") == nil {
 		p.Report(gpus.At, "%s", UnusedGPUs)
 	}
 }

@@ -193,20 +193,27 @@ func (h Handler) readModel(ref string, stream weirv1.Control_ReadFileServer) err
 	return archive.Close()
 }
 
-// writeModel archives the directory of a version, and for an imported model the files that its description lists.
+// writeModel archives the directory of a version, and the stored objects that its description lists.
 func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVersion, archive *tar.Writer) error {
 	objects, err := store.List(ctx, version.GetPrefix()+"/")
 	if err != nil {
 		return err
 	}
+	var base model.Base
 	for _, found := range objects {
 		content, err := store.Get(ctx, found.Key, model.MaxWeightsBytes)
 		if err != nil {
 			return err
 		}
+		if found.Key == version.GetPrefix()+"/"+model.DescriptionFile {
+			base = model.BaseOf(content)
+		}
 		if err := addToArchive(archive, strings.TrimPrefix(found.Key, version.GetPrefix()+"/"), int64(len(content)), bytes.NewReader(content)); err != nil {
 			return err
 		}
+	}
+	if base.Digest != "" {
+		return addObject(ctx, store, archive, model.BaseFile, base.Digest)
 	}
 	if version.GetRuntime() == "" {
 		return nil
@@ -216,15 +223,20 @@ func writeModel(ctx context.Context, store blob.Store, version *weirv1.ModelVers
 		return err
 	}
 	for name, file := range d.Files {
-		content, err := cas.New(store).Open(ctx, file.Digest)
-		if err != nil {
-			return err
-		}
-		if err := addToArchive(archive, name, content.Size(), content); err != nil {
+		if err := addObject(ctx, store, archive, name, file.Digest); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// addObject appends a content-addressed object as a file.
+func addObject(ctx context.Context, store blob.Store, archive *tar.Writer, name, digest string) error {
+	content, err := cas.New(store).Open(ctx, digest)
+	if err != nil {
+		return err
+	}
+	return addToArchive(archive, name, content.Size(), content)
 }
 
 // addToArchive appends a regular file. Its metadata is fixed, so that archives are reproducible.
