@@ -375,8 +375,16 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 
 // setStatus records a task's new status and queues it for the leader.
 func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
+	if status.GetState() == weirv1.TaskState_TASK_STATE_PLACED { // see enterEnvironment
+		a.setWaitReason(status.GetTaskId(), "waits for its Python environment to be built")
+		return
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if id := status.GetTaskId(); a.waitReasons[id] != "" {
+		delete(a.waitReasons, id)
+		a.unreportedWaits[id] = true
+	}
 	status.Saved = t.checkpoint
 	t.status = status
 	t.ended = status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 )
@@ -26,7 +27,7 @@ import (
 func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (process.Launch, error) {
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
-		environment := r.platformEnvironment(spec, 0)
+		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec))
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
 			if w.Path, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
@@ -124,6 +125,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		"WEIR_AUTHORITY="+r.authority(),
 		"WEIR_STORAGE="+r.cfg.Storage,
 		"WEIR_CACHE="+r.cfg.Cache,
+		pyenv.CacheVariable+"="+r.cfg.environments().Dir,
 		r.cfg.privateVariable(),
 		"WEIR_CACHE_BYTES="+strconv.FormatUint(r.cfg.CacheBytes, 10),
 		"WEIR_HOST="+r.cfg.Host,

@@ -131,7 +131,7 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 func (c *Config) privateDirs() scope.Private {
 	directories := append([]string{c.Directory, c.Serving}, c.Private...)
 	if c.Cache != "" { // The cache directory itself can be a disk that also holds input data.
-		directories = append(directories, filepath.Join(c.Cache, "files"))
+		directories = append(directories, filepath.Join(c.Cache, "files"), c.environments().Dir)
 	}
 	return scope.NewPrivate(c.Storage, directories...)
 }

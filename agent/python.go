@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/workdir"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/python"
 )
@@ -59,40 +60,49 @@ func withInterpreter(command, node []string) []string {
 	return command
 }
 
-// startForkServer opens the fork server, which has PyTorch imported so that the workers' programs start quickly. Its
-// process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
-// failure, workers start their programs themselves.
+// startForkServer opens the fork server of the node's own interpreter. stop also closes those of environments.
 func (r *runner) startForkServer() (stop func()) {
 	if _, isLocal := r.launcher.(process.Local); !isLocal {
 		return func() {} // fake processes do not use it
 	}
+	var stopOwn func()
+	r.forkServer, stopOwn = r.openForkServer(r.cfg.Directory, "")
+	return func() {
+		r.venvServers.trim(0)
+		stopOwn()
+	}
+}
+
+// openForkServer opens a fork server in dir, which has PyTorch imported so that the workers' programs start quickly. Its
+// process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
+// failure it returns nil, and workers start their programs themselves.
+func (r *runner) openForkServer(dir string, venv pyenv.Venv) (_ *plugin.ForkServer, stop func()) {
 	source, err := plugin.PythonPackage()
 	if err != nil {
-		return func() {}
+		return nil, func() {}
 	}
 	packagePath := source.Path()
 	if r.users != nil { // Per-run users cannot read this process's files.
 		if packagePath, err = r.python.ensure(r.cfg.Directory); err != nil {
-			return func() {}
+			return nil, func() {}
 		}
 	}
 	parent, err := plugin.OpenForkServer(plugin.ForkServerConfig{
-		Dir: r.cfg.Directory, Command: []string{plugin.Interpreter(), "-m", "weir.training.parent"},
-		Environment: plugin.Environment(r.cfg.Environment, packagePath, plugin.Capability()), Logger: r.logger,
+		Dir: dir, Command: venv.Command([]string{plugin.Interpreter(), "-m", "weir.training.parent"}, plugin.Interpreter()),
+		Environment: venv.Activate(plugin.Environment(r.cfg.Environment, packagePath, plugin.Capability())), Logger: r.logger,
 	})
 	if err != nil {
 		r.logger.Debug("fork server unavailable; each worker starts its own model process", "error", err)
 		_ = source.Close() // it has no readers
-		return func() {}
+		return nil, func() {}
 	}
-	r.forkServer = parent
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { // exits when stop is called
 		parent.Run(ctx)
 		close(done)
 	}()
-	return func() {
+	return parent, func() {
 		cancel()
 		<-done
 		_ = source.Close() // it has no readers left

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -122,6 +123,8 @@ func (r *runner) programOf(worker process.Launch, w *workdir.Dir) (process.Launc
 	for name, value := range config.Environment {
 		environment = append(environment, name+"="+value)
 	}
+	venv := pyenv.Venv(taskenv.Lookup(worker.Environment, pyenv.VenvVariable))
+	command, environment = venv.Command(command, r.cfg.environments().Interpreter), venv.Activate(environment)
 	spec := &weirv1.TaskSpec{TaskId: worker.Spec.GetTaskId(), Role: weirv1.Role_ROLE_COMMAND, Resources: worker.Spec.GetResources(), Directory: "/"}
 	confined := &workdir.Dir{User: w.User, Path: w.Path}
 	err := r.confine(spec, confined)

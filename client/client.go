@@ -35,6 +35,8 @@ type Submission struct {
 	Request  *weirv1.SubmitRunRequest
 	// code lists the code directories of the workflow's command steps.
 	code []codeDir
+	// locks are those of its Python environments.
+	locks []pythonLock
 	// warnings were collected while resolving input files.
 	warnings []string
 }
@@ -143,9 +145,13 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err != nil {
 		return nil, err
 	}
+	locks, err := resolveLocks(ctx, filepath.Dir(path), w, &found)
+	if err != nil {
+		return nil, err
+	}
 	found.warnings = append(found.warnings, revertedInputWarnings(w, parameters, baseRun)...)
 	request.Fresh = found.hasUnreadable // Without digests, a cached step could not notice that the objects have changed.
-	return &Submission{Workflow: w, Request: request, code: code, warnings: found.warnings}, nil
+	return &Submission{Workflow: w, Request: request, code: code, locks: locks, warnings: found.warnings}, nil
 }
 
 // Inputs is InputsWithWarnings without the warnings.

@@ -280,7 +280,7 @@ func (u *uploader) storeChunks(ctx context.Context, chunks [][]byte, digests []s
 	return nil
 }
 
-// storeCode uploads the submission's code directories and adds them to its request.
+// storeCode uploads the submission's code directories and locks, and adds them to its request.
 func (u *uploader) storeCode(ctx context.Context, s *Submission) error {
 	s.Request.Code = nil
 	for _, f := range s.code {
@@ -298,5 +298,5 @@ func (u *uploader) storeCode(ctx context.Context, s *Submission) error {
 		}
 		s.Request.Code = append(s.Request.Code, &weirv1.CodeFolder{Name: f.name, Content: &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}})
 	}
-	return nil
+	return u.storeLocks(ctx, s)
 }

@@ -15,7 +15,7 @@ import (
 // ResultKey returns the step cache key of a queued step: a digest of its operator, its settings, the content of the
 // files that it reads, the seed, the edition and the numerics class. Steps with the same key have the same outputs, in
 // any run. The key is empty if the step must not be cached. For a step that runs user code, it covers the step's own
-// code directory. The node's software is not known yet and is compared later; see RecordsSoftware.
+// code directory and Python lock. The node's software is not known yet and is compared later; see RecordsSoftware.
 //
 // File paths and process counts do not affect the result and are excluded. The exception is a split, whose outputs
 // contain the paths.
@@ -71,6 +71,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 			if dir.GetName() == CodeFolder(run.Body, setting) {
 				code = append(code, dir.GetName(), dir.GetContent().GetDigest())
 			}
+		}
+		if step.Python != nil {
+			code = append(code, "python", LockOf(run, step).GetDigest())
 		}
 		if content = []any{content, code}; RecordsSoftware(run, step) {
 			content = []any{content, "software"} // Leaders that ignore the software never find these results.

@@ -312,7 +312,7 @@ func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	if d.root.Get("seed") == nil || isInline {
 		w.Seed = run.Seed
 	}
-	w.givenInputs, w.edition = run.Inputs, s.minEdition
+	w.givenInputs, w.edition, w.environments = run.Inputs, s.minEdition, s.environments
 	return w, nil
 }
 

@@ -50,7 +50,7 @@ func CodeFolders(source string, workflows map[string]string) []string {
 	return slices.Compact(dirs)
 }
 
-// ChangedCode returns the steps of run whose code differs from that in the earlier run from.
+// ChangedCode returns the steps of run whose code or Python lock differs from that in the earlier run from.
 func ChangedCode(run, from *weirv1.Run) (changed []string) {
 	if !run.OwnFolders || !from.OwnFolders { // Commands ran in the agent's working directory, whose content is unknown.
 		return nil
@@ -66,7 +66,7 @@ func ChangedCode(run, from *weirv1.Run) (changed []string) {
 		if step.Children != nil && step.Children.Body != "" && !strings.HasPrefix(step.Children.Body, "#") { // A workflow file may reference others.
 			dirs = append(dirs, CodeFolders("", run.Workflows)...)
 		}
-		if slices.ContainsFunc(dirs, func(dir string) bool { return before[dir] != after[dir] }) {
+		if slices.ContainsFunc(dirs, func(dir string) bool { return before[dir] != after[dir] }) || locksDiffer(run, from, step) {
 			changed = append(changed, step.Name)
 		}
 	}

@@ -32,7 +32,7 @@ var specType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the workflow."},
 	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: operator.AtLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
 	Setting{Name: "inputs", Type: Type{Kind: Any}, Doc: "Parameters of the workflow, referenced as ${inputs.NAME}."},
-	startSetting, overlapSetting,
+	startSetting, overlapSetting, defaultPythonSetting,
 	Setting{Name: "steps", Required: true, Type: Type{Kind: Any}, Doc: "Steps of the workflow, by name. A step starts when the steps that it references have succeeded."},
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "Values that the workflow returns when another workflow uses it as an operator, such as {model: \"${steps.train.model}\"}."},
 	Setting{Name: "priority", Type: operator.OneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
@@ -56,6 +56,7 @@ type Workflow struct {
 	continueOnFailure bool
 	sources           map[string]string
 	code              []*weirv1.CodeFolder
+	environments      map[string]*weirv1.PythonEnvironment
 	givenInputs       map[string]string
 	files             []Input
 	edition           edition.Edition
@@ -130,7 +131,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 		return nil, c, err
 	}
 	w.sources, w.givenInputs, w.files, w.edition, w.document = s.used, s.Inputs, s.defaultFiles, s.minEdition, d
-	w.code = s.code
+	w.code, w.environments = s.code, s.environments
 	return w, c, nil
 }
 
@@ -143,6 +144,8 @@ type session struct {
 	sources, used map[string]string
 	// code holds the code directories of registered workflows.
 	code []*weirv1.CodeFolder
+	// environments holds the Python environments of the steps compiled so far, by name.
+	environments map[string]*weirv1.PythonEnvironment
 	// defaultFiles are the file defaults in use whose paths are still relative.
 	defaultFiles []Input
 	// minEdition is the oldest edition that supports everything compiled so far.
@@ -164,6 +167,7 @@ type document struct {
 
 func newSession(o Options) *session {
 	s := &session{Options: o, documents: make(map[string]*document), sources: make(map[string]string), used: make(map[string]string), minEdition: edition.First}
+	s.environments = make(map[string]*weirv1.PythonEnvironment)
 	maps.Copy(s.sources, o.Workflows)
 	s.Inputs = make(map[string]string) // copied, because the file inputs of registered workflows are added
 	maps.Copy(s.Inputs, o.Inputs)

@@ -19,6 +19,8 @@ type Needs struct {
 	Files []NeededFile
 	// Code lists the code directories of the steps, relative to the spec's directory.
 	Code []string
+	// Python lists the environments to resolve.
+	Python []*weirv1.PythonEnvironment
 }
 
 // NeededFile is a file input with its value: a path, directory or glob.
@@ -63,7 +65,7 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		}
 		needs.Files = append(needs.Files, needed)
 	}
-	needs.Code = SeenFolders(source, o.Workflows, w.Steps())
+	needs.Code, needs.Python = SeenFolders(source, o.Workflows, w.Steps()), w.Environments()
 	return needs, nil
 }
 

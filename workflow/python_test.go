@@ -1,248 +1,98 @@
 package workflow
 
 import (
-	"cmp"
-	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/workflow/internal/syntax"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
-// TestPythonIsCurrent checks that python/weir/steps.py matches the operator definitions, or regenerates it.
-func TestPythonIsCurrent(t *testing.T) {
-	const file = "../python/weir/steps.py"
-	want := pythonSteps(t)
-	if *rewrite {
-		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+const pythonHead = "apiVersion: weir/v1\nkind: Workflow\nname: w\n"
+
+func TestEnvironmentsOfAllStepsAreFound(t *testing.T) {
+	w, err := Compile("w.yaml", pythonHead+`python: {requirements: requirements.txt}
+inputs: {data: {type: file, default: a.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  default: {operator: command, with: {command: [x]}}
+  own: {operator: command, python: {requirements: [a], version: 3.10, preinstalled: [torch]}, with: {command: [x]}}
+  loop: {each: [1, 2], operator: command, python: {requirements: ["b==${each}"]}, with: {command: [x]}}
+  nested: {operator: ./sub/n.yaml}
+`, Options{Workflows: map[string]string{"sub/n.yaml": pythonHead + `steps:
+  plain: {operator: command, with: {command: [x]}}
+  inner: {operator: command, python: {requirements: requirements.txt}, with: {command: [x]}}
+`}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	var code []*weirv1.CodeFolder
+	for _, e := range w.Environments() {
+		if err := w.CheckLocks(code); err == nil || !strings.Contains(err.Error(), DescribePython(e)+" has no lock") {
+			t.Errorf("without a lock for %v: error %v", e, err)
+		}
+		got, code = append(got, DescribePython(e)+e.Version), append(code, &weirv1.CodeFolder{Name: e.Name, Content: new(weirv1.Content)})
+	}
+	slices.Sort(got)
+	if want := []string{"[a]3.10", "[b==1]", "[b==2]", "requirements.txt", "sub/requirements.txt"}; !slices.Equal(got, want) {
+		t.Errorf("environments %q, want %q", got, want)
+	}
+	if err := w.CheckLocks(code); err != nil {
+		t.Error(err)
+	}
+	if split, command := w.Steps()[0], w.Steps()[1]; split.Python != nil || command.Python.GetFile() != "requirements.txt" {
+		t.Errorf("the default must apply only to user code; split has %v, and the command %v", split.Python, command.Python)
+	}
+}
+
+func TestInvalidEnvironmentsAreRefused(t *testing.T) {
+	const command = "operator: command, with: {command: [x]}, "
+	for step, want := range map[string]string{
+		command + `python: {requirements: numpy}`:                                                "write [numpy]",
+		command + `python: [numpy]`:                                                              "must be a mapping",
+		command + `python: "${steps.first.x}"`:                                                   "before the run starts",
+		command + `python: {requirements: }`:                                                     "requirements",
+		command + `python: {requirements: {a: b}}`:                                               "must be a list",
+		command + `python: {requirements: [a], version: 3.9}`:                                    "from 3.10",
+		command + `python: {requirements: [a], preinstalled: [torch==2]}`:                        "without a version",
+		command + `python: {requirements: ["-i https://u:p@example.com"]}`:                       "URL with credentials",
+		command + `python: {requirements: ["${steps.first.x}"]}`:                                 "before the run starts",
+		command + `each: "${steps.first.x}", python: {requirements: ["${each}"]}`:                "locked at submission",
+		`operator: export, with: {model: m@1, name: m}, python: {requirements: []}`:              "runs no user code",
+		`operator: command, with: {command: [job.sh], sbatch: true}, python: {requirements: []}`: "on several nodes",
+	} {
+		source := pythonHead + "steps:\n  first: {operator: command, with: {command: [x]}}\n  second: {" + step + "}\n"
+		_, err := Compile("w.yaml", source, Options{Workflows: map[string]string{"job.sh": "#!/bin/sh\n#SBATCH -N 2\n"}})
+		if problems, _ := err.(Problems); len(problems) != 1 || !strings.Contains(problems[0].Message, want) {
+			t.Errorf("%s: got %v, want %q", step, err, want)
+		}
+	}
+}
+
+func TestAnotherLockInvalidatesResults(t *testing.T) {
+	runWith := func(digest string) *weirv1.Run {
+		source := pythonHead + `steps:
+  locked: {operator: command, cache: true, python: {requirements: [a]}, with: {command: [x]}}
+  plain: {operator: command, cache: true, with: {command: [x]}}
+  loop: {each: [1], operator: command, python: {requirements: [a]}, with: {command: [x]}}
+`
+		w, err := Compile("w.yaml", source, Options{})
+		if err != nil {
 			t.Fatal(err)
 		}
+		run := &weirv1.Run{Spec: source, OwnFolders: true}
+		w.Fill(run)
+		run.Code = []*weirv1.CodeFolder{{Name: w.Environments()[0].Name, Content: &weirv1.Content{Digest: digest}}}
+		return run
 	}
-	if got, err := os.ReadFile(file); err != nil || string(got) != want {
-		t.Errorf("%s is out of date; run go generate ./workflow (%v)", file, err)
-	}
-}
-
-// pythonReserved are the Python keywords that could be names of settings. Such a parameter gets a trailing underscore,
-// as in from_.
-var pythonReserved = []string{"and", "as", "class", "def", "for", "from", "global", "if", "import", "in", "is", "lambda", "not", "or", "pass", "with", "while", "yield"}
-
-// notInPython are the fields of a step that the Python API expresses differently.
-var notInPython = []string{"operator", "steps", "with", "each", "at_most", "best", "search"}
-
-// pythonOptions renames the step fields that would clash with an operator's setting in Python, such as the "where" of
-// transform.
-var pythonOptions = map[string]string{"where": "nodes"}
-
-const pythonHead = `"""The built-in operators. Inside a function decorated with @weir.workflow, each call adds a step:
-
-    parts = weir.steps.split(data=table, label="price")
-    trained = weir.steps.train(data=parts.train, optimizer={"name": "adam", "learning_rate": 0.01})
-
-Generated by go generate ./workflow. Do not edit."""
-
-from __future__ import annotations
-
-from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
-
-from weir import graph
-
-if TYPE_CHECKING:
-    from pathlib import Path
-    from typing import TypedDict
-
-    from typing_extensions import Unpack
-
-    from weir.kinds import Model, Table
-
-    File = Table | Path | str
-    Dataset = Any
-
-`
-
-const pythonAdd = `
-_O = TypeVar("_O", bound=graph.Outputs)
-
-
-def _add(outputs: type[_O], operator: str, arguments: dict[str, Any]) -> _O:
-    """Add a step from a function's arguments: the operator's settings and the step's options."""
-    options = arguments.pop("options")
-    settings = {name.rstrip("_"): value for name, value in arguments.items() if value is not None}
-    return outputs(graph.current().add(operator, options, operator=operator, settings=settings))
-
-
-def workflow(name: str, /, **inputs: Any) -> graph.Outputs:
-    """Run another workflow as a step: a file such as "./train.yaml", or a registered workflow such as "train@3"."""
-    plain = name.rpartition("/")[2].partition("@")[0].partition(".")[0]
-    return graph.Outputs(graph.current().add(plain, {}, operator=name, settings=inputs))
-`
-
-func pythonSteps(t *testing.T) string {
-	p := &pythonWriter{t: t}
-	options := stepType
-	options.Settings = slices.Clone(stepType.Settings)
-	for i, s := range options.Settings {
-		options.Settings[i].Name = cmp.Or(pythonOptions[s.Name], s.Name)
-	}
-	p.object("Options", options, append([]string{"after"}, notInPython...), "    after: Any\n    \"\"\"Results of steps that must succeed first, although this step reads none of their outputs.\"\"\"\n    step: str\n    \"\"\"Name of the step. Defaults to the name of the operator.\"\"\"\n")
-	var functions strings.Builder
-	for _, o := range Operators() {
-		class := camelCase(o.Name)
-		fmt.Fprintf(&functions, "\n\nclass %s(graph.Outputs):\n    \"\"\"Outputs of %s.\"\"\"\n\n    _kinds = {", class, o.Name)
-		for i, output := range o.Outputs {
-			fmt.Fprintf(&functions, "%s%q: %q", strings.Repeat(", ", min(i, 1)), output.Name, pythonKind(output.Kind))
-		}
-		functions.WriteString("}\n")
-		for _, output := range o.Outputs {
-			fmt.Fprintf(&functions, "    %s: %s\n    %s\n", output.Name, pythonOutput(output.Kind), docstring(output.Doc))
-		}
-		fmt.Fprintf(&functions, "\n\ndef %s(\n    *,\n", o.Name)
-		var docs strings.Builder
-		for _, s := range bothSpellings(o.Settings.Settings) {
-			if options.SettingNamed(s.Name) != nil && !slices.Contains(notInPython, s.Name) || s.Name == "step" {
-				t.Errorf("%s: the setting %s clashes with a step option of the same name in Python", o.Name, s.Name)
-			}
-			annotation := p.typeOf(class+camelCase(s.Name), s.Type)
-			if s.Required {
-				fmt.Fprintf(&functions, "    %s: %s,\n", pythonName(s.Name), annotation)
-			} else {
-				fmt.Fprintf(&functions, "    %s: %s | None = None,\n", pythonName(s.Name), annotation)
-			}
-			fmt.Fprintf(&docs, "\n    %s: %s", pythonName(s.Name), pythonDoc(s))
-		}
-		fmt.Fprintf(&functions, "    **options: Unpack[Options],\n) -> %s:\n    %s\n    return _add(%s, %q, locals())\n", class, docstring(o.Doc+"\n"+docs.String()+"\n    "), class, o.Name)
-	}
-	return pythonHead + strings.TrimPrefix(p.objects.String(), "\n") + pythonAdd + functions.String()
-}
-
-// bothSpellings replaces each setting that has an alias with one setting per name, the preferred name first.
-func bothSpellings(settings []Setting) (all []Setting) {
-	for _, s := range settings {
-		other := Setting{Name: s.Name, Type: s.Type, Doc: "Same as " + s.Alias + ", which is the preferred name."}
-		s.Name = s.PreferredName()
-		if all = append(all, s); s.Alias != "" {
-			all = append(all, other)
+	before, after := runWith("one"), runWith("two")
+	for i, wantSame := range []bool{false, true} {
+		if isSame := ResultKey(before, before.Steps[i]) == ResultKey(after, after.Steps[i]); isSame != wantSame {
+			t.Errorf("step %s: same cache key: %t, want %t", before.Steps[i].Name, isSame, wantSame)
 		}
 	}
-	return all
-}
-
-// pythonWriter collects the TypedDict definitions, which precede the functions.
-type pythonWriter struct {
-	t       *testing.T
-	objects strings.Builder
-}
-
-func (p *pythonWriter) object(name string, t Type, exclude []string, extra string) {
-	var fields, words strings.Builder
-	for _, s := range bothSpellings(t.Settings) {
-		if slices.Contains(exclude, s.Name) {
-			continue
-		}
-		if slices.Contains(pythonReserved, s.Name) { // A keyword cannot be a field of a class.
-			fmt.Fprintf(&words, "%q: %s | type[Any], ", s.Name, p.typeOf(name+camelCase(s.Name), s.Type))
-			continue
-		}
-		fmt.Fprintf(&fields, "        %s: %s\n        %s\n", s.Name, p.typeOf(name+camelCase(s.Name), s.Type), docstring(pythonDoc(s)))
+	if got := ChangedCode(after, before); !slices.Equal(got, []string{"locked", "loop"}) || ChangedCode(runWith("one"), before) != nil {
+		t.Errorf("changed steps %q, want locked and loop, and none with the same lock", got)
 	}
-	fields.WriteString(strings.ReplaceAll(extra, "    ", "        "))
-	base := "TypedDict"
-	if words.Len() > 0 {
-		base = name + "Words"
-		fmt.Fprintf(&p.objects, "\n    %s = TypedDict(%q, {%s}, total=False)\n", base, base, strings.TrimSuffix(words.String(), ", "))
-	}
-	fmt.Fprintf(&p.objects, "\n    class %s(%s, total=False):\n%s", name, base, fields.String())
-}
-
-// typeOf returns the Python type of a setting. A reference has the type of its target.
-func (p *pythonWriter) typeOf(name string, t Type) string {
-	switch t.Kind {
-	case Text:
-		if len(t.Choices) > 0 {
-			return `Literal["` + strings.Join(t.Choices, `", "`) + `"]`
-		}
-		return "str"
-	case Integer:
-		return "int"
-	case Number:
-		return "float"
-	case Boolean:
-		return "bool"
-	case File:
-		return "File"
-	case Size, Span, Elastic:
-		return "int | str"
-	case Duration:
-		return "str"
-	case Share:
-		return "float | bool"
-	case List:
-		return "Sequence[" + p.typeOf(name, *t.Items) + "]"
-	case Map:
-		items := p.typeOf(name, *t.Items)
-		if t.All != "" {
-			return "Mapping[str, " + items + "] | " + items
-		}
-		return "Mapping[str, " + items + "]"
-	case Object:
-		p.object(name, t, nil, "")
-		if t.SettingNamed("class") != nil {
-			return name + " | type[Any]" // the class itself
-		}
-		return name
-	case Records:
-		return "Dataset | File"
-	case Model:
-		return "Model | str"
-	}
-	return "Any"
-}
-
-func pythonKind(k Kind) string {
-	switch k {
-	case File:
-		return "table"
-	case Any:
-		return "any"
-	}
-	return string(k)
-}
-
-func pythonOutput(k Kind) string {
-	return map[Kind]string{
-		File: "Table", Integer: "int", Number: "float", Boolean: "bool", Text: "str", List: "list[Any]", Dataset: "Dataset", Trained: "Model", Exported: "Model",
-	}[k] + strings.Repeat("Any", min(1, strings.Count(string(k), "value")))
-}
-
-func pythonDoc(s Setting) string {
-	if s.Default == nil {
-		return s.Doc
-	}
-	return fmt.Sprintf("%s Default: %s.", s.Doc, syntax.EncodeJSON(s.Default))
-}
-
-func pythonName(name string) string {
-	if slices.Contains(pythonReserved, name) {
-		return name + "_"
-	}
-	return name
-}
-
-func docstring(text string) string {
-	text = strings.NewReplacer(`\`, `\\`, `"""`, `\"\"\"`).Replace(text)
-	if strings.HasSuffix(text, `"`) {
-		text = strings.TrimSuffix(text, `"`) + `\"`
-	}
-	return `"""` + text + `"""`
-}
-
-func camelCase(name string) string {
-	var words strings.Builder
-	for word := range strings.SplitSeq(name, "_") {
-		words.WriteString(strings.ToUpper(word[:1]) + word[1:])
-	}
-	return words.String()
 }

@@ -260,6 +260,9 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 	if code, runs := workflow.CodeOf(o.step); runs && o.run.Packs {
 		spec.Folder = workDirOf(o.run, workflow.CodeFolder(o.run.Body, code))
 	}
+	if o.id.Role != weirv1.Role_ROLE_PS {
+		spec.PythonLock = proto.CloneOf(workflow.LockOf(o.run, o.step))
+	}
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
 		var config workflow.CommandConfig
 		// Invalid settings yield an empty command, which the agent rejects with a message.

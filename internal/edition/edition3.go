@@ -96,3 +96,7 @@ const (
 
 // ExactKeys adds keys such as exact(version) to unique, group and join, and a warning when other keys merge spellings.
 const ExactKeys Edition = 3
+
+// PythonEnvironments adds the setting python, with which a step and its model run in an environment that is built from
+// a lock.
+const PythonEnvironments Edition = 3

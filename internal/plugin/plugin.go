@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/wait"
@@ -38,6 +39,8 @@ type Config struct {
 	// ForkServer is the address of a ForkServer that has preloaded Command's program. If it does not respond, Command
 	// is executed directly.
 	ForkServer string
+	// Venv is the Python environment of the program. Default: that of the worker's step, if it has one.
+	Venv pyenv.Venv
 
 	// user is the account that runs the program; see package uid.
 	user *uid.User
@@ -67,6 +70,12 @@ type osProcess interface {
 
 // Start starts a program.
 func Start(cfg Config) (*Process, error) {
+	if stepVenv := pyenv.Venv(os.Getenv(pyenv.VenvVariable)); cfg.Venv == "" {
+		cfg.Venv = stepVenv
+	} else if cfg.Venv != stepVenv {
+		cfg.ForkServer = "" // It has imported other packages.
+	}
+	cfg.Command, cfg.Environment = cfg.Venv.Command(cfg.Command, Interpreter()), cfg.Venv.Activate(cfg.Environment)
 	if cfg.user = uid.FromEnv(); cfg.user != nil {
 		cfg.Environment = cfg.user.Environment(cfg.Environment)
 		if cfg.Dir != "" && !cfg.user.Owns(cfg.Dir) {
@@ -89,7 +98,7 @@ func Start(cfg Config) (*Process, error) {
 
 // start runs a program as cfg.user, and closes that user's sandbox when the program has exited.
 func start(cfg Config) (*Process, error) {
-	p := &Process{output: &tailWriter{next: cfg.Output}, exited: make(chan struct{})}
+	p := &Process{output: &tailWriter{next: cfg.Output, hasVenv: cfg.Venv != ""}, exited: make(chan struct{})}
 	theirRequests, ourRequests, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -229,7 +238,8 @@ func (c child) wait() string {
 
 // tailWriter is a writer that forwards a process's output and retains the last few kilobytes.
 type tailWriter struct {
-	next io.Writer // may be nil
+	next    io.Writer // may be nil
+	hasVenv bool      // the program runs in a Python environment
 
 	mu   sync.Mutex // guards last
 	last []byte
@@ -253,7 +263,9 @@ func (t *tailWriter) String() string {
 	defer t.mu.Unlock()
 	lines := strings.Split(strings.TrimSpace(string(t.last)), "\n")
 	last := lines[len(lines)-1]
-	if missing, ok := strings.CutPrefix(last, "ModuleNotFoundError: No module named "); ok {
+	if missing, ok := strings.CutPrefix(last, "ModuleNotFoundError: No module named "); ok && t.hasVenv {
+		return fmt.Sprintf("the Python environment lacks the module %s; add its package to the requirements", missing)
+	} else if ok {
 		return fmt.Sprintf("python3 on this machine lacks the package %s; install it, or set WEIR_PYTHON to an interpreter that has it", missing)
 	}
 	return last

@@ -9,12 +9,13 @@ import json
 import os
 import subprocess
 import tarfile
+import warnings
 from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
-from weir import directories, frames, symlinks
+from weir import directories, frames, requirements, symlinks
 from weir.errors import Invalid
 from weir.spec import Spec, Workflow
 from weir.transport import API
@@ -43,6 +44,7 @@ def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, A
     while (needs := cluster.call("POST", "/workflows/needs", request))["workflows"]:
         for path in needs["workflows"]:
             request["workflows"][path] = (directory / path).read_text("utf-8")
+    locks = [_upload_lock(cluster, environment, directory) for environment in needs.get("python", [])]
     files: list[dict[str, Any]] = []
     for needed in needs["files"]:
         if "://" in needed["path"]:  # The nodes read URLs directly.
@@ -58,7 +60,7 @@ def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, A
     excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
     excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
     code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
-    return request | {"files": files, "code": code, "own_folders": True}
+    return request | {"files": files, "code": code + locks, "own_folders": True}
 
 
 def settings(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -208,6 +210,22 @@ def _upload_code(cluster: API, spec: Spec, path: str, excluded: set[Path]) -> di
     if _missing(cluster, [digest]):
         _put(cluster, "code.tar", io.BytesIO(content), digest)
     return {"digest": digest, "bytes": len(content)}
+
+
+def _upload_lock(cluster: API, environment: Mapping[str, Any], directory: Path) -> dict[str, Any]:
+    """Resolve a Python environment and upload its lock. It returns the lock's entry in the run's code."""
+    try:
+        lock, problems = requirements.resolve(environment, directory)
+    except requirements.RequirementsError as error:
+        subject = environment["file"] or f"[{', '.join(environment['requirements'])}]"
+        raise Invalid(400, f"python: resolve {subject}: {error}") from None
+    for problem in problems:
+        warnings.warn(problem, stacklevel=2)
+    content = lock.encode()
+    digest = hashlib.sha256(content).hexdigest()
+    if _missing(cluster, [digest]):
+        _put(cluster, "python.lock", io.BytesIO(content), digest)
+    return {"name": environment["name"], "content": {"digest": digest, "bytes": len(content)}}
 
 
 def archive_code(spec: Spec, path: str, excluded: set[Path]) -> bytes:

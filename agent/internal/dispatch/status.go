@@ -64,7 +64,7 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 }
 
 func isFinal(status *weirv1.TaskStatus) bool {
-	return status != nil && status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
+	return status != nil && status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING && status.GetState() != weirv1.TaskState_TASK_STATE_PLACED
 }
 
 // setWaitReason reports why a task has not started, if the reason has changed.

@@ -64,6 +64,8 @@ The agent starts this process and configures it through environment variables:
   WEIR_HOST          listen address, if the task needs one
   WEIR_PORT          port for prediction requests; 0 picks a free one
   WEIR_PORTS         range from which to pick free ports, such as 20000-20999; 0 for any
+  WEIR_ENVIRONMENTS  directory for the Python environments of models
+  WEIR_VENV          Python environment for a worker's programs; empty for the node's interpreter
   WEIR_PARENT        socket of a process that has preloaded PyTorch; empty for none
   WEIR_FAULT         faults to inject, such as version=72 or stop=5s@held:9
   WEIR_CPU           kernels to use: avx512, avx2 or portable

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // maxShownFiles is the maximum number of logged files that 'weir run show' lists.
@@ -77,6 +78,7 @@ const fewPackages = 8
 
 // printSoftware shows the interpreters and packages of a run, once for all steps that share them.
 func printSoftware(w io.Writer, run *weirv1.Run, allPackages bool) {
+	printLocks(w, run)
 	var distinct []*weirv1.Software
 	steps := make(map[string][]string) // by digest
 	for _, step := range run.GetSteps() {
@@ -98,6 +100,28 @@ func printSoftware(w io.Writer, run *weirv1.Run, allPackages bool) {
 		}
 		for _, name := range slices.Sorted(maps.Keys(s.GetPackages())) {
 			fmt.Fprintf(w, "          %s %s\n", output.OneLine(name), output.OneLine(s.GetPackages()[name]))
+		}
+	}
+}
+
+// printLocks shows the locks of a run's Python environments, and what they do not cover.
+func printLocks(w io.Writer, run *weirv1.Run) {
+	var distinct []*weirv1.Step
+	steps := make(map[string][]string) // by the name of the environment
+	for _, step := range run.GetSteps() {
+		if name := step.GetPython().GetName(); name != "" {
+			if steps[name] == nil {
+				distinct = append(distinct, step)
+			}
+			steps[name] = append(steps[name], step.GetName())
+		}
+	}
+	for _, step := range distinct {
+		e := step.GetPython()
+		fmt.Fprintf(w, "lock      %.12s from %s, in %s\n", workflow.LockOf(run, step).GetDigest(), output.OneLine(workflow.DescribePython(e)),
+			strings.Join(steps[e.GetName()], ", "))
+		if len(e.GetPreinstalled()) > 0 {
+			fmt.Fprintf(w, "          not locked: %s, and the node's other packages\n", strings.Join(e.GetPreinstalled(), ", "))
 		}
 	}
 }

@@ -46,6 +46,7 @@ func New(blobs blob.Store, scope *weirv1.TaskScope) *Store {
 func ForTask(blobs blob.Store, spec *weirv1.TaskSpec) *Store {
 	s := New(blobs, spec.GetScope())
 	s.Allow(spec.GetFolder().GetCode().GetDigest())
+	s.Allow(spec.GetPythonLock().GetDigest())
 	s.Allow(spec.GetFileList().GetDigest())
 	s.AllowFiles(spec.GetFiles())
 	return s

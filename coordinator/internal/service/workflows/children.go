@@ -88,6 +88,9 @@ func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*wei
 	}
 	resolver := &nameResolver{call: c.forTeam(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
 	compiled, err := workflow.CompileRun(run, open.Origin, resolver.find)
+	if err == nil {
+		err = compiled.CheckLocks(open.Parent.Code)
+	}
 	if err != nil {
 		return nil, err
 	}

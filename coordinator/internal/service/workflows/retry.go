@@ -104,6 +104,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		maps.Copy(other.Inputs, request.Inputs)
 		// The run gains access through its names, so they must be visible to its team, and not only to the caller.
 		changed, used, err := c.forTeam(state.OwnerOfRun(run).Team).recompile(other)
+		if err == nil {
+			err = changed.CheckLocks(run.Code)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -160,6 +160,9 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		options.Names = (&nameResolver{call: c.forTeam(c.Team()), triggers: compiled.Starts}).find
 		compiled, err = workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	}
+	if err == nil {
+		err = compiled.CheckLocks(run.GetCode())
+	}
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}

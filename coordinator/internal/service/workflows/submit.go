@@ -160,6 +160,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		needed >= edition.Third && !c.AwaitRule(ctx, state.RuleFlow) {
 		return nil, fmt.Errorf("%s uses a feature that some nodes or coordinators do not support yet; upgrade them all, then resubmit", request.GetSpecName())
 	}
+	if err := compiled.CheckLocks(request.GetCode()); err != nil {
+		return nil, err
+	}
 	id, err := lookup.NewRunID()
 	if err != nil {
 		return nil, err

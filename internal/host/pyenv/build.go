@@ -1,0 +1,113 @@
+package pyenv
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+// downloads is the entry with uv's cache. Builds share it only if they all run as the same user.
+const downloads = "downloads"
+
+// build creates the files of an entry, and marks it as ready. The caller holds lock.
+func (c Cache) build(ctx context.Context, entry string, e Environment, r Request, lock *os.File) error {
+	content, err := r.Fetch()
+	if err != nil {
+		return fmt.Errorf("read the lock: %w", err)
+	}
+	if cas.Digest(content) != r.Digest || !json.Valid(content) {
+		return errors.New("the lock is damaged; submit the workflow again")
+	}
+	files, ready := filepath.Dir(string(e.Venv)), filepath.Join(entry, "ready")
+	scratch := filepath.Join(files, "tmp")
+	if err := errors.Join(os.RemoveAll(ready), os.RemoveAll(files), os.MkdirAll(scratch, 0o700), r.User.Chown(files)); err != nil {
+		return err
+	}
+	command := script(ctx, c.Interpreter, r.User)
+	command.Dir, command.Stderr = files, r.Output
+	command.ExtraFiles = []*os.File{lock, e.use} // If this process is killed, the next build must wait for the orphan.
+	command.Env = r.User.Environment(slices.DeleteFunc(slices.Clone(c.Variables), func(v string) bool { return !isBuildVariable(v) }))
+	command.Env = append(command.Env, "TMPDIR="+scratch)
+	if r.User != nil { // Everything that the environment links to must be sealed with it.
+		if err := r.User.Do(func() error { _, err := os.Stat(entry); return err }); errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("runs on this node use separate user ids, which cannot access %s; run 'chmod o+x' on the directories above it", c.Dir)
+		}
+		command.Env = append(command.Env, "UV_CACHE_DIR="+scratch+"/uv", "UV_LINK_MODE=hardlink", "UV_PYTHON_INSTALL_DIR="+files+"/python")
+	} else {
+		use, err := useEntry(filepath.Join(c.Dir, downloads), false)
+		if err != nil {
+			return err
+		}
+		defer use.Close() // nothing was written
+		// The last definition wins, so the machine's own setting takes precedence.
+		command.Env = slices.Insert(command.Env, 0, "UV_CACHE_DIR="+filepath.Join(c.Dir, downloads, "uv"))
+	}
+	if _, err := call(command, r.User, map[string]any{"directory": e.Venv, "lock": json.RawMessage(content)}); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(scratch); err != nil {
+		return err
+	}
+	if r.User != nil {
+		if err := seal(files, r.User.ID); err != nil {
+			return err
+		}
+	}
+	if err := flush(lock); err != nil { // After a power failure, the marker must not exist without the files.
+		return err
+	}
+	return errors.Join(os.WriteFile(ready, nil, 0o600), unix.Flock(int(lock.Fd()), unix.LOCK_UN))
+}
+
+// isBuildVariable reports whether a build receives a variable of the machine. Packages can run code in it, so it must
+// not see others, such as the blob store's keys.
+func isBuildVariable(variable string) bool {
+	name, _, _ := strings.Cut(variable, "=")
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.ContainsFunc([]string{"UV_", "PIP_", "SSL_", "GIT_SSL_", "XDG_", "LC_", "PYENV_"}, hasPrefix) ||
+		slices.Contains([]string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}, strings.ToUpper(name)) ||
+		slices.Contains([]string{"PATH", "HOME", "LANG", "NETRC", "LD_LIBRARY_PATH", "CC", "CXX", "CUDA_HOME"}, name)
+}
+
+// seal transfers a tree from the user that built it to this process, and makes it read-only for all others. The user may
+// still be running, so each directory is sealed before it is listed: its entries can then no longer be replaced by links.
+func seal(path string, user uint32) error {
+	info, err := os.Lstat(path)
+	if err != nil {
+		return err
+	}
+	if info.Sys().(*syscall.Stat_t).Uid != user {
+		if info.IsDir() {
+			return fmt.Errorf("%s: the directory was not created by the build", path)
+		}
+		return nil // another link to a file that is already sealed, or to one that is not the user's
+	}
+	if err := os.Lchown(path, os.Geteuid(), os.Getegid()); err != nil || info.Mode()&fs.ModeSymlink != 0 {
+		return err
+	}
+	mode := fs.FileMode(0o644)
+	if info.IsDir() || info.Mode()&0o100 != 0 {
+		mode = 0o755
+	}
+	if err := os.Chmod(path, mode); err != nil || !info.IsDir() {
+		return err
+	}
+	entries, err := os.ReadDir(path)
+	for _, entry := range entries {
+		if err == nil {
+			err = seal(filepath.Join(path, entry.Name()), user)
+		}
+	}
+	return err
+}

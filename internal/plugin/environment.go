@@ -1,0 +1,42 @@
+package plugin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/pyenv"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
+)
+
+// OpenEnvironment returns the Python environment of a model's lock, for Config.Venv. It builds the environment if
+// necessary, and logs the progress to stderr. Without a lock, it returns the zero Environment.
+//
+// A worker shares the environments of its team. A serving process does not know the team, so it passes an owner that
+// belongs to only one, such as the model's name.
+func OpenEnvironment(ctx context.Context, lock []byte, owner string) (pyenv.Environment, error) {
+	if lock == nil {
+		return pyenv.Environment{}, nil
+	}
+	cache := pyenv.Cache{Dir: os.Getenv(pyenv.CacheVariable), Interpreter: Interpreter(), Variables: os.Environ()}
+	if cache.Dir == "" { // This is the user's own machine.
+		dir, err := os.UserCacheDir()
+		if err != nil {
+			return pyenv.Environment{}, fmt.Errorf("find a directory for Python environments: %w", err)
+		}
+		cache.Dir = filepath.Join(dir, "weir", "environments")
+	}
+	box, err := sandbox.ForProgram()
+	if err != nil {
+		return pyenv.Environment{}, err
+	}
+	defer box.Close()
+	return cache.Open(ctx, pyenv.Request{
+		Digest: cas.Digest(lock), Fetch: func() ([]byte, error) { return lock, nil },
+		User: uid.FromEnv().In(box), Owner: cmp.Or(os.Getenv(pyenv.OwnerVariable), "model "+owner), Output: os.Stderr,
+	})
+}

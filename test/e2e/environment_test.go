@@ -1,0 +1,124 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/test/python"
+)
+
+const workflowHead = "apiVersion: weir/v1\nkind: Workflow\nname: environments\n"
+
+// newWheelCluster starts a cluster whose only package index is the returned directory.
+func newWheelCluster(t *testing.T, interpreter string) (c *cluster, wheels string) {
+	t.Helper()
+	wheels = t.TempDir()
+	c = newCluster(t, "WEIR_PYTHON="+interpreter, "PYTHONDONTWRITEBYTECODE=1", "PIP_NO_INDEX=1", "PIP_FIND_LINKS="+wheels, "UV_NO_CACHE=1")
+	c.environment = append(c.environment, "TMPDIR="+t.TempDir())
+	return c, wheels
+}
+
+// mustPrint runs a CLI command, and fails the test unless its output contains all the wanted strings.
+func (c *cluster) mustPrint(t *testing.T, command string, wanted ...string) {
+	t.Helper()
+	r := c.weir(t, strings.Fields(command)...)
+	for _, want := range wanted {
+		if !strings.Contains(r.stdout+r.stderr, want) {
+			t.Errorf("weir %s: want %q in\n%s%s", command, want, r.stdout, r.stderr)
+		}
+	}
+}
+
+func TestPythonStepsRunInTheirEnvironments(t *testing.T) {
+	interpreter := python.With(t, "uv")
+	c, wheels := newWheelCluster(t, interpreter)
+	python.Wheel(t, wheels, "tool", "1.0")
+	python.Wheel(t, wheels, "tool", "2.0")
+	dir := t.TempDir()
+	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool\n")
+	writeTestFile(t, filepath.Join(dir, "report.py"), `import json, os, tool
+json.dump({"version": tool.VERSION}, open(os.environ["WEIR_OUTPUTS"], "w"))
+`)
+	writeTestFile(t, filepath.Join(dir, "job.sh"), "#!/bin/sh\nsrun python report.py\n")
+	spec := writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+`python: {requirements: requirements.txt}
+steps:
+  new: {operator: command, cache: true, with: {command: [python3, report.py]}}
+  job: {operator: command, with: {command: [job.sh], sbatch: true}}
+  loop: {each: [1], operator: command, python: {requirements: ["tool==${each}"]}, with: {command: [sh, -c, python report.py]}}
+  old: {operator: command, python: {requirements: [tool==1]}, with: {command: [sh, -c, 'echo "$0" | grep 1.0 && python report.py', "${steps.loop.version}"]}}
+`)
+	first := c.mustSucceed(t, spec)
+	for step, want := range map[string]string{"new": `"2.0"`, "job": `"2.0"`, "old": `"1.0"`} {
+		if got := string(first.step(t, step).Outputs["version"]); got != want {
+			t.Errorf("step %s had tool %s, want %s", step, got, want)
+		}
+	}
+	c.mustPrint(t, "run show 1", "tool 2.0", "requirements.txt")
+
+	// A new release changes the lock of a new run, and so its cache key, but not the lock of an earlier run.
+	python.Wheel(t, wheels, "tool", "3.0")
+	c.mustPrint(t, "submit --watch "+spec, "succeeded")
+	c.mustPrint(t, "run compare 1 3", "package tool", "3.0")
+	c.mustPrint(t, "run reproduce 1")
+	c.mustPrint(t, "run show 5", "succeeded", "tool 2.0")
+	if log := c.weir(t, "run", "logs", "5").stdout; strings.Contains(log, "building") {
+		t.Errorf("an environment was built again:\n%s", log)
+	}
+
+	c.mustPrint(t, "submit "+spec+" --set new.python.requirements=other.txt", "other.txt has no lock")
+	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool==1\ntool==2\n")
+	c.mustPrint(t, "submit "+spec, "python: resolve requirements.txt", "unsatisfiable")
+
+	writeTestFile(t, filepath.Join(dir, "flow.py"), `import weir
+
+@weir.operator(python={"requirements": ["tool<2"]})
+def version() -> str:
+    import tool
+    return tool.VERSION
+
+@weir.workflow
+def flow():
+    return {"version": version()}
+
+if __name__ == "__main__":
+    print(flow.submit().wait().outputs)
+`)
+	if got := c.runPython(t, interpreter, dir, "flow.py"); !strings.Contains(got, "'1.0'") {
+		t.Errorf("the Python client's step had %s, want tool 1.0", got)
+	}
+}
+
+// TestPythonConflictingNumPyVersions downloads NumPy. It also logs what a cached environment adds to a step.
+func TestPythonConflictingNumPyVersions(t *testing.T) {
+	onlyInSoak(t)
+	variables := slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return !strings.HasPrefix(v, "PIP_") && !strings.HasPrefix(v, "UV_") && !strings.HasPrefix(v, "SSL_")
+	})
+	interpreter := python.With(t, "uv")
+	c := newCluster(t, append(variables, "WEIR_PYTHON="+interpreter)...)
+	step := func(name, version string) string {
+		return fmt.Sprintf("  %s: {operator: command, python: {requirements: [numpy==%s]}, with: {command: [python3, -c, "+
+			`"import numpy; assert numpy.__version__ == '%[2]s'"]}}`+"\n", name, version)
+	}
+	spec := filepath.Join(t.TempDir(), "w.yaml")
+	c.mustSucceed(t, writeTestFile(t, spec, workflowHead+"steps:\n"+step("old", "1.26.4")+step("new", "2.2.6")))
+
+	const steps = 10
+	perStep := func(program, setting string) time.Duration {
+		text := workflowHead + setting + "steps:\n  s0: {operator: command, with: {command: [/bin/true]}}\n"
+		for i := range steps {
+			text += fmt.Sprintf("  s%d: {operator: command, after: [s%d], with: {command: [%s, -c, pass]}}\n", i+1, i, program)
+		}
+		writeTestFile(t, spec, text)
+		start := time.Now()
+		c.mustSucceed(t, spec)
+		return time.Since(start) / steps
+	}
+	without, with := perStep(interpreter, ""), perStep("python3", "python: {requirements: [numpy==2.2.6]}\n")
+	t.Logf("a step takes %v in a cached environment, and %v without one; the submission is included", with, without)
+}
