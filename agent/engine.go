@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/dispatch"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -131,6 +132,9 @@ func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
 	hello.Node.Labels = make(map[string]string)
 	maps.Copy(hello.Node.Labels, a.engineCapacity.Labels)
 	maps.Copy(hello.Node.Labels, a.cfg.Labels) // configured labels take precedence
+	if a.engineCapacity.RunsImages {
+		hello.Node.Labels[edition.ImagesLabel] = "yes"
+	}
 	a.reportedCapacity = a.engineCapacity
 	for id := range a.waitReasons {
 		a.unreportedWaits[id] = true

@@ -233,6 +233,9 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 	for _, task := range withSecrets {
 		task.Spec.Secrets = secrets.Open(o.Term, task)
 	}
+	for _, spec := range order.Tasks {
+		secrets.AddMLflowToken(o.Term, spec)
+	}
 	return order, changed
 }
 

@@ -202,13 +202,13 @@ const (
 // failsWithStore reports whether a slow call is ended when the store does not respond. Calls of running programs wait
 // instead, so that an outage does not fail them. Predictions and most streams take long without needing the store.
 func failsWithStore(call auth.Call, method string, stream bool) bool {
-	if call.Term == nil || call.Role != auth.RoleUser || call.IsJob {
+	if call.Term == nil || call.Role != auth.RoleUser || call.IsJob || call.OwnRun != "" {
 		return false
 	}
 	switch method {
 	case weirv1.Control_Track_FullMethodName, weirv1.Control_Predict_FullMethodName:
 		return false
-	case weirv1.Control_ReadFile_FullMethodName, weirv1.Control_ReadLogs_FullMethodName:
+	case weirv1.Control_ReadFile_FullMethodName, weirv1.Control_ReadStep_FullMethodName, weirv1.Control_ReadLogs_FullMethodName:
 		return true
 	}
 	return !stream

@@ -77,6 +77,9 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 			&weirv1.ReadFileRequest{Deployment: of.name}, &weirv1.ReadFileRequest{Artifact: of.run + "/plot.png"},
 		}
 	},
+	"ReadStep": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ReadStepRequest{Run: of.run, Step: "greet"}}
+	},
 	"SubmitRun": func(of resources) []proto.Message {
 		return []proto.Message{
 			&weirv1.SubmitRunRequest{Like: of.run}, &weirv1.SubmitRunRequest{Base: of.run}, &weirv1.SubmitRunRequest{Base: of.name + "@1"},

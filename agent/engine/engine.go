@@ -47,6 +47,8 @@ type Capacity struct {
 	Largest *weirv1.Resources
 	// Labels are matched against a step's "where" selector.
 	Labels map[string]string
+	// RunsImages is set if Submit honors TaskSpec.image.
+	RunsImages bool
 }
 
 // Gang is a set of tasks that start together.

@@ -208,6 +208,9 @@ func (s *Service) resolveOwner(ctx context.Context, address string) (owner, path
 
 // checkOwner returns an error unless the run, model or trace belongs to this team.
 func (s *Service) checkOwner(ctx context.Context, owner string) (err error) {
+	if err := checkOwnRun(ctx, owner); err != nil {
+		return err
+	}
 	switch {
 	case strings.HasPrefix(owner, modelPrefix):
 		_, err = s.model(ctx, owner)

@@ -67,6 +67,9 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 	byModel := make(map[string][]wireMetric)
 	for i, m := range metrics {
 		if samples[i] = m.toSample(); m.Model != "" {
+			if err := checkOwnRun(ctx, m.Model); err != nil {
+				return err
+			}
 			m.Run = formatID(run.Id)
 			byModel[m.Model] = append(byModel[m.Model], m)
 		}

@@ -210,6 +210,9 @@ func (s *Service) run(ctx context.Context, req runRef) (*weirv1.Run, error) {
 	if err != nil && toAPIError(err).Code == codeNotFound {
 		err = failf(codeNotFound, "run %q not found", cmp.Or(req.ID, req.UUID))
 	}
+	if err == nil {
+		err = checkOwnRun(ctx, run.Id)
+	}
 	return run, err
 }
 

@@ -38,12 +38,23 @@ var EnforcesDiskLimits = &weirv1.Where{Label: edition.DiskLimitsLabel, Values: [
 // runsJobs selects the nodes whose agents can run batch jobs.
 var runsJobs = &weirv1.Where{Label: slurm.JobsLabel, Values: []string{"*"}}
 
-// WhereOf returns a step's node selector. For a batch job, it adds a label that agents of earlier releases lack (JB8).
+// RunsImages selects the nodes that can run a step in its container image.
+var RunsImages = &weirv1.Where{Label: edition.ImagesLabel, Values: []string{"*"}}
+
+// NoImageNode is the reason why a step with an image cannot be placed.
+const NoImageNode = "'image' needs a Kubernetes engine of this release, but no eligible node is one; add one, or remove 'image'"
+
+// WhereOf returns a step's node selector. It adds a label for a batch job, which agents of earlier releases lack (JB8),
+// and one for an image.
 func WhereOf(step *weirv1.Step) []*weirv1.Where {
-	if step.Job == nil {
-		return step.Where
+	where := slices.Clip(step.Where)
+	if step.Job != nil {
+		where = append(where, runsJobs)
 	}
-	return append(slices.Clip(step.Where), runsJobs)
+	if step.Image != "" {
+		where = append(where, RunsImages)
+	}
+	return where
 }
 
 // NotOn selects all nodes except the named ones.
@@ -54,7 +65,7 @@ func NotOn(nodes []string) *weirv1.Where {
 // withoutImplicit returns a selector without the requirements that Weir added to it.
 func withoutImplicit(where []*weirv1.Where) []*weirv1.Where {
 	return slices.DeleteFunc(slices.Clone(where), func(requirement *weirv1.Where) bool {
-		return requirement == runsJobs || requirement == EnforcesDiskLimits
+		return requirement == runsJobs || requirement == EnforcesDiskLimits || requirement == RunsImages
 	})
 }
 
@@ -67,7 +78,7 @@ func Labels(node *weirv1.Node) map[string]string {
 	maps.Copy(labels, node.GetGivenLabels())
 	labels[labelName], labels[labelKernels] = node.GetName(), node.GetCpuClass()
 	maps.DeleteFunc(labels, func(name, value string) bool {
-		return value == "" || name == slurm.JobsLabel || name == edition.DiskLimitsLabel
+		return value == "" || name == slurm.JobsLabel || name == edition.DiskLimitsLabel || name == edition.ImagesLabel
 	})
 	return labels
 }

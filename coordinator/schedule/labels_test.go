@@ -38,3 +38,16 @@ func TestJobReasonMentionsOldAgents(t *testing.T) {
 		t.Errorf("got labels %v, want 2", labels)
 	}
 }
+
+func TestImageNeedsAnEngineThatRunsIt(t *testing.T) {
+	plain, engine := node("plain", 4000, 8*gib), node("engine", 4000, 8*gib)
+	engine.Record = &weirv1.Node{Name: "engine", Labels: map[string]string{schedule.RunsImages.Label: "yes"}}
+	step := gang("step", weirv1.Role_ROLE_COMMAND, 1, gib)
+	step.Where = schedule.WhereOf(&weirv1.Step{Image: "torch:2"})
+	if got := reasons(schedule.PlaceOnFree([]schedule.Node{plain}, []schedule.Gang{step}))["step"]; !strings.Contains(got, schedule.NoImageNode) {
+		t.Errorf("without an engine: got reason %q", got)
+	}
+	if got := schedule.PlaceOnFree([]schedule.Node{plain, engine}, []schedule.Gang{step}).Placements; len(got) != 1 || got[0].Node != "engine" {
+		t.Errorf("got placements %v, want one on the engine", got)
+	}
+}

@@ -44,6 +44,8 @@ func (f *cluster) explainNoNode(gang *Gang) string {
 		return fmt.Sprintf("no connected node supports edition %d; upgrade the agents", gang.Edition)
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) }):
 		return "every connected node is reserved for serving (label only=serving)"
+	case anyMeets(where) && slices.Contains(gang.Where, RunsImages) && !anyMeets(append(slices.Clip(where), RunsImages)):
+		return NoImageNode
 	case anyMeets(where) && slices.Contains(gang.Where, EnforcesDiskLimits) && !anyMeets(gang.Where):
 		return "the eligible nodes are too old to enforce resources.disk; upgrade their agents"
 	case anyMeets(where) && !anyMeets(gang.Where):

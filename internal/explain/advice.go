@@ -73,6 +73,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s", f.Run.GetNumber(), f.Run.GetFailure().GetStep()), Step: f.Run.GetFailure().GetStep(),
 		})
 	}
+	if _, runsCode := workflow.CodeOf(step); runsCode && c.Kind == kindExit && step.GetJob() == nil {
+		list = append(list, &weirv1.Advice{Kind: "command", Text: "Debug the step on this machine", Command: fmt.Sprintf("weir run debug %d %s", f.Failed.GetNumber(), c.Step)})
+	}
 	if c.Run > 0 {
 		list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d", c.Run), Command: fmt.Sprintf("weir run show %d", c.Run), Run: c.Run})
 	}

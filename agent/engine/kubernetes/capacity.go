@@ -42,12 +42,13 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	err := e.client.Get(ctx, "/api/v1/nodes", nil, &machines)
 	hasLimit := e.cfg.Limit.GetCpuMillis() > 0 && e.cfg.Limit.GetMemoryBytes() > 0
 	if err != nil && hasLimit && apiserver.HasStatus(err, http.StatusForbidden) {
-		return engine.Capacity{Total: e.cfg.Limit}, nil
+		return engine.Capacity{Total: e.cfg.Limit, RunsImages: true}, nil
 	}
 	if err != nil {
 		return engine.Capacity{}, err
 	}
 	capacity, devices := capacityOf(machines.Items, e.template.spec)
+	capacity.RunsImages = true
 	e.mu.Lock()
 	e.devices = devices
 	e.mu.Unlock()

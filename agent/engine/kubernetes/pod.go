@@ -113,7 +113,7 @@ func restrictedContext() object {
 // container returns a task's container, and the init containers that it needs.
 func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames) (task object, initContainers []any) {
 	image, _ := t.container["image"].(string)
-	image = cmp.Or(image, c.Image)
+	image = cmp.Or(spec.GetImage(), image, c.Image)
 	mounts := []any{
 		object{"name": "weir-order", "mountPath": orderDir, "readOnly": true},
 		object{"name": "weir-work", "mountPath": workDir},

@@ -131,3 +131,11 @@ func TestLabelValues(t *testing.T) {
 		}
 	}
 }
+
+func TestStepImageReplacesTheTemplates(t *testing.T) {
+	pod := buildPod(t, "spec: {containers: [{name: task, image: python}]}", &weirv1.TaskSpec{TaskId: "a", Image: "torch:2"})
+	image, copier := lookup(pod, "spec containers task image"), lookup(pod, "spec initContainers weir-program image")
+	if image != "torch:2" || copier != "weir:1" {
+		t.Errorf("the task runs in %v with the binary of %v, want torch:2 and weir:1", image, copier)
+	}
+}

@@ -98,6 +98,21 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	}
 	private := m.Private()
 	canRead := func(path string) bool { return !private.Contains(path) && w.User.CanRead(path) }
+	unpack := func(digest, dir string) error {
+		r, err := objects.Open(ctx, digest)
+		if err != nil {
+			return err
+		}
+		return cas.Unpack(r, dir)
+	}
+	return w.fill(spec, stage, unpack, canRead)
+}
+
+// fill adds the code, inputs and value files to the directory, and resolves spec in place. stage returns the path of a
+// copy of a stored file, and unpack extracts an archive into an empty directory.
+func (w *Dir) fill(
+	spec *weirv1.TaskSpec, stage func(cas.File) (string, error), unpack func(digest, dir string) error, canRead func(string) bool,
+) (*weirv1.TaskSpec, error) {
 	settings, err := cas.Localize(spec.GetConfig(), stage)
 	if err != nil {
 		return nil, err
@@ -133,11 +148,7 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	}
 	spec.Directory = w.Cwd
 	if code := spec.GetFolder().GetCode(); code != nil {
-		r, err := objects.Open(ctx, code.GetDigest())
-		if err == nil {
-			err = cas.Unpack(r, w.Cwd)
-		}
-		if err != nil {
+		if err := unpack(code.GetDigest(), w.Cwd); err != nil {
 			return nil, fmt.Errorf("copy the workflow's code to the work directory: %w", err)
 		}
 	}

@@ -67,6 +67,8 @@ type Identity struct {
 	// IsJob is set if a batch job calls on behalf of its owner. Vouched is set if that job was submitted with the
 	// cluster secret.
 	IsJob, Vouched bool
+	// OwnRun is set for the MLflow token of a command: the id of the only run that it may use.
+	OwnRun string
 	// JoinToken is set for RoleJoining.
 	JoinToken *weirv1.JoinToken
 }
@@ -91,6 +93,9 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	}
 	if strings.HasPrefix(token, keyring.JobTokenPrefix) {
 		return a.identifyJob(token)
+	}
+	if strings.HasPrefix(token, keyring.LoggingTokenPrefix) {
+		return a.identifyLogger(token)
 	}
 	if parsed, err := pki.ParseToken(token); err == nil {
 		var caller rbac.Caller
@@ -151,6 +156,8 @@ func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity,
 		err = status.Errorf(codes.PermissionDenied, "a %s may not call %s", id.Role, method)
 	case id.IsJob && !slices.Contains(jobMethods, method):
 		err = status.Errorf(codes.PermissionDenied, "a batch job is not allowed to call the method %s", method)
+	case id.OwnRun != "" && !slices.Contains(loggingMethods, method):
+		err = status.Errorf(codes.PermissionDenied, "a step's MLflow token is not allowed to call the method %s", method)
 	case id.Role == RoleUser:
 		id.Caller, err = a.actFor(id.Caller, requestedTeam(ctx), method, r)
 	}

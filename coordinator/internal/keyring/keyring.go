@@ -278,6 +278,14 @@ func JobToken(key, taskID string) string {
 	return JobTokenPrefix + taskID + "." + Derive(key, JobTokenPrefix+taskID)
 }
 
+// LoggingTokenPrefix is the prefix of every LoggingToken.
+const LoggingTokenPrefix = "mlflow:"
+
+// LoggingToken returns the token with which a command logs to its run through the MLflow API.
+func LoggingToken(key, taskID string) string {
+	return LoggingTokenPrefix + taskID + "." + Derive(key, LoggingTokenPrefix+taskID)
+}
+
 // JobsKey returns the secret from which the keys of batch jobs derive.
 func (r *Ring) JobsKey(view func(func(*state.Machine))) (string, error) {
 	var secret *weirv1.Secret

@@ -83,7 +83,13 @@ func (tr *Tracker) Serve(ctx context.Context, request *weirv1.TrackRequest) (*we
 	call := auth.CallOf(ctx)
 	caller := call.Caller
 	// An unknown endpoint needs no role; the service responds that it does not exist.
-	_, permission := tr.service.PermissionFor(request.GetMethod(), request.GetPath())
+	endpoint, permission := tr.service.PermissionFor(request.GetMethod(), request.GetPath())
+	if call.OwnRun != "" {
+		var allowed bool
+		if ctx, allowed = mlflow.LimitToRun(ctx, endpoint, call.OwnRun); !allowed {
+			return nil, status.Error(codes.PermissionDenied, mlflow.OwnRunOnly)
+		}
+	}
 	if permission.Right > rbac.None {
 		err := caller.RequireInAnyTeam(permission.Right)
 		if permission.Creates {

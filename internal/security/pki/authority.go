@@ -145,6 +145,11 @@ func deriveKey(seed []byte) (*ecdsa.PrivateKey, error) {
 // Digest returns the fingerprint that identifies the cluster.
 func (a *Authority) Digest() Digest { return digestOf(a.certificate.RawSubjectPublicKeyInfo) }
 
+// PEM returns the CA's certificate, for clients that cannot verify a digest.
+func (a *Authority) PEM() []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.certificate.Raw})
+}
+
 // Derive derives a 32-byte key for the given purpose. Only holders of the cluster secret can compute it.
 func (a *Authority) Derive(purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, a.seed, nil, "key for "+purpose, 32)

@@ -9,7 +9,12 @@ from pathlib import Path
 
 import weir
 
-HELLO = "name: hello\nsteps:\n  hello: {operator: command, with: {command: [python3, -c, 'import sys; print(sys.prefix)'], code: none}}\n"
+HELLO = """apiVersion: weir/v1
+kind: Workflow
+name: hello
+steps:
+  hello: {operator: command, with: {command: [python3, -c, "import sys; print(sys.prefix)"], code: none}}
+"""
 
 before = dict(os.environ)
 with weir.dev("kept") as cluster:

@@ -1,0 +1,144 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/internal/taskenv"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/workdir"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/python"
+)
+
+// StepSource provides the content of a step to RecreateStep.
+type StepSource struct {
+	// Fetch downloads a file or directory to a path that does not exist.
+	Fetch func(f cas.File, path string) error
+	// Checkpoints holds the step's checkpoints. It is only read.
+	Checkpoints blob.Store
+}
+
+// LocalStep is a step's work directory on a machine that is not a node.
+type LocalStep struct {
+	// Command is empty for a model that a worker runs.
+	Command []string
+	// Directory is the working directory, and Environment the complete environment.
+	Directory   string
+	Environment []string
+	// Notes describe how it differs from the step on a node.
+	Notes []string
+}
+
+// RecreateStep prepares a step in an empty directory as an agent would, for 'weir run debug'. The step's variables are
+// added to environment. It starts no process.
+func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from StepSource, environment []string) (*LocalStep, error) {
+	s := new(LocalStep)
+	spec = proto.CloneOf(spec)
+	spec.InputPaths = slices.DeleteFunc(spec.InputPaths, func(path string) bool {
+		absent := slices.ContainsFunc(source.Select(path, spec.Files), func(f *weirv1.InputFile) bool { return !f.GetStored() && !source.InPlace(f) })
+		if absent {
+			s.notef("the input %s was not uploaded, and is missing or has changed on this machine", path)
+		}
+		return absent
+	})
+	if spec.Folder == nil {
+		s.notef("the run has no copy of its code, because it used the agent's directory")
+	}
+	spec, err := workdir.Recreate(spec, dir, from.Fetch)
+	if err != nil {
+		return nil, err
+	}
+	library := filepath.Join(dir, "python")
+	if err := os.CopyFS(library, python.Weir); err != nil {
+		return nil, err
+	}
+	variables := map[string]string{
+		"WEIR_RUN_ID": taskspec.RunID(spec.TaskId), "WEIR_STEP": filepath.Base(spec.TaskId), "WEIR_CHECKPOINTS": filepath.Join(dir, "checkpoints"),
+		"WEIR_OUTPUTS": filepath.Join(dir, "outputs.json"), "WEIR_METRICS": filepath.Join(dir, "metrics.jsonl"),
+	}
+	if err := s.restore(ctx, spec, from.Checkpoints, variables["WEIR_CHECKPOINTS"]); err != nil {
+		return nil, err
+	}
+	if err := s.runAlone(spec.Gang, variables); err != nil {
+		return nil, err
+	}
+	s.checkSecrets(spec.Secrets, environment)
+	if spec.Image != "" {
+		s.notef("the step ran in the image %s, but this shell uses the software of this machine", spec.Image)
+	}
+	maps.Insert(spec.Environment, maps.All(variables))
+	environment = slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		_, replaced := spec.Environment[name]
+		return replaced
+	})
+	for _, name := range slices.Sorted(maps.Keys(spec.Environment)) {
+		environment = append(environment, name+"="+spec.Environment[name])
+	}
+	s.Command, s.Directory, s.Environment = withInterpreter(spec.Command, environment), spec.Directory, taskenv.WithPythonPath(environment, library)
+	return s, nil
+}
+
+func (s *LocalStep) notef(format string, args ...any) {
+	s.Notes = append(s.Notes, fmt.Sprintf(format, args...))
+}
+
+// restore creates the checkpoint directory with the last checkpoint of a command. The step can be debugged without it.
+func (s *LocalStep) restore(ctx context.Context, spec *weirv1.TaskSpec, store blob.Store, dir string) error {
+	if err := os.Mkdir(dir, 0o700); err != nil || len(spec.Saved) == 0 {
+		return err
+	}
+	if spec.Role != weirv1.Role_ROLE_COMMAND {
+		s.notef("the checkpoints of the parameter servers are not downloaded; see 'weir checkpoint ls %d'", spec.RunNumber)
+	} else if found, _, err := command.Fetch(ctx, store, spec.Saved, dir); found == nil {
+		s.notef("the last checkpoint is unavailable: %v", err)
+	} else {
+		s.notef("checkpoint %d is in $WEIR_CHECKPOINTS", found.Version)
+	}
+	return ctx.Err()
+}
+
+// runAlone sets the variables of a gang that has one process. More ranks would wait for each other forever.
+func (s *LocalStep) runAlone(gang *weirv1.GangPlace, variables map[string]string) error {
+	if gang == nil {
+		return nil
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return fmt.Errorf("find a free port for MASTER_PORT: %w", err)
+	}
+	maps.Copy(variables, map[string]string{
+		"RANK": "0", "LOCAL_RANK": "0", "WORLD_SIZE": "1", "LOCAL_WORLD_SIZE": "1",
+		"MASTER_ADDR": "127.0.0.1", "MASTER_PORT": fmt.Sprint(listener.Addr().(*net.TCPAddr).Port),
+	})
+	if gang.Size > 1 {
+		s.notef("the step has %d processes, but here WORLD_SIZE is 1; use torchrun to start more", gang.Size)
+	}
+	return listener.Close()
+}
+
+// checkSecrets notes the secrets that the user's environment does not provide.
+func (s *LocalStep) checkSecrets(secrets []*weirv1.TaskSecret, environment []string) {
+	var missing []string
+	for _, secret := range secrets {
+		if taskenv.Lookup(environment, secret.Variable) == "" {
+			missing = append(missing, secret.Variable)
+		}
+	}
+	if len(missing) > 0 {
+		s.notef("secrets are never downloaded; set these variables yourself: %s", strings.Join(missing, ", "))
+	}
+}

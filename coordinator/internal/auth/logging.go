@@ -1,0 +1,29 @@
+package auth
+
+import (
+	"crypto/hmac"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/state"
+)
+
+// loggingMethods lists the only methods that a command's MLflow token may call: those that the MLflow proxy uses. The
+// handlers of Track and ReadFile limit it to Identity.OwnRun.
+var loggingMethods = []string{
+	weirv1.Control_Track_FullMethodName, weirv1.Control_ReadFile_FullMethodName,
+	weirv1.Control_FindObjects_FullMethodName, weirv1.Control_StoreObjects_FullMethodName,
+}
+
+// identifyLogger identifies a caller by the MLflow token of a command.
+func (a *Authenticator) identifyLogger(token string) (id Identity, ok bool) {
+	key, err := a.ring.JobsKey(a.store.View)
+	taskID := strings.TrimPrefix(token[:max(strings.LastIndexByte(token, '.'), 0)], keyring.LoggingTokenPrefix)
+	if err != nil || !hmac.Equal([]byte(token), []byte(keyring.LoggingToken(key, taskID))) {
+		return Identity{}, false
+	}
+	id.Role = RoleUser
+	a.store.View(func(m *state.Machine) { id.Caller, id.OwnRun, ok = m.LoggingCaller(taskID) })
+	return id, ok
+}

@@ -1,0 +1,30 @@
+package secrets
+
+import (
+	"encoding/json"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+// AddMLflowToken gives a command that sets "mlflow" a token for its own run. As a secret, the token is masked in logs.
+func AddMLflowToken(t *leader.Term, spec *weirv1.TaskSpec) {
+	var config struct{ MLflow bool }
+	if spec.Role != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.Config), &config) != nil || !config.MLflow {
+		return
+	}
+	secret := &weirv1.TaskSecret{Variable: "MLFLOW_TRACKING_TOKEN"}
+	spec.Secrets = append(spec.Secrets, secret)
+	key, err := EnsureJobsKey(t.Context(), t) // Unlike the cluster secret, it survives a rotation.
+	var authority *pki.Authority
+	if err == nil {
+		authority, err = pki.NewAuthority(t.Keyring().Current())
+	}
+	if err != nil {
+		secret.Problem = "create the token for MLflow: " + err.Error()
+		return
+	}
+	secret.Value, spec.MlflowCertificates = []byte(keyring.LoggingToken(key, spec.TaskId)), string(authority.PEM())
+}
