@@ -280,7 +280,7 @@ func listFiles(ctx context.Context, dir, name string) (full string, files []*wei
 			return "", nil, listing, err
 		}
 	}
-	if listing, err = source.List(ctx, full); err != nil {
+	if listing, err = source.ListAll(ctx, full); err != nil {
 		if !strings.Contains(err.Error(), filepath.Clean(full)) {
 			err = fmt.Errorf("%s: %w", full, err)
 		}
@@ -415,7 +415,7 @@ func existsLocally(ctx context.Context, value string) bool {
 	if json.Unmarshal([]byte(value), &path) != nil || !filepath.IsAbs(path) {
 		return false
 	}
-	listing, err := source.List(ctx, path)
+	listing, err := source.ListAll(ctx, path)
 	return err == nil && len(listing.Paths) > 0
 }
 

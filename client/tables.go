@@ -63,6 +63,9 @@ func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 		if len(source.Select(name, files)) == 0 {
 			return nil
 		}
+		if records, err := source.New(nil, files).Records(ctx, name, "label"); err != nil || len(records.Files) > 0 {
+			return nil
+		}
 		table, err := source.New(nil, files).Table(ctx, edition.Newest, dataloader.Preparation{}, name)
 		if err != nil {
 			return nil

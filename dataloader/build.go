@@ -36,10 +36,13 @@ type builder struct {
 	bagEnd     uint32          // last value of bags
 	keys       []uint64
 	keyIndex   sparse.Index // maps a key to its index in keys
+	raw        column[uint8]
+	rawOffsets column[uint64] // see Table.rawOffsets
+	rawEnd     uint64         // last value of rawOffsets
 }
 
 func newBuilder(d Dataset) (*builder, error) {
-	values := len(d.Schema.Features) + len(d.Schema.Categories)
+	values := len(d.Schema.Features) + len(d.Schema.Categories) + len(d.Schema.Raw)
 	if d.Records < 0 || values == 0 || d.Records > maxTableBytes/4/(values+1) {
 		return nil, fmt.Errorf("dataset: %d records with %d features exceed the limit of %d GiB", d.Records, values, maxTableBytes>>30)
 	}
@@ -50,7 +53,7 @@ func newBuilder(d Dataset) (*builder, error) {
 	return &builder{dataset: d, categoryDefs: categories, classes: newClassIndex(d.Schema.Edition, d.Schema.Classes)}, nil
 }
 
-// readFiles decodes all records of the dataset.
+// readFiles decodes all records of the dataset, except for their raw values; see readRaw.
 func (b *builder) readFiles(ctx context.Context, open Opener) error {
 	if hasLists(b.categoryDefs) {
 		if _, err := b.bagOffsets.extend(1); err != nil { // The first bag starts at offset 0.
@@ -63,6 +66,7 @@ func (b *builder) readFiles(ctx context.Context, open Opener) error {
 			b.nextRecord = b.skipTo
 			continue
 		}
+		open, f := withoutContent(open, f)
 		if _, err := scan(ctx, open, f, b.dataset.rules(), b.binder(bad), b.add); err != nil {
 			return err
 		}
@@ -214,6 +218,7 @@ func (b *builder) reserve() {
 	schema, records := &b.dataset.Schema, b.dataset.Records
 	b.features.values = make([]float32, 0, records*len(schema.Features))
 	b.categories.values = make([]uint32, 0, records*len(schema.Categories))
+	b.raw.values = make([]uint8, 0, b.dataset.rawBytes())
 	if schema.IsNumber() {
 		b.targets.values = make([]float32, 0, records)
 	} else {
@@ -228,7 +233,7 @@ func hasLists(categories []model.Category) bool {
 // errEnough stops a scan before the end of the file.
 var errEnough = errors.New("enough records")
 
-// Head returns the normalized features and the labels of at most the first n records of a dataset. It stops decoding
+// Head returns the features, raw values and labels of at most the first n records of a dataset. It stops decoding
 // once it has them and, unlike Open, does not verify the remaining files.
 func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, error) {
 	b, err := newBuilder(d)
@@ -237,6 +242,10 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 	}
 	bad := &tabular.BadRecords{Allowed: d.BadRecords}
 	for _, f := range d.Files {
+		if len(d.Schema.Raw) > 0 { // Select the same records as readRaw.
+			b.skipTo = b.nextRecord + uint64(f.Skip)
+		}
+		open, f := withoutContent(open, f)
 		_, err := scan(ctx, open, f, d.rules(), b.binder(bad), func(read *tabular.Block) error {
 			if err := b.add(read); err != nil || b.records < n {
 				return err
@@ -251,6 +260,10 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 	}
 	n = min(n, b.records)
 	head := model.Batch{Rows: n, Features: slices.Clone(b.features.values[:n*len(d.Schema.Features)])}
+	if err := b.readRaw(ctx, open, n); err != nil {
+		return model.Batch{}, err
+	}
+	head.Raw = (&Table{numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values}).appendRaw(nil, 0, n)
 	if d.Schema.IsNumber() {
 		head.Targets = slices.Clone(b.targets.values[:n])
 	} else {

@@ -38,7 +38,7 @@ type Dataset struct {
 
 // TableBytes returns the memory that Open needs for the records.
 func (d Dataset) TableBytes() int64 {
-	return int64(d.Records) * recordBytes(len(d.Schema.Features), len(d.Schema.Categories))
+	return int64(d.Records)*recordBytes(len(d.Schema.Features), len(d.Schema.Categories)) + d.rawBytes()
 }
 
 // Chunk returns the number of records that a Plan should read together. It is 0 for data that fits in the memory of

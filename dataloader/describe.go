@@ -34,7 +34,7 @@ type Description struct {
 	Test []File
 	// Header names the columns of CSV files whose first line is a record.
 	Header []string
-	// Label is the column to predict. Every other column is a numeric feature, unless Ignore or Categories names it.
+	// Label is the column to predict. Every other column is a numeric feature, unless Ignore, Categories or Text names it.
 	Label string
 	// Predict is the kind of label: "class" or "number". The default is a class, but then a label with many distinct
 	// numbers is an error.
@@ -49,6 +49,8 @@ type Description struct {
 	Zone string
 	// Categories are the categorical features; see model.ParseCategory. Their columns are not numeric features.
 	Categories []string
+	// Text lists the columns that are kept as raw text.
+	Text []string
 	// Missing specifies, by column, how to impute missing numbers: "mean" for the mean of the training set, or a
 	// number. With "fail", the default, a record with a missing number is invalid. The key AllColumns applies to the
 	// columns that are not listed.
@@ -196,7 +198,15 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err != nil {
 		return Parts{}, err
 	}
+	raw, err := d.rawColumns(format, categories)
+	if err != nil {
+		return Parts{}, err
+	}
+	if d.Ignore = slices.Concat(d.Ignore, d.Text); isRecordFormat(format) {
+		d.Ignore = append(d.Ignore, format, PathColumn)
+	}
 	s := newSplitter(d, categories, numericLabels, &tabular.BadRecords{Allowed: d.BadRecords, Report: d.LeftOut})
+	s.raw = raw
 	if formatNamed(format).has(headerless) {
 		if err := s.discoverColumns(ctx, open, files, format); err != nil {
 			return Parts{}, err
@@ -213,10 +223,12 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 			}
 		}
 	}
+	listed := make(map[string]bool, len(all))
 	for i, f := range all {
-		if slices.ContainsFunc(all[:i], func(other File) bool { return other.Path == f.Path }) {
+		if listed[f.Path] {
 			return Parts{}, fmt.Errorf("data: %s is listed twice", f.Path)
 		}
+		listed[f.Path] = true
 		s.inTestFiles, s.file = i >= len(files), nil
 		prevRecords := s.records
 		if all[i], err = scan(ctx, open, f, s.rules(), s.bindLayout, s.add); err != nil {
@@ -273,6 +285,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 type splitter struct {
 	Description
 	categories []model.Category
+	raw        []model.RawColumn
 	discovered []string   // columns found in headerless files
 	unusable   []string   // see findUnusable
 	training   *Selection // nil if all records of Files are training records
@@ -316,7 +329,7 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 	bind := func(*tabular.Layout) error { return nil } // Counting records needs no columns.
 	if s.BadRecords > 0 {                              // Which records are invalid does depend on the columns.
 		counter := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-		counter.discovered, counter.unusable = s.discovered, s.unusable
+		counter.discovered, counter.unusable, counter.raw = s.discovered, s.unusable, s.raw
 		bind = counter.bindLayout
 	}
 	records := 0
@@ -345,6 +358,9 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if s.features, err = l.NumericColumns(s.Label, s.Ignore, s.categories); err != nil {
 			return err
 		}
+		if len(s.features) == 0 && len(s.categories) == 0 && len(s.raw) == 0 {
+			return fmt.Errorf("%s has no features: all columns except the label %q are ignored", l.Name, s.Label)
+		}
 		s.dropUnusable(l)
 		if l.VectorLength != nil {
 			lengthOf := func(name string) (int, error) { return l.VectorLength(slices.Index(l.Header, name)) }
@@ -365,6 +381,11 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
 	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindCategories(s.categories)); err != nil {
 		return err
+	}
+	for _, name := range s.Text {
+		if _, err := l.Column(name); err != nil {
+			return err
+		}
 	}
 	s.trackTraits(l)
 	s.trackSpellings(l)
@@ -441,7 +462,7 @@ func (s *splitter) hasConstantLabel() bool {
 
 func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
-		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories,
+		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories, Raw: s.raw,
 		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(),
 	}
 	if s.Normalize == normalizeTogether {

@@ -87,6 +87,7 @@ func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int
 		return nil, err
 	}
 	bad := &tabular.BadRecords{Allowed: d.BadRecords}
+	open, f = withoutContent(open, f)
 	_, err = scan(ctx, open, f, b.dataset.rules(), b.binder(bad), func(*tabular.Block) error { return nil })
 	return bad.Indexes, err
 }

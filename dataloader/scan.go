@@ -103,6 +103,9 @@ func (in *input) newReader() (tabular.Reader, error) {
 
 // open selects the format by the name and the content of the file, and returns its reader.
 func (in *input) open() (tabular.Reader, error) {
+	if isRecordFormat(in.options.Format) && in.file.Size() != 0 {
+		return in.openRecord()
+	}
 	format, err := FormatOf(in.path)
 	switch {
 	case err != nil && in.options.Format != "":

@@ -20,6 +20,10 @@ type Table struct {
 	categories    []uint32 // indexes into keys
 	bagOffsets    []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
 
+	numRaw     int // raw values per record
+	raw        []byte
+	rawOffsets []uint64 // offsets in raw for each raw value of each record, plus the end
+
 	prefetcher *prefetcher // nil unless ReadOnDemand enabled it
 	keys       []uint64    // distinct keys of all categories, ascending
 }
@@ -35,7 +39,11 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	if err := b.readFiles(ctx, open); err != nil {
 		return nil, err
 	}
+	if err := b.readRaw(ctx, open, d.Records); err != nil {
+		return nil, err
+	}
 	return &Table{
+		numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values,
 		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values,
 		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys,
 	}, nil
@@ -60,6 +68,11 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	}
 	b.Rows = len(records)
 	b.Features = gather(b.Features, t.features, records, t.width)
+	if b.Raw = b.Raw[:0]; t.numRaw > 0 {
+		for _, r := range records {
+			b.Raw = t.appendRaw(b.Raw, r, r+1)
+		}
+	}
 	if t.bagOffsets != nil {
 		t.gatherLists(records, b)
 	} else {
@@ -144,7 +157,7 @@ func (t *Table) Block(first, end int) model.Batch {
 	if t.prefetcher != nil {
 		t.prefetcher.prefetchRange(t, first, end)
 	}
-	b := model.Batch{Rows: end - first, Features: t.features[first*t.width : end*t.width]}
+	b := model.Batch{Rows: end - first, Features: t.features[first*t.width : end*t.width], Raw: t.appendRaw(nil, first, end)}
 	from, to := first*t.numCategories, end*t.numCategories
 	if t.bagOffsets != nil {
 		b.Bags = t.bagOffsets[from : to+1]

@@ -83,13 +83,16 @@ func (c *column[T]) rewrite(f func(values []T)) error {
 // number is the element type of a table column. On the little-endian machines that package wire supports, its
 // representation in memory equals that in a table file.
 type number interface {
-	float32 | int32 | uint32 | uint64
+	float32 | int32 | uint8 | uint32 | uint64
 }
 
 // bytesOf returns the memory of values without copying it.
 func bytesOf[T number](values []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(values))), sizeOf[T]()*len(values))
 }
+
+// stringIn returns memory as a string without copying it.
+func stringIn(memory []byte) string { return unsafe.String(unsafe.SliceData(memory), len(memory)) }
 
 // valuesIn is the inverse of bytesOf. It panics unless memory is an aligned array of T.
 func valuesIn[T number](memory []byte) []T {

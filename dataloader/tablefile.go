@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// tableHeader is the start of a table file. It is followed by five sections, each aligned to 64 bytes and laid out as
-// in Table: features, labels or targets, bags, categories and keys. The file ends with Magic again. All numbers are
-// little-endian.
+// tableHeader is the start of a table file. It is followed by seven sections, each aligned to 64 bytes and laid out as
+// in Table: features, labels or targets, bags, categories, keys, raw offsets and raw values. The file ends with Magic
+// again. All numbers are little-endian.
 type tableHeader struct {
 	Magic      [8]byte
 	IsNumber   uint64 // 1 if the label is numeric, else 0
@@ -24,19 +24,21 @@ type tableHeader struct {
 	Bags       uint64 // values in the bags section
 	Indexes    uint64 // values in the categories section
 	Keys       uint64
+	Raw        uint64 // raw values per record
+	RawBytes   uint64
 	Sums       [numSections]uint32 // CRC-32C of each section
 	Sum        uint32              // CRC-32C of the preceding header bytes
 }
 
 const (
-	numSections      = 5
+	numSections      = 7
 	sectionAlignment = 64
 	maxTableValues   = maxTableBytes / 4
 )
 
 // tableMagic ends in the format version. Increment that for any change that yields a different table from the same
 // files: to this layout, to the derivation of keys, or to number parsing.
-var tableMagic = [8]byte([]byte("weirtab2"))
+var tableMagic = [8]byte([]byte("weirtab3"))
 
 var errCorruptTable = errors.New("the table file is damaged")
 
@@ -44,6 +46,10 @@ var errCorruptTable = errors.New("the table file is damaged")
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
 		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys),
+		0, int64(h.RawBytes),
+	}
+	if h.Raw > 0 {
+		sizes[5] = 8 * int64(h.Records*h.Raw+1)
 	}
 	offsets[0] = align(int64(binary.Size(h)))
 	for i, size := range sizes {
@@ -87,7 +93,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if hasLists(b.categoryDefs) {
 		h.Bags = h.Records*h.Categories + 1
 	}
-	// Only the sizes of the last two sections depend on the data, and those sections are written one after the other.
+	// Only the sizes of the last sections depend on the data, and those sections are written one after the other.
 	offsets, _ := h.sections()
 	b.features.file, b.features.offset = file, offsets[0]
 	b.labels.file, b.labels.offset = file, offsets[1]
@@ -98,12 +104,20 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		return err
 	}
 	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
+	h.Raw = uint64(len(d.Schema.Raw))
 	offsets, _ = h.sections()
-	keys := column[uint64]{values: b.keys, file: file, offset: offsets[4]}
-	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bagOffsets.flush(), keys.flush()); err != nil {
+	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[5]
+	b.raw.file, b.raw.offset = file, offsets[6]
+	if err := b.readRaw(ctx, open, d.Records); err != nil {
 		return err
 	}
-	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.bagOffsets.sum, b.categories.sum, keys.sum}
+	h.RawBytes = b.rawEnd
+	offsets, _ = h.sections()
+	keys := column[uint64]{values: b.keys, file: file, offset: offsets[4]}
+	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bagOffsets.flush(), keys.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
+		return err
+	}
+	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.bagOffsets.sum, b.categories.sum, keys.sum, b.rawOffsets.sum, b.raw.sum}
 	if d.Schema.IsNumber() {
 		h.IsNumber, h.Sums[1] = 1, b.targets.sum
 	}
@@ -132,12 +146,12 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 	if h.Magic != tableMagic || h.Sum != crc32.Checksum(content[:length-4], castagnoli) {
 		return h, errCorruptTable
 	}
-	for _, n := range []uint64{h.Records, h.Features, h.Categories, h.Bags, h.Indexes, h.Keys} {
+	for _, n := range []uint64{h.Records, h.Features, h.Categories, h.Bags, h.Indexes, h.Keys, h.Raw, h.RawBytes / 4} {
 		if n > maxTableValues {
 			return h, errCorruptTable
 		}
 	}
-	if h.Features > 0 && h.Records > maxTableValues/h.Features || h.Categories > 0 && h.Records > maxTableValues/h.Categories {
+	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, 1) {
 		return h, errCorruptTable
 	}
 	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
@@ -162,6 +176,7 @@ func Map(content []byte) (*Table, error) {
 	t := &Table{
 		records: int(h.Records), width: int(h.Features), features: valuesIn[float32](section(0)),
 		numCategories: int(h.Categories), categories: valuesIn[uint32](section(3)), keys: valuesIn[uint64](section(4)),
+		numRaw: int(h.Raw), rawOffsets: valuesIn[uint64](section(5)), raw: section(6),
 	}
 	if h.IsNumber == 1 {
 		t.targets = valuesIn[float32](section(1))

@@ -49,6 +49,7 @@ type Model struct {
 	embeddings []boundEmbedding // nil unless the model is a program
 	base       Base             // frozen tensors of a program
 	rowWidth   int              // largest dimension of the embeddings
+	processing *Processing      // nil unless the model is a module with the method prepare or finish
 }
 
 // Tensor is a named part of the flat vector of parameters.
@@ -76,6 +77,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		if err := schema.validate(spec.lossFor(schema)); err != nil {
 			return nil, err
 		}
+	}
+	if err := schema.checkRaw(spec.Program); err != nil {
+		return nil, err
 	}
 	m := &Model{
 		edition:  schema.Edition,

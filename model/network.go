@@ -15,6 +15,8 @@ type Arrays struct {
 	Rows int
 	// Features has Rows × Model.NumFeatures normalized values.
 	Features []float32
+	// Raw has Rows × len(Schema.Raw) values.
+	Raw []string
 	// Embedded has one entry per embedding that the program declares.
 	Embedded []Embedded
 }
@@ -43,5 +45,5 @@ func (m *Model) infer(ws *Workspace, params []float32, b Batch) ([]float32, erro
 	}
 	m.checkLength("features", len(b.Features), b.Rows*m.features)
 	outputs := resize(&ws.networkOutputs, b.Rows*m.outputs)
-	return outputs, ws.network.Outputs(Arrays{Rows: b.Rows, Features: b.Features, Embedded: m.embed(ws, b)}, outputs)
+	return outputs, ws.network.Outputs(Arrays{Rows: b.Rows, Features: b.Features, Raw: b.Raw, Embedded: m.embed(ws, b)}, outputs)
 }

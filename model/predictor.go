@@ -2,6 +2,7 @@ package model
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -28,6 +29,8 @@ type Predictor struct {
 	// Categories are the model's categorical features, and Columns the columns that they read.
 	Categories []Category
 	Columns    []string
+	// Raw are the columns that the model's program receives unparsed.
+	Raw []string
 	// Markers are the strings that denote a missing value.
 	Markers Markers
 	scratch sync.Pool // of *scratch
@@ -38,20 +41,26 @@ type Records struct {
 	Count int
 	// Features holds the values of Predictor.Numeric in row-major order. NaN means missing.
 	Features []float32
-	// Columns holds, for each of Predictor.Columns, the value of every record.
+	// Columns holds, for each of Predictor.Columns and then each of Predictor.Raw, the value of every record.
 	Columns [][]string
 }
 
 // RecordError identifies an invalid value in a record.
 type RecordError struct {
 	Record int // 0-based
+	// Column is empty if a program rejected the record as a whole.
 	Column string
 	// IsNumber distinguishes a numeric input from a categorical one.
 	IsNumber bool
 	Err      error
 }
 
-func (e *RecordError) Error() string { return fmt.Sprintf("column %s: %v", e.Column, e.Err) }
+func (e *RecordError) Error() string {
+	if e.Column == "" {
+		return e.Err.Error()
+	}
+	return fmt.Sprintf("column %s: %v", e.Column, e.Err)
+}
 
 func (e *RecordError) Unwrap() error { return e.Err }
 
@@ -77,6 +86,7 @@ func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 	}
 	p := &Predictor{
 		Bundle: bundle, Model: m, Categories: categories, Columns: Columns(categories), Numeric: bundle.Schema.Numeric(), Markers: bundle.Schema.Markers(),
+		Raw: bundle.Schema.RawNames(),
 	}
 	p.scratch.New = p.newScratch
 	return p, nil
@@ -136,12 +146,17 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
 	defer p.scratch.Put(c)
+	rows := predictedRows
+	if p.Model.Prepares() {
+		rows = PreparedRows
+	}
+	defer func() { clear(c.batch.Raw[:cap(c.batch.Raw)]) }() // The pool must not keep a request's files alive.
 	for first, end := 0, 0; first < r.Count; first = end {
 		err := ctx.Err()
 		if err != nil {
 			return fmt.Errorf("predict: %w", err)
 		}
-		end = min(first+predictedRows, r.Count)
+		end = min(first+rows, r.Count)
 		if c.keys != nil {
 			if end, err = p.lookupRows(c, r, first, end); err != nil {
 				return err
@@ -152,7 +167,16 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 		}
 		c.batch.Rows, c.batch.Features = end-first, sparse.Resize(c.batch.Features, (end-first)*inputs)
 		p.Bundle.Schema.Normalize(c.batch.Features, r.Features[first*len(p.Numeric):end*len(p.Numeric)])
+		c.batch.Raw = c.batch.Raw[:0]
+		for i := first; i < end && len(p.Raw) > 0; i++ {
+			for _, column := range r.Columns[len(p.Columns):] {
+				c.batch.Raw = append(c.batch.Raw, column[i])
+			}
+		}
 		if err := p.Model.Predict(c.workspace, p.Bundle.Parameters, c.batch, out[first*outputs:end*outputs]); err != nil {
+			if rejected, ok := errors.AsType[*RecordError](err); ok {
+				rejected.Record += first
+			}
 			return err
 		}
 	}
@@ -164,7 +188,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 func (p *Predictor) lookupRows(c *scratch, r Records, first, end int) (int, error) {
 	c.rowKeys, c.counts = c.rowKeys[:0], c.counts[:0]
 	for i := first; i < end; i++ {
-		for j, column := range r.Columns {
+		for j, column := range r.Columns[:len(p.Columns)] {
 			c.fields[j] = column[i]
 		}
 		var column int

@@ -40,6 +40,8 @@ type Layout struct {
 	Base Base `json:"base,omitzero"`
 	// Embeddings are the table lookups that the program receives with each batch.
 	Embeddings []Embedding `json:"embeddings,omitempty"`
+	// Processing is nil unless the program is a module with the method prepare or finish.
+	Processing *Processing `json:"processing,omitempty"`
 	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian
 	// float32 values in the order of Tensors.
 	Start string `json:"start"`
@@ -220,6 +222,7 @@ func (m *Model) addProgram(p *Program, schema Schema) error {
 	}
 	m.base = l.Base
 	m.size += l.Reserved
+	m.processing = l.Processing
 	m.numAverages = l.Averages + l.Reserved
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 // replaces another in a deployment.
 type Signature struct {
 	// Inputs of a model trained by Weir are the columns of its data: the numeric ones in feature order, then those that
-	// categories read.
+	// categories read, then the raw ones.
 	Inputs []Port `json:"inputs"`
 	// Numbers is the number of leading inputs that may also be sent as one tensor named FeaturesInput.
 	Numbers int    `json:"numbers,omitempty"`
@@ -43,6 +43,9 @@ const (
 	KindTime     Kind = "time"
 	KindList     Kind = "list"
 	KindText     Kind = "text"
+	// KindRawText and KindFile are passed to a program unparsed. A file is binary, so JSON requests encode it as base64.
+	KindRawText Kind = "raw_text"
+	KindFile    Kind = "file"
 )
 
 // Datatypes of the inputs and outputs of models trained by Weir.
@@ -71,6 +74,9 @@ func (s Schema) Signature() (*Signature, error) {
 	signature.Numbers = len(signature.Inputs)
 	for _, column := range Columns(categories) {
 		signature.Inputs = append(signature.Inputs, Port{Name: column, Datatype: DatatypeText, Kind: kindOf(column, categories), Optional: true})
+	}
+	for _, c := range s.Raw {
+		signature.Inputs = append(signature.Inputs, Port{Name: c.Name, Datatype: DatatypeText, Kind: c.Kind})
 	}
 	if s.IsNumber() {
 		signature.Classes = nil

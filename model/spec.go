@@ -165,6 +165,8 @@ type Schema struct {
 	Threshold *float32 `json:"threshold,omitempty"`
 	// Categories are the categorical features, in the syntax of ParseCategory.
 	Categories []string `json:"categories,omitempty"`
+	// Raw are the columns that a program receives unparsed: text, or the content of files.
+	Raw []RawColumn `json:"raw,omitempty"`
 	// MissingValues, if non-nil, replaces the default missing-value markers; see Markers.
 	MissingValues []string `json:"missing_values,omitzero"`
 	// Quantities lists the categorical columns that hold only numbers or times, to which additional markers apply.
@@ -195,7 +197,7 @@ func (s Schema) validate(loss *Loss) error {
 	if _, err := datetime.Zone(s.Zone); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
-	if len(s.Features) == 0 && len(s.Categories) == 0 {
+	if len(s.Features) == 0 && len(s.Categories) == 0 && len(s.Raw) == 0 {
 		return errors.New("model: the data has no features")
 	}
 	if len(s.Features) > 0 && s.Features[0].Indicator {
@@ -215,6 +217,8 @@ type Batch struct {
 	Rows int
 	// Features has Rows × len(Schema.Features) normalized values.
 	Features []float32
+	// Raw has Rows × len(Schema.Raw) values.
+	Raw []string
 	// Labels has Rows indices into Schema.Classes. It is empty for regression.
 	Labels []int32
 	// Targets has Rows normalized labels. It is empty for classification.

@@ -213,6 +213,8 @@ func (s Schema) checkCompatible(earlier Schema) error {
 			max(earlier.Edition, edition.First), max(s.Edition, edition.First))
 	case s.Label != earlier.Label:
 		return fmt.Errorf("the earlier model predicts %q, but the data's label is %q", earlier.Label, s.Label)
+	case !slices.Equal(s.Raw, earlier.Raw):
+		return fmt.Errorf("the earlier model reads the raw columns %q, but the data has %q; use data with the same columns", earlier.RawNames(), s.RawNames())
 	case s.IsNumber() != earlier.IsNumber():
 		return errors.New("one model is a regression model and the other is a classifier; set 'predict' in the split step to match the earlier model")
 	case thresholds(s) != thresholds(earlier):

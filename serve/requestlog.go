@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"fmt"
 	"log/slog"
 	"path"
@@ -207,12 +208,17 @@ func (t *logTable) add(entry *logEntry) error {
 	if t.model.schema == nil {
 		return t.addTensors(entry)
 	}
+	signature := t.model.protocol.Signature()
 	for i := range entry.records.Count {
 		served := recordOf(&entry.records, entry.values, i)
 		record := t.record[:0]
 		for j := range t.columns {
 			if j == t.inputs {
 				record = entry.appendOrigin(record)
+			}
+			if j < t.inputs && signature.Inputs[j].Kind == model.KindFile {
+				record = append(record, base64.StdEncoding.EncodeToString([]byte(served.Strings[j-signature.Numbers][i])))
+				continue
 			}
 			record = append(record, t.columns[j].Value(&served, formula.Text).Text)
 		}

@@ -44,6 +44,9 @@ type processPool struct {
 	updates       uint64 // optimizer updates before the warm start
 	skipNonFinite bool   // skip training steps whose loss is not finite
 
+	// locate names the file of a record that the program rejected; see operator.LocateRecord.
+	locate func(records []int, err error) error
+
 	// procs holds all started processes; after openProcessPool, only attach adds to it. idle holds those that are not
 	// computing.
 	procs   []*program.Program
@@ -84,12 +87,14 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	if err != nil {
 		return pool, err
 	}
-	if pool.config.Sample, err = dataloader.Head(ctx, step.Files.Of(config.Data), config.Data, program.SampleRecords); err != nil {
+	open, data := step.Files.Of(config.Data), config.Data
+	pool.locate = func(records []int, err error) error { return operator.LocateRecord(ctx, open, data, records, err) }
+	if pool.config.Sample, err = dataloader.Head(ctx, open, data, program.SampleRecords); err != nil {
 		return pool, operator.DataError(err)
 	}
 	d, desc, err := pool.startFirst(ctx, step, config, key)
 	if err != nil {
-		return pool, err
+		return pool, pool.locate(nil, err)
 	}
 	if pool.layout = &d.Layout; pool.checkLayout(&desc.Layout) != nil {
 		return pool, pool.checkLayout(&desc.Layout)
@@ -97,7 +102,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	for _, note := range desc.Notes {
 		step.Notes.Notef("%s", note)
 	}
-	if reason := d.Layout.WhyNoNetwork(); reason != "" {
+	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() {
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)
@@ -156,6 +161,9 @@ func (pool *processPool) startFirst(ctx context.Context, step Step, config *work
 		return d, nil, err
 	}
 	if !described {
+		err = desc.Layout.Processing.Seal(pool.config.Program, step.Spec.GetFolder().GetCode().GetDigest())
+	}
+	if !described && err == nil {
 		if err = pool.requireMemory(step, config, &desc.Layout); err == nil {
 			d, err = storeDescription(ctx, pool.store, key, first, desc)
 		}
@@ -256,6 +264,9 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 	if difference := pool.layout.Difference(layout); difference != "" {
 		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs", name, difference))
 	}
+	if err := program.CheckProcessing(name, pool.layout, layout); err != nil {
+		return Permanent(err)
+	}
 	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {
 		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes, and select one GPU model with 'where'", name, layout.Numerics, pool.layout.Numerics))
 	}
@@ -301,7 +312,7 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
 	m, input := pool.objective.model, r.current.batch
 	b := program.Batch{
-		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features}, Labels: input.Labels, Targets: input.Targets, Draws: pool.objective.randomKey(r, t),
+		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets, Draws: pool.objective.randomKey(r, t),
 	}
 	if len(m.Embeddings()) > 0 {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
@@ -314,7 +325,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	defer func() { pool.idle <- p }()
 	var absent []int
 	if r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient); err != nil {
-		return operator.ProgramError(err)
+		return operator.ProgramError(pool.locate(r.records, err))
 	}
 	if input.Rows == 0 { // The last step of an epoch may have no records for this replica.
 		for tensor := range m.TrainedEnds() {

@@ -113,7 +113,9 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	}
 	evaluation := t.model.NewEvaluation()
 	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
-		return false, err
+		data := *t.config.Validation
+		data.Schema = t.config.Data.Schema
+		return false, operator.LocateRecord(ctx, t.step.Files.Of(data), data, nil, err)
 	}
 	if record, found := evaluation.Invalid(); found && !v.warned {
 		data := *t.config.Validation

@@ -73,18 +73,18 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 
 // Find is like the function Find, subject to the limits of a.
 func (a Access) Find(ctx context.Context, name string) (paths []string, err error) {
-	listing, err := a.list(ctx, name, false)
+	listing, err := a.list(ctx, name, tableFiles)
 	return listing.Paths, err
 }
 
-func (a Access) list(ctx context.Context, name string, flat bool) (Listing, error) {
+func (a Access) list(ctx context.Context, name string, which selection) (Listing, error) {
 	if bucket.IsURL(name) && !a.StoredOnly {
-		return a.listObjects(ctx, name, flat)
+		return a.listObjects(ctx, name, which)
 	}
 	if err := a.checkLocal(name); err != nil {
 		return Listing{}, err
 	}
-	return a.listLocal(ctx, name, flat)
+	return a.listLocal(ctx, name, which)
 }
 
 // InPlace is like the function InPlace, subject to the limits of a.

@@ -21,10 +21,10 @@ func Find(ctx context.Context, name string) ([]string, error) { return Access{}.
 
 // List returns the files that a name refers to: the path of a file or directory, a glob, or the same in a bucket, where
 // a directory ends in a slash. A directory contributes its data files; see directory.Walk. A glob may match nothing.
-func List(ctx context.Context, name string) (Listing, error) { return Access{}.list(ctx, name, false) }
+func List(ctx context.Context, name string) (Listing, error) { return Access{}.list(ctx, name, tableFiles) }
 
-func (a Access) listObjects(ctx context.Context, name string, flat bool) (Listing, error) {
-	l := lister{open: a.Open, flat: flat, tree: func(root string) (directory.Tree, error) {
+func (a Access) listObjects(ctx context.Context, name string, which selection) (Listing, error) {
+	l := lister{open: a.Open, which: which, tree: func(root string) (directory.Tree, error) {
 		urls, err := a.Buckets.Find(ctx, join(root, "*"))
 		names := make([]string, len(urls))
 		for i, url := range urls {
@@ -56,8 +56,8 @@ func isPrefix(url string) bool {
 	return strings.HasSuffix(base, "/")
 }
 
-func (a Access) listLocal(ctx context.Context, name string, flat bool) (Listing, error) {
-	l := lister{open: a.Open, flat: flat, tree: func(root string) (directory.Tree, error) {
+func (a Access) listLocal(ctx context.Context, name string, which selection) (Listing, error) {
+	l := lister{open: a.Open, which: which, tree: func(root string) (directory.Tree, error) {
 		return &localTree{access: a, root: root, cache: make(map[string]*localEntries)}, nil
 	}}
 	var files, dirs []string

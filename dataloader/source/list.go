@@ -28,8 +28,7 @@ type lister struct {
 	Listing
 	open dataloader.Opener
 	tree func(root string) (directory.Tree, error)
-	// flat lists only the files directly in a directory, as editions before edition.TableDirectories do.
-	flat bool
+	which selection
 }
 
 func rank(name string) directory.Rank { return directory.Rank(dataloader.RankOf(name)) }
@@ -42,7 +41,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	}
 	var names []string
 	switch {
-	case l.flat:
+	case l.which == topFiles:
 		names, _, err = tree.List(".")
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return rank(name) != directory.Always })
 		if format != nil {
@@ -76,6 +75,9 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 	found, err := directory.Walk(tree, rank)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", root, err)
+	}
+	if l.which == allFiles && !hasTable(found.Files) {
+		return directory.Visible(tree, ".")
 	}
 	if len(found.Skipped) > 0 {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, abbreviate(found.Skipped)))
@@ -147,7 +149,7 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 				continue
 			}
 			switch {
-			case isExplicit || l.flat || format == directory.Delta:
+			case isExplicit || l.which == topFiles || format == directory.Delta:
 				l.Warnings = append(l.Warnings, unappliedLog(dir, &format))
 			default:
 				l.Unsupported = unsupportedError(dir, &format)

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 
@@ -152,10 +153,8 @@ func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, 
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range members {
-		if m.name == member {
-			return memberFile{io.NewSectionReader(reader, m.offset, m.bytes)}, nil
-		}
+	if i, ok := slices.BinarySearchFunc(members, member, func(m archiveMember, name string) int { return strings.Compare(m.name, name) }); ok {
+		return memberFile{io.NewSectionReader(reader, members[i].offset, members[i].bytes)}, nil
 	}
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
@@ -164,7 +163,7 @@ type memberFile struct{ *io.SectionReader }
 
 func (memberFile) Close() error { return nil }
 
-// members returns the files of a directory output, in archive order.
+// members returns the files of a directory output, sorted by name.
 func (f *Files) members(ctx context.Context, digest string) ([]archiveMember, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -193,20 +192,21 @@ func (f *Files) members(ctx context.Context, digest string) ([]archiveMember, er
 		}
 		members = append(members, archiveMember{path.Clean(header.Name), offset, header.Size})
 	}
+	slices.SortStableFunc(members, func(a, b archiveMember) int { return strings.Compare(a.name, b.name) })
 	f.archives[digest] = members
 	return members, nil
 }
 
 // Find is like the function Find, but also resolves step outputs.
 func (f *Files) Find(ctx context.Context, name string) ([]string, error) {
-	listing, err := f.list(ctx, name, false)
+	listing, err := f.list(ctx, name, tableFiles)
 	return listing.Paths, err
 }
 
-func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, error) {
+func (f *Files) list(ctx context.Context, name string, which selection) (Listing, error) {
 	rest, stored := strings.CutPrefix(name, storedScheme)
 	if !stored {
-		return f.access.list(ctx, name, flat)
+		return f.access.list(ctx, name, which)
 	}
 	digest, rest, _ := strings.Cut(rest, "/")
 	dir, inner, inDir := strings.Cut(rest, "/")
@@ -224,7 +224,7 @@ func (f *Files) list(ctx context.Context, name string, flat bool) (Listing, erro
 	for i, m := range members {
 		all[i] = &weirv1.InputFile{Path: root + "/" + m.name}
 	}
-	l := lister{open: f.Open, flat: flat, tree: func(dir string) (directory.Tree, error) {
+	l := lister{open: f.Open, which: which, tree: func(dir string) (directory.Tree, error) {
 		_, _, byDir := groupByDirectory(dir, pathsOf(Select(dir, all)))
 		return byDir[dir].tree(), nil
 	}}

@@ -31,6 +31,9 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 		if err := f.addFiles(ctx, &t, name, !e.Has(edition.TableDirectories)); err != nil {
 			return Table{}, err
 		}
+		if len(t.Files) == first && len(Select(name, f.submitted)) > 0 {
+			return Table{}, noDataError(name)
+		}
 		if len(t.Files) == first {
 			return Table{}, fmt.Errorf("%s: no such file", name)
 		}
@@ -74,7 +77,11 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 	}
 	isListed := len(paths) == 0
 	if isListed {
-		listing, err := f.list(ctx, name, flat)
+		which := tableFiles
+		if flat {
+			which = topFiles
+		}
+		listing, err := f.list(ctx, name, which)
 		if err != nil && flat && len(Select(name, f.submitted)) > 0 {
 			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgradeAdvice)
 		}

@@ -100,3 +100,7 @@ const ExactKeys Edition = 3
 // PythonEnvironments adds the setting python, with which a step and its model run in an environment that is built from
 // a lock.
 const PythonEnvironments Edition = 3
+
+// RawRecords lets a split keep text columns unparsed and read a directory of files as records, and makes Weir call the
+// methods prepare and finish of a PyTorch module. Earlier editions reject such data and ignore those methods.
+const RawRecords Edition = 3

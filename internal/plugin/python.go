@@ -45,6 +45,9 @@ func PackagePath(source *shm.Memory) string { return cmp.Or(os.Getenv(PackageVar
 var inheritedVars = []string{
 	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "HF_HOME", "TORCH_HOME", "XDG_CACHE_HOME",
 	"CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES",
+	// A module may load a pretrained model from a mirror of the Hugging Face Hub, or only from the cache.
+	"HF_ENDPOINT", "HF_HUB_CACHE", "HF_HUB_OFFLINE", "HF_HUB_DISABLE_XET", "HF_HUB_DOWNLOAD_TIMEOUT", "HF_HUB_ETAG_TIMEOUT",
+	"SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE",
 }
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
@@ -79,7 +82,7 @@ func Environment(hostEnv []string, packagePath, capability string) []string {
 		// Make set iteration order the same in all processes.
 		"PYTHONHASHSEED=0",
 		// The program raises the thread count itself if it needs to.
-		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1",
+		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1", "TOKENIZERS_PARALLELISM=false",
 		"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2],
 	}
 	for _, variable := range hostEnv {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 import json
 import re
@@ -119,6 +120,7 @@ class Client:
             model: A deployment name, or a model version such as `"flats@2"`.
             records: A data frame, a list of dictionaries, a dictionary of columns, or a single record. A model with
                 only numeric inputs also accepts a NumPy array with the training columns in order, without the label.
+                A model with a single text or file input also accepts a list of strings or of `bytes`, or one of them.
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
 
         Returns:
@@ -239,14 +241,18 @@ def _path(model: str, version: str, action: str) -> str:
 
 def _columns(records: Any) -> dict[str, Iterable[Any]]:
     """Return the values of each column."""
+    if isinstance(records, (str, bytes)):
+        records = [records]
     if frames.is_polars(records) or hasattr(records, "columns"):  # a data frame
         records = frames.normalize(records)
         return {str(name): records[name] for name in records.columns}
     if isinstance(records, Mapping) or hasattr(records, "keys"):  # a dictionary, or a row of a data frame
         columns = {str(name): records[name] for name in records.keys()}
-        is_record = any(isinstance(value, str) or not hasattr(value, "__iter__") for value in columns.values())
+        is_record = any(isinstance(value, (str, bytes)) or not hasattr(value, "__iter__") for value in columns.values())
         return {name: [value] for name, value in columns.items()} if is_record else columns
     rows = list(records)
+    if rows and all(isinstance(row, (str, bytes)) for row in rows):
+        return {"input": rows}  # A model with a single input accepts any name.
     if not all(hasattr(row, "keys") for row in rows):
         raise TypeError(
             f"records: expected a data frame or dictionaries, got {type(records).__name__} without column names; pass "
@@ -258,7 +264,11 @@ def _columns(records: Any) -> dict[str, Iterable[Any]]:
 
 def _tensor(name: str, column: Any) -> dict[str, Any]:
     """Encode a column as a tensor of the inference protocol. The server converts values to the model's types."""
-    values = [_to_json(value) for value in (column.tolist() if hasattr(column, "tolist") else column)]
+    values = list(column.tolist() if hasattr(column, "tolist") else column)
+    if values and all(isinstance(value, bytes) for value in values):
+        data = [base64.b64encode(value).decode() for value in values]
+        return {"name": name, "shape": [len(data)], "datatype": "BYTES", "parameters": {"content_type": "base64"}, "data": data}
+    values = [_to_json(value) for value in values]
     shape = [len(values)]
     lists = [value for value in values if isinstance(value, list)]
     if any(len(row) != len(lists[0]) or any(isinstance(x, str) for x in row) for row in lists):  # lists such as tags

@@ -27,6 +27,27 @@ def table_format(directory: Path) -> str:
     return next((name for pattern, name in FORMATS.items() if any(directory.glob(pattern))), "")
 
 
+def all_files(directory: Path) -> list[Path]:
+    """Return the files of a directory's table or, if it has none, all files that are not hidden."""
+    files = files_of(directory)
+    if table_format(directory) or any(DATA.search(path.name) for path in files):
+        return files
+    return _visible(directory, ())
+
+
+def _visible(directory: Path, ancestors: tuple[Path, ...]) -> list[Path]:
+    ancestors = (*ancestors, directory.resolve())
+    files = []
+    for path in sorted(directory.iterdir()):
+        if path.name.startswith("."):
+            continue
+        if path.is_file():
+            files.append(path)
+        elif path.is_dir() and path.resolve() not in ancestors:
+            files += _visible(path, ancestors)
+    return files
+
+
 def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
     """Return a directory's files. If none is a data file, include the data files of its subdirectories."""
     if table_format(directory):

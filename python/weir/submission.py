@@ -10,7 +10,7 @@ import os
 import subprocess
 import tarfile
 import warnings
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
@@ -140,20 +140,20 @@ def _upload_tree(cluster: API, root: Path, files: list[Path]) -> str:
     return f"/stored/{stored['sha256']}/table/"
 
 
-def find(path: Path) -> list[Path]:
+def find(path: Path, files_of: Callable[[Path], list[Path]] = directories.files_of) -> list[Path]:
     """Return the files that a path selects: the file itself, a directory's files, or the matches of a glob."""
     if path.is_dir():
-        return directories.files_of(path)
+        return files_of(path)
     for literal in (path, *path.parents):  # The longest prefix that exists literally is not treated as a pattern.
         pattern = Path(glob.escape(str(literal)), path.relative_to(literal))
         if found := glob.glob(str(pattern)):  # noqa: PTH207 - the pattern may be absolute
             matches = [match for match in sorted(map(Path, found)) if not (match.is_dir() and directories.is_hidden(match))]
-            return [file for match in matches for file in (directories.files_of(match) if match.is_dir() else [match])]
+            return [file for match in matches for file in (files_of(match) if match.is_dir() else [match])]
     return []
 
 
 def _find_required(path: Path) -> list[Path]:
-    if not (found := find(path)):
+    if not (found := find(path, directories.all_files)):
         raise FileNotFoundError(f"{path}: no such file")
     directories.check_enclosing(found)
     return found

@@ -1,8 +1,11 @@
 package protocol
 
 import (
+	"encoding/base64"
 	"fmt"
 	"slices"
+
+	"github.com/weir-ml/weir/model"
 )
 
 // tensorHead holds the metadata of an input tensor.
@@ -319,6 +322,13 @@ func (q *Query) readValue(t *inputTensor, i int) error {
 	v, err := q.reader.value()
 	if err != nil {
 		return err
+	}
+	if t.columns[0].Kind == model.KindFile && t.coding == "" && v.kind == kindString { // JSON cannot hold binary data.
+		content, err := base64.StdEncoding.AppendDecode(nil, v.text)
+		if err != nil {
+			return t.valueError(i, fmt.Errorf("%s is not valid base64; send the content of the file as base64, or as a binary tensor", &v))
+		}
+		v.text = content
 	}
 	if err := q.add(t, &v); err != nil {
 		return t.valueError(i, err)

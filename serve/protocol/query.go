@@ -275,6 +275,9 @@ func (q *Query) WrapError(err error) error {
 	if !errors.As(err, &recordErr) {
 		return err
 	}
+	if recordErr.Column == "" {
+		return Errorf(codeBadRequest, "record %d: %v", recordErr.Record+1, recordErr.Err)
+	}
 	if !recordErr.IsNumber {
 		return Errorf(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)
 	}

@@ -79,6 +79,8 @@ type Options struct {
 	Label string
 	// Categorical lists columns that are categorical even if they look numeric.
 	Categorical []string
+	// Text lists columns that the caller keeps as raw text, and that the proposal must not use.
+	Text []string
 	// Edition is the newest edition that the workflow may require.
 	Edition edition.Edition
 }
@@ -87,6 +89,7 @@ type Options struct {
 func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error) {
 	profileCopy := *profile // Callers share profiles.
 	profile, profileCopy.Columns = &profileCopy, slices.Clone(profile.Columns)
+	profile.Columns = slices.DeleteFunc(profile.Columns, func(c dataloader.Column) bool { return slices.Contains(o.Text, c.Name) })
 	for i := range profile.Columns {
 		c := &profile.Columns[i]
 		isTime := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // Its parts generalize; its values do not.
@@ -170,7 +173,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 				oneLine(c.Name), oneLine(target.Name)))
 		}
 	}
-	if p.Features == 0 && len(p.Categories) == 0 {
+	if p.Features == 0 && len(p.Categories) == 0 && len(o.Text) == 0 {
 		var reasons []string
 		for _, column := range p.Ignore[:min(len(p.Ignore), 3)] {
 			reasons = append(reasons, "\n  "+column.What+": "+column.Why)

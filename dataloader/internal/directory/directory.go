@@ -158,6 +158,15 @@ func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
 
 // All returns every file of a tree.
 func All(tree Tree, dir string) ([]string, error) {
+	return collect(tree, dir, func(string) bool { return true })
+}
+
+// Visible is like All, but omits files and directories whose names start with a dot.
+func Visible(tree Tree, dir string) ([]string, error) {
+	return collect(tree, dir, func(name string) bool { return !strings.HasPrefix(name, ".") })
+}
+
+func collect(tree Tree, dir string, keep func(name string) bool) ([]string, error) {
 	if strings.Count(dir, "/") >= maxDepth {
 		return nil, fmt.Errorf("%s: more than %d levels of subdirectories", dir, maxDepth)
 	}
@@ -167,10 +176,15 @@ func All(tree Tree, dir string) ([]string, error) {
 	}
 	var all []string
 	for _, name := range files {
-		all = append(all, path.Join(dir, name))
+		if keep(name) {
+			all = append(all, path.Join(dir, name))
+		}
 	}
 	for _, name := range dirs {
-		sub, err := All(tree, path.Join(dir, name))
+		if !keep(name) {
+			continue
+		}
+		sub, err := collect(tree, path.Join(dir, name), keep)
 		if err != nil {
 			return nil, err
 		}

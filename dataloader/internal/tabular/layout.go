@@ -104,9 +104,6 @@ func (l *Layout) NumericColumns(label string, ignore []string, categories []mode
 			names = append(names, name)
 		}
 	}
-	if len(names) == 0 && len(categories) == 0 {
-		return nil, fmt.Errorf("%s has no features: all columns except the label %q are ignored", l.Name, label)
-	}
 	return names, nil
 }
 

@@ -35,7 +35,8 @@ or a digest.
 
 On the command line, pass each record as comma-separated values: first the numeric features,
 in the column order of the training data, then the raw categorical values.
-'weir model show' lists the inputs in this order.
+'weir model show' lists the inputs in this order. If the only input is raw text, each argument
+is one text. For an input that is a file, such as an image, pass its path.
 
 --file accepts the same formats as training data, of any size. Columns are matched by name,
 in any order, and extra columns are ignored. A file without a header must use the order
@@ -47,6 +48,9 @@ exits with a non-zero code.`,
 
   # Use a specific version, even if it is not deployed
   weir predict flights@3 "ORD,2001-01-14 21:55"
+
+  # Classify images
+  weir predict shapes photos/*.png
 
   # Batch prediction
   weir predict digits --file records.csv`,
@@ -113,7 +117,7 @@ func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predicti
 		return err
 	}
 	sendErr := error(nil) // a request error, as opposed to a read error
-	err := s.read(ctx, p.columns(), func(fields []string, fieldError func(int, error) error) error {
+	err := s.read(ctx, p, func(fields []string, fieldError func(int, error) error) error {
 		if field, err := next.add(fields); err != nil {
 			return fieldError(field, err)
 		}
@@ -132,7 +136,7 @@ func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predicti
 		}
 	}
 	if err != nil {
-		if len(s.values) == 1 {
+		if len(s.values) == 1 && !p.inputs[0].isRaw() {
 			if info, statErr := os.Stat(s.values[0]); statErr == nil && info.Mode().IsRegular() {
 				err = fmt.Errorf("%s is a file; to read records from a file, use --file %s", s.values[0], shell.Quote(s.values[0]))
 			}
@@ -146,7 +150,15 @@ func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predicti
 }
 
 // read calls visit for each record. Command-line values have no header row.
-func (s *recordSource) read(ctx context.Context, columns []string, visit func(fields []string, fieldError func(int, error) error) error) error {
+func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields []string, fieldError func(int, error) error) error) error {
+	if s.file == "" && len(p.inputs) == 1 && p.inputs[0].isRaw() { // Commas and quotes are part of the value.
+		for _, value := range s.values {
+			if err := visit([]string{value}, func(_ int, err error) error { return err }); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	path, open := s.file, s.open
 	if s.values != nil && s.file == "" {
 		path, open = "values", func(context.Context, string) (dataloader.Input, error) {
@@ -154,7 +166,7 @@ func (s *recordSource) read(ctx context.Context, columns []string, visit func(fi
 		}
 	}
 	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", note) }
-	return dataloader.ReadRecordsWithNotes(ctx, open, path, columns, s.file == "", warn, visit)
+	return dataloader.ReadRecordsWithNotes(ctx, open, path, p.columns(), s.file == "", warn, visit)
 }
 
 // open opens the input file. It shows read progress unless the predictions already go to a terminal.

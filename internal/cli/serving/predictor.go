@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -53,6 +55,10 @@ type tensorParameters struct {
 }
 
 func (t *modelTensor) isNumeric() bool { return t.Datatype == "FP32" }
+
+func (t *modelTensor) isRaw() bool {
+	return t.Parameters.Kind == model.KindRawText || t.Parameters.Kind == model.KindFile
+}
 
 // width returns the number of values per record.
 func (t *modelTensor) width() int {
@@ -154,6 +160,9 @@ const (
 )
 
 func (p *predictor) isFull(b *batch) bool {
+	if b.records >= model.PreparedRows && slices.ContainsFunc(p.inputs, func(t modelTensor) bool { return t.isRaw() }) {
+		return true // Such models are slow, and a request has a deadline.
+	}
 	return b.records >= min(maxBatchRecords, max(maxBatchOutputs/p.classes, 1)) || b.bytes >= maxBatchBytes
 }
 
@@ -163,6 +172,11 @@ func (b *batch) add(fields []string) (field int, err error) {
 	for i := range b.inputs {
 		input, oldLen := &b.inputs[i], len(b.data[i])
 		for _, text := range fields[next : next+input.width()] {
+			if input.Parameters.Kind == model.KindFile {
+				if text, err = readRecordFile(text); err != nil {
+					return next, err
+				}
+			}
 			if !input.isNumeric() {
 				b.data[i] = append(binary.LittleEndian.AppendUint32(b.data[i], uint32(len(text))), text...)
 				next++
@@ -181,6 +195,23 @@ func (b *batch) add(fields []string) (field int, err error) {
 	}
 	b.records++
 	return 0, nil
+}
+
+// maxFileBytes leaves space for the other records of a batch in a request.
+const maxFileBytes = 12<<20 - 64<<10
+
+// readRecordFile returns the content of a local file that is the value of an input.
+func readRecordFile(path string) (string, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close() // read only
+	content, err := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if len(content) > maxFileBytes {
+		err = fmt.Errorf("%s: the file is too large for a request; reduce it to less than 11 MiB", path)
+	}
+	return string(content), err
 }
 
 // body encodes the request: header bytes of JSON, followed by the binary tensors.

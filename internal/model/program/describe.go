@@ -40,6 +40,9 @@ type describeRequest struct {
 	Device       string       `json:"device,omitempty"`
 	LazyFromData bool         `json:"lazy_from_data,omitempty"`
 	Scaled       bool         `json:"scaled,omitempty"` // whether normalization changes any feature
+	// Processing enables the methods prepare and finish. Raw are the columns that prepare receives unparsed.
+	Processing bool              `json:"processing,omitempty"`
+	Raw        []model.RawColumn `json:"raw,omitempty"`
 }
 
 // sample is the wire form of Config.Sample.
@@ -48,10 +51,11 @@ type sample struct {
 	Features []float32 `json:"features,omitempty"`
 	Labels   []int32   `json:"labels,omitempty"`
 	Targets  []float32 `json:"targets,omitempty"`
+	Raw      [][]byte  `json:"raw,omitempty"`
 }
 
 type description struct {
-	plugin.Reply
+	recordReply
 	model.Layout
 	Notes []string `json:"notes"`
 }
@@ -73,13 +77,17 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
-			r.Sample = &sample{s.Rows, s.Features, s.Labels, s.Targets}
+			r.Sample = &sample{Records: s.Rows, Features: s.Features, Labels: s.Labels, Targets: s.Targets}
+			for _, value := range s.Raw {
+				r.Sample.Raw = append(r.Sample.Raw, []byte(value))
+			}
 		}
+		r.Processing, r.Raw = schema.Edition.Has(edition.RawRecords), schema.Raw
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
 	var desc description
 	if err := p.call(r, &desc); err != nil {
-		return nil, err
+		return nil, desc.blame(err, p.cfg.Sample.Rows)
 	}
 	if err := p.adoptBase(desc.Base.Bytes); err != nil {
 		return nil, err

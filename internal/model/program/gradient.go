@@ -29,6 +29,7 @@ type request struct {
 	Parameters plugin.Region   `json:"parameters"`
 	Result     plugin.Region   `json:"result"` // where to write the gradient or outputs
 	Inputs     []plugin.Tensor `json:"inputs"`
+	Raw        *plugin.Region  `json:"raw,omitempty"` // see rawRegion
 	Target     *plugin.Tensor  `json:"target,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
@@ -73,14 +74,15 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 			r.InputGradients = append(r.InputGradients, nil)
 		}
 	}
+	r.Raw = p.rawRegion(b.Raw) // last, since its size varies
 	var a struct {
-		plugin.Reply
+		recordReply
 		Loss   plugin.Number `json:"loss"`
 		Reason string        `json:"reason"`
 		Absent []int         `json:"absent"`
 	}
 	if err := p.call(r, &a); err != nil {
-		return 0, nil, err
+		return 0, nil, a.blame(err, b.Rows)
 	}
 	if err := (&optim.Control{Absent: a.Absent}).Validate(0); err != nil {
 		return 0, nil, &Fault{p.cfg.Program.Title(), err.Error()}
@@ -106,8 +108,10 @@ func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) e
 	}
 	r, copyBack := p.newRequest("outputs", parameters, out)
 	p.addInputs(r, b)
-	if err := p.call(r, new(plugin.Reply)); err != nil {
-		return err
+	r.Raw = p.rawRegion(b.Raw)
+	var a recordReply
+	if err := p.call(r, &a); err != nil {
+		return a.blame(err, b.Rows)
 	}
 	copyBack()
 	return nil

@@ -20,6 +20,9 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if p.cfg.Sample.Rows == 0 {
 		return nil, "", errors.New("cannot verify the exported graph: no sample records")
 	}
+	if d.Layout.Prepares() {
+		return nil, preparedReason, nil
+	}
 	var fault *Fault
 	if content, err = p.Network(ctx); errors.As(err, &fault) {
 		return nil, fault.Message, nil

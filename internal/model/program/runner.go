@@ -60,6 +60,8 @@ func (r *Runner) start(ctx context.Context) (*Program, error) {
 	if err == nil {
 		if difference := r.bundle.Spec.Program.Layout.Difference(&d.Layout); difference != "" {
 			err = &Fault{r.cfg.Program.Title(), "the program builds a different model than the one that was trained: " + difference}
+		} else {
+			err = CheckProcessing(r.cfg.Program.Title(), r.bundle.Spec.Program.Layout, &d.Layout)
 		}
 	}
 	if err != nil {

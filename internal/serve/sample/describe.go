@@ -64,6 +64,8 @@ var number = regexp.MustCompile(`^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?
 func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) string {
 	trimmed := strings.TrimSpace(field)
 	switch {
+	case port.Kind == model.KindFile: // too long to type
+		return "null"
 	case ok && trimmed == "":
 		return "null"
 	case ok && port.Kind == model.KindNumber && number.MatchString(trimmed):
@@ -78,7 +80,7 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 		return `"2006-01-02 15:04"`
 	case port.Kind == model.KindList:
 		return `"a|b"`
-	case port.Kind == model.KindText:
+	case port.Kind == model.KindText, port.Kind == model.KindRawText:
 		return `"some words"`
 	case port.Kind == model.KindCategory:
 		return quoteJSON(strings.ToUpper(port.Name))

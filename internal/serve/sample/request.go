@@ -147,7 +147,7 @@ func ParseResponse(s *model.Signature, body []byte) (*weirv1.PredictResponse, er
 func addOutput(p *weirv1.Prediction, s *model.Signature, out tensor, values []json.RawMessage) (err error) {
 	isNative := s.Numbers > 0 || slices.ContainsFunc(s.Inputs, func(port model.Port) bool { return port.Kind != "" })
 	switch {
-	case isNative && out.Name == model.LabelOutput && len(values) == 1:
+	case isNative && out.Name == model.LabelOutput && len(values) == 1 && values[0][0] == '"':
 		err = json.Unmarshal(values[0], &p.Label)
 	case isNative && out.Name == model.ProbabilitiesOutput && len(values) == len(s.Classes):
 		for i, value := range values {

@@ -16,10 +16,19 @@ class UserError(Exception):
     """An error that is reported without a traceback."""
 
 
+class RecordError(UserError):
+    """An error that one record of a request causes."""
+
+    def __init__(self, message: str, record: int) -> None:
+        super().__init__(message)
+        self.record = record
+
+
 def to_response(error: BaseException) -> dict[str, Any]:
     """Return the response for a failed request."""
     if isinstance(error, UserError):
-        return {"error": str(error)} | ({"traceback": format_traceback(error.__cause__)} if error.__cause__ else {})
+        response: dict[str, Any] = {"error": str(error)} | ({"record": error.record} if isinstance(error, RecordError) else {})
+        return response | ({"traceback": format_traceback(error.__cause__)} if error.__cause__ else {})
     if isinstance(error, ModuleNotFoundError) and error.name and not _is_user_module(error.name):
         problem = f"{_location(error)}needs the package {error.name}, which is not installed on this node"
         return {"error": f"{problem}; run {sys.executable} -m pip install {error.name}", "traceback": format_traceback(error)}

@@ -10,20 +10,21 @@ import torch
 from weir.embedding import embeddings, supply_rows
 from weir.training import device
 from weir.training.errors import UserError
+from weir.training.processing import Records, call
 
 
-def run_forward(module: torch.nn.Module, features: torch.Tensor, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
+def run_forward(module: torch.nn.Module, features: torch.Tensor | Records, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
     """Return a module's outputs for a batch, with the shape [records, outputs].
 
     `embedded` has the rows of each `weir.Embedding`, sorted by name, each followed by its mask if it has a length.
     """
     features, embedded = device.put(features), device.put(embedded)
     if not embedded:
-        return _rows(module(features), len(features))
+        return _rows(call(module, features), len(features))
     parts = iter(embedded)
     rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in embeddings(module).items()}
     with supply_rows(rows):
-        return _rows(module(features), len(features))
+        return _rows(call(module, features), len(features))
 
 
 def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:

@@ -66,6 +66,10 @@ class Regions:
         """Return a tensor with its datatype and shape."""
         return self._memory_of(tensor).tensor(tensor, DATATYPES[tensor["datatype"]]).view(tensor["shape"])
 
+    def content(self, region: Mapping[str, Any]) -> bytes:
+        """Return a copy of a region."""
+        return os.pread(self._memory_of(region).descriptor, region["bytes"], region["offset"])
+
     def _memory_of(self, region: Mapping[str, Any]) -> Memory:
         if region.get("shared"):
             assert self.shared is not None, "protocol error: shared memory was used before a share request"

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import torch
 
 from weir.declare import declaration
 from weir.embedding import embeddings
-from weir.training import device, export, nonfinite, numerics
+from weir.training import device, export, nonfinite, numerics, processing
 from weir.training.base import Base, frozen_tensors
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, run_forward
 from weir.training.load import build, load
 from weir.training.loss import Loss
 from weir.training.memory import Regions
+from weir.training.provenance import Provenance
 from weir.training.sample import Sample, lazy_inputs
 from weir.training.sanity import SanityCheck, allow_nondeterminism
 from weir.training.scaling import integer_note
@@ -34,6 +36,7 @@ class TrainedModule:
         self.regions = Regions(descriptor)
         self.request = request
         numerics.configure(request["threads"])
+        self.provenance = Provenance(Path.cwd())
         kind = load(request["class"])
         device.select(request.get("device", ""))
         derived = {"inputs": request["features"], "outputs": request["outputs"]}
@@ -41,8 +44,11 @@ class TrainedModule:
         if device.current is not None:
             self.module.to(device.current)
         self.embeddings = embeddings(self.module)
-        self.sample = Sample(request) if "sample" in request else None  # Prediction-only processes get no sample.
+        self.processing = self._find_processing()
+        self.sample = Sample(request, prepares=self.prepares) if "sample" in request else None  # Prediction-only processes get no sample.
         if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
+            if self.prepares:
+                raise UserError("a module with a prepare method cannot have lazy layers; give each layer its input size")
             with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
                 if request.get("lazy_from_data"):
                     self.module.eval()  # This batch must not update running averages.
@@ -67,6 +73,29 @@ class TrainedModule:
         self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
         self.calls = [1] * len(self.counters)
 
+    def _find_processing(self) -> dict[str, Any] | None:
+        """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
+        raw = [column["name"] for column in self.request.get("raw", [])]
+        self.prepares, finishes = processing.methods_of(self.module, has_raw=bool(raw)) if self.request.get("processing") else (False, False)
+        if raw and not self.prepares:
+            raise UserError(
+                f"the data has raw values, which forward cannot receive; add a method prepare(self, records, training) that turns "
+                f"records[{raw[0]!r}] into tensors"
+            )
+        if finishes:
+            processing.enable_finish(self.module)
+        if self.prepares or finishes:
+            return {"prepares": self.prepares, "files": self.provenance.seal(self.module)}
+        self.provenance.stop()
+        return None
+
+    def _inputs(self, tensors: list[torch.Tensor], raw: Request | None) -> list[Any]:
+        """Return the inputs of a request, with the features replaced by records if the module prepares them."""
+        if not self.prepares:
+            return tensors
+        values = processing.split_values(self.regions.content(raw)) if raw else []
+        return [processing.Records.of(tensors[0], self.request.get("raw", []), values), *tensors[1:]]
+
     def describe(self) -> dict[str, Any]:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
@@ -75,6 +104,9 @@ class TrainedModule:
         if check is None:
             allow_nondeterminism()
         self.seed_generators = seed_torch if check and not check.uses_other_generators else seed_all
+        if self.processing:
+            self.provenance.check_sealed()
+        self.provenance.stop()
         self.regions.local.write(start)
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
@@ -83,19 +115,20 @@ class TrainedModule:
                 {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
             ],
             "base": {"bytes": self.base.size},
+            "processing": self.processing,
             "numerics": numerics.name(),
             "repeatable": check is not None and check.reproducible,
             "notes": check.notes if check else [],
         }
 
-    def backward(self, inputs: list[torch.Tensor], target: torch.Tensor) -> torch.Tensor:
+    def backward(self, inputs: list[Any], target: torch.Tensor) -> torch.Tensor:
         """Return the loss of a batch, and leave the gradients in the parameters' `grad` attributes."""
         if not self.module.training:
             self.module.train()
         self.values.clear_gradients()
         weight = 1.0
         if self.has_batch_norm and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
-            inputs, target, weight = [torch.cat([part, part]) for part in inputs], torch.cat([target, target]), 0.5
+            inputs, target, weight = [processing.doubled(part) for part in inputs], torch.cat([target, target]), 0.5
         loss = self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target)
         if weight != 1:
             loss = loss * weight
@@ -115,7 +148,7 @@ class TrainedModule:
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.seed_generators(seed)
             step.begin()
-            loss = self.backward(step.inputs, step.target)
+            loss = self.backward(self._inputs(step.inputs, step.raw), step.target)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break
@@ -130,15 +163,17 @@ class TrainedModule:
             return ""
         self.explained_nonfinite = True
         self.seed_generators(seed)
-        return nonfinite.find_origin(self.module, self.values.all(), step.inputs)
+        return nonfinite.find_origin(self.module, self.values.all(), self._inputs(step.inputs, step.raw))
 
     def write_outputs(self, request: Request) -> None:
         """Write the module's outputs for a batch."""
         self.base.reset()
         self.values.load(self.regions.values(request["parameters"]))
         self.module.eval()
+        if self.prepares:
+            seed_all(0)  # A prepare method that ignores `training` must not make predictions depend on earlier requests.
         with torch.inference_mode():
-            features, *embedded = [self.regions.tensor(part) for part in request["inputs"]]
+            features, *embedded = self._inputs([self.regions.tensor(part) for part in request["inputs"]], request.get("raw"))
             outputs = expand_logits(run_forward(self.module, features, embedded), self.request["outputs"])
             self.regions.values(request["result"]).copy_(outputs.reshape(-1))
 

@@ -8,6 +8,7 @@ from typing import Any
 import torch
 
 from weir.training.forward import run_forward
+from weir.training.processing import features_of
 
 
 def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inputs: Sequence[torch.Tensor]) -> str:
@@ -15,7 +16,7 @@ def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inp
     for name, tensor in values.items():
         if not _is_finite(tensor):
             return f"parameter {name} has values that are not finite; the learning rate may be too high"
-    if not all(_is_finite(part) for part in inputs):
+    if not all(_is_finite(features_of(part)) for part in inputs):
         return "the input records have values that are not finite"
     found: list[str] = []
     names = {part: name for name, part in module.named_modules() if name}

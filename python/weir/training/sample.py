@@ -5,10 +5,13 @@ Synthetic features are not enough, because a module may expect token IDs, positi
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from typing import Any
 
 import torch
+
+from weir.training.processing import Records
 
 _MIN_RECORDS = 3  # Batch norm needs several, and a size of 1 hides shape errors.
 
@@ -16,24 +19,27 @@ _MIN_RECORDS = 3  # Batch norm needs several, and a size of 1 hides shape errors
 class Sample:
     """The first records of the training data, repeated if there are too few."""
 
-    def __init__(self, request: Mapping[str, Any]) -> None:
+    def __init__(self, request: Mapping[str, Any], *, prepares: bool = False) -> None:
         sample = request["sample"]
         records = torch.arange(max(sample["records"], _MIN_RECORDS)) % sample["records"]
         features = torch.tensor(sample.get("features", []), dtype=torch.float32)
-        self.features = features.reshape(sample["records"], request["features"])[records]
+        features = features.reshape(sample["records"], request["features"])
+        raw = [base64.b64decode(value) for value in sample.get("raw", [])]
+        self.features = (Records.of(features, request.get("raw", []), raw) if prepares else features)[records]
         if request["classes"]:
             self.target = torch.tensor(sample["labels"], dtype=torch.int32)[records]
         else:
             self.target = torch.tensor(sample["targets"], dtype=torch.float32)[records]
 
-    def inputs(self, embeddings: Mapping[str, Any], records: int | None = None) -> list[torch.Tensor]:
+    def inputs(self, embeddings: Mapping[str, Any], records: int | None = None) -> list[Any]:
         """Return a module's inputs for the first records, or for all."""
         return _with_embeddings(self.features[:records].clone(), embeddings, torch.Generator().manual_seed(1))
 
 
-def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: Mapping[str, Any]) -> list[torch.Tensor]:
+def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: Mapping[str, Any]) -> list[Any]:
     """Return the inputs from which lazy layers infer their sizes."""
     generator = torch.Generator().manual_seed(1)
+    features: torch.Tensor | Records
     if not request.get("lazy_from_data"):  # Before edition 3, the initial running averages depend on these values.
         features = torch.randn(_MIN_RECORDS, request["features"], generator=generator)
     elif sample is None:
@@ -43,7 +49,7 @@ def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: M
     return _with_embeddings(features, embeddings, generator)
 
 
-def _with_embeddings(features: torch.Tensor, embeddings: Mapping[str, Any], generator: torch.Generator) -> list[torch.Tensor]:
+def _with_embeddings(features: torch.Tensor | Records, embeddings: Mapping[str, Any], generator: torch.Generator) -> list[Any]:
     """Append random rows for each embedding, and a mask for lists. Rows are learned, so any values are valid."""
     inputs = [features]
     for embedding in embeddings.values():

@@ -13,6 +13,7 @@ from weir.embedding import embeddings
 from weir.training import errors, numerics
 from weir.training.forward import run_forward
 from weir.training.loss import Loss
+from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
 from weir.training.seeds import other_generator_states, seed_all
@@ -52,7 +53,10 @@ class SanityCheck:
             raise
         except Exception as error:
             raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
-        self.uses_other_generators = other_generator_states() != before
+        # Augmentation may use a generator only now and then.
+        self.uses_other_generators = isinstance(self.inputs[0], Records) or other_generator_states() != before
+        if isinstance(self.inputs[0], Records):
+            self._check_prepare(self.inputs[0])
         for name, parameter in values.trainable.items():
             if parameter._version != versions[name]:
                 raise errors.UserError(
@@ -61,6 +65,19 @@ class SanityCheck:
             if parameter.grad is None:
                 self.notes.append(f"parameter {name} receives no gradient, so it keeps its initial values")
         values.clear_gradients()
+
+    def _check_prepare(self, records: Records) -> None:
+        """Detect augmentation with a generator that Weir does not seed."""
+        prepared = []
+        for _ in range(2):
+            seed_all(0)
+            prepared.append(records.prepare(self.module))
+        if not is_equal(*prepared):
+            self.reproducible = False
+            self.notes.append(
+                "this training job is not bit-for-bit reproducible: prepare returns different tensors for the same records and seed; "
+                "use the global generators of torch, random or numpy.random, or seed your own from them in each call"
+            )
 
     def _compute(self) -> None:
         """Compute outputs and a gradient, and detect operations that PyTorch reports as nondeterministic."""
@@ -156,7 +173,7 @@ class SanityCheck:
             if self.loss.per_record:
                 return 1
             if once != 0 and math.isfinite(once):
-                return self._loss([torch.cat([part, part]) for part in self.inputs], torch.cat([target, target])) / once
+                return self._loss([doubled(part) for part in self.inputs], torch.cat([target, target])) / once
         return math.nan
 
     def _loss(self, inputs: list[torch.Tensor], target: torch.Tensor) -> float:
@@ -168,7 +185,7 @@ class SanityCheck:
     def _shapes(self, error: Exception) -> str:
         """Describe the failing layer and the model's input, if the error may be a shape mismatch."""
         request = self.request
-        if not any(word in str(error) for word in ("shape", "size", "dimension", "mat1", "expected", "channels")):
+        if "raw" in request or not any(word in str(error) for word in ("shape", "size", "dimension", "mat1", "expected", "channels")):
             return ""
         columns = request.get("columns") or []
         named = f" ({columns[0]})" if len(columns) == 1 else f" ({columns[0]} … {columns[-1]})" if columns else ""

@@ -10,6 +10,7 @@ import torch
 from torch.overrides import TorchFunctionMode
 
 from weir.training.forward import run_forward
+from weir.training.processing import features_of
 
 _ROUNDS = {"round", "floor", "ceil", "trunc"}
 _CASTS = {"long", "int", "short", "char", "byte", "to", "type", "type_as", "as_tensor", "tensor"}
@@ -24,7 +25,7 @@ def integer_note(module: torch.nn.Module, request: Mapping[str, Any], inputs: Se
     if not request.get("scaled"):
         return ""
     features, *embedded = [part.clone() for part in inputs]
-    tracker = _Tracker(features)
+    tracker = _Tracker(features_of(features))
     module.eval()
     with contextlib.suppress(Exception), torch.no_grad(), tracker:  # The caller's own forward pass reports errors.
         run_forward(module, features, embedded)

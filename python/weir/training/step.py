@@ -14,6 +14,7 @@ class Step:
     def __init__(self, request: Mapping[str, Any], regions: Regions) -> None:
         self.parameters = regions.values(request["parameters"])
         self.inputs = [regions.tensor(part) for part in request["inputs"]]
+        self.raw = request.get("raw")
         self.target = regions.tensor(request["target"])
         self.result = regions.values(request["result"])
         # Pairs of embedding rows and the region for their gradient. Masks have no such region.

@@ -168,7 +168,7 @@ func (step Step) newSource(files []dataloader.File, header, missingValues []stri
 // written.
 func verbatimColumns(schema model.Schema) []string {
 	if schema.Edition.Has(edition.SniffedFiles) {
-		return nil
+		return schema.RawNames()
 	}
 	categories, _ := schema.ParseCategories(schema.Categories) // The model's own reader reports the error.
 	if schema.IsNumber() {

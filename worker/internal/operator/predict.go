@@ -27,7 +27,7 @@ const maxProbabilities = 100
 var Predict = define("predict", runPredict)
 
 func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
-	files, err := step.resolve(ctx, config.Data, dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(config.Model.Schema)})
+	files, err := predictionFiles(ctx, step, config)
 	if err != nil {
 		return nil, DataError(err)
 	}
@@ -75,6 +75,24 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	return outputs, nil
 }
 
+// predictionFiles returns the files of a table or, for a model that was trained on files, of a directory.
+func predictionFiles(ctx context.Context, step Step, config workflow.PredictConfig) ([]dataloader.File, error) {
+	schema := config.Model.Schema
+	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
+	if !readsFiles(schema) {
+		return step.resolve(ctx, config.Data, preparation)
+	}
+	files, err := step.resolveRecords(ctx, config.Data, "", preparation)
+	if err == nil && !files[0].IsRecord() {
+		err = errors.New("data: the model was trained on files, but the data is a table; specify a directory of such files")
+	}
+	return files, err
+}
+
+func readsFiles(schema model.Schema) bool {
+	return len(schema.Raw) > 0 && schema.Raw[0].Kind == model.KindFile
+}
+
 // newPredictor loads a model for predictions on raw records. The caller must call stop.
 func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *model.Predictor, stop func(), err error) {
 	bundle, m, err := readTrained(ctx, step, trained)
@@ -106,7 +124,7 @@ type predictPipeline struct {
 	source dataloader.Source
 	open   dataloader.Opener
 	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then
-	// the model's numeric and string inputs.
+	// the model's numeric, categorical and raw inputs.
 	passthrough, read []string
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
@@ -123,7 +141,9 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 		return nil, err
 	}
 	if p.passthrough == nil {
-		p.passthrough = names
+		if p.passthrough = names; readsFiles(p.Bundle.Schema) {
+			p.passthrough = []string{dataloader.PathColumn}
+		}
 	}
 	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.passthrough); err != nil {
 		return nil, err
@@ -132,7 +152,7 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 	for _, f := range p.Numeric {
 		p.read = append(p.read, f.Name)
 	}
-	p.read = append(p.read, p.Columns...)
+	p.read = slices.Concat(p.read, p.Columns, p.Raw)
 	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
 			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.passthrough[0])
@@ -192,7 +212,7 @@ type recordBatch struct {
 const batchRecords = 1024
 
 func (p *predictPipeline) newBatch() *recordBatch {
-	return &recordBatch{ready: make(chan struct{}), records: model.Records{Columns: make([][]string, len(p.Columns))}}
+	return &recordBatch{ready: make(chan struct{}), records: model.Records{Columns: make([][]string, len(p.Columns)+len(p.Raw))}}
 }
 
 // run writes all records that the output does not have yet.
@@ -260,8 +280,9 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 // readRecords skips the first skip records and sends the rest in batches.
 func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
 	next, firstNumber, firstString := p.newBatch(), len(p.passthrough), len(p.passthrough)+len(p.Numeric)
+	index := 0
 	err := p.source.Read(ctx, p.open, p.read, func(fields []string, location *dataloader.Place) error {
-		if skip > 0 {
+		if index++; skip > 0 {
 			skip--
 			return nil
 		}
@@ -274,10 +295,14 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 			next.records.Features = append(next.records.Features, x)
 		}
 		for i, text := range fields[firstString:] {
-			next.records.Columns[i] = append(next.records.Columns[i], location.Plain(firstString+i, text))
+			if i < len(p.Columns) {
+				text = location.Plain(firstString+i, text)
+			}
+			next.records.Columns[i] = append(next.records.Columns[i], text)
 		}
 		next.locations = append(next.locations, location.Later())
-		if next.records.Count++; next.records.Count < batchRecords {
+		// Padding makes a module's outputs depend slightly on the batch, so a resumed step keeps the same boundaries.
+		if next.records.Count++; next.records.Count < batchRecords && !(p.Model.Prepares() && index%model.PreparedRows == 0) {
 			return nil
 		}
 		full := next

@@ -89,7 +89,7 @@ func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 // finite.
 func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset) error {
 	if err := s.Evaluate(ctx, evaluation); err != nil {
-		return err
+		return LocateRecord(ctx, s.open, data, nil, err)
 	}
 	if record, found := evaluation.Invalid(); found {
 		return Permanent(InvalidPrediction(ctx, s.open, data, record))
@@ -108,6 +108,9 @@ func InvalidPrediction(ctx context.Context, open dataloader.Opener, data dataloa
 
 // atRecord prefixes problem with the file and number of a record, given the record's index in the dataset.
 func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, record int, problem error) error {
+	if path, ok := data.FileOf(record); ok {
+		return fmt.Errorf("%s: %w", path, problem)
+	}
 	remaining := record
 	err := dataloader.ReadTexts(ctx, open, data, []string{data.Schema.Label}, func([]string) error {
 		if remaining--; remaining < 0 {
@@ -131,6 +134,9 @@ func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluatio
 	evaluation.Unknown(s.Unknown)
 	evaluation.Use(s.Network)
 	size := max(1, min(scoreBlock, scoreValues/s.Model.NumActivations()))
+	if s.Model.Prepares() {
+		size = model.PreparedRows
+	}
 	for first := 0; first < records; first += size {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -138,6 +144,9 @@ func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluatio
 		b := block(first, min(first+size, records))
 		b.Table = s.Rows
 		if err := evaluation.Add(s.Params, b); err != nil {
+			if rejected, ok := errors.AsType[*model.RecordError](err); ok {
+				rejected.Record += first
+			}
 			return err
 		}
 	}

@@ -18,14 +18,14 @@ const maxLoggedRecords = 20
 var Split = define("split", runSplit)
 
 func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
-	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header}
-	files, err := step.resolve(ctx, config.Data, preparation)
+	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
+	files, err := step.resolveRecords(ctx, config.Data, config.Label, preparation)
 	if err != nil {
 		return nil, DataError(err)
 	}
 	var testFiles []dataloader.File
 	if config.Test != "" {
-		if testFiles, err = step.resolve(ctx, config.Test, preparation); err != nil {
+		if testFiles, err = step.resolveRecords(ctx, config.Test, config.Label, preparation); err != nil {
 			return nil, DataError(fmt.Errorf("test: %w", err))
 		}
 	}
@@ -55,6 +55,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Ignore:           config.Ignore,
 		Zone:             config.Zone,
 		Categories:       config.Categories,
+		Text:             config.Text,
 		Threshold:        config.Threshold,
 		HoldOut:          config.HoldOut,
 		Normalize:        config.Normalize,

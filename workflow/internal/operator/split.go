@@ -47,6 +47,8 @@ type SplitConfig struct {
 	Zone string `json:"zone,omitempty"`
 	// Categories are the categorical features; see model.ParseCategory.
 	Categories []string `json:"categories,omitempty"`
+	// Text lists the columns that are kept as raw text.
+	Text []string `json:"text,omitempty"`
 	// Missing specifies the imputation of missing numbers by column; see dataloader.Description.
 	Missing map[string]string `json:"missing,omitempty"`
 	// MissingValues are the strings that mark a missing value; nil for the default list.
@@ -70,10 +72,10 @@ var _ = register(Operator{
 	Computes: true,
 	Doc:      "Read a table and split it into a training set, a test set and, optionally, a validation set.",
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 		readSetting,
-		Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories'."},
+		Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories."},
 		Setting{Name: "predict", Type: OneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
 		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
 		Setting{Name: "test", Type: Type{Kind: File}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
@@ -83,6 +85,7 @@ var _ = register(Operator{
 		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
 		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
+		Setting{Name: "text", Since: edition.RawRecords, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 100}, Doc: "Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md."},
 		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
 		Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
 		Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
@@ -205,7 +208,7 @@ var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "
 	return edition.First
 }}
 
-// checkSplitColumns reports unknown columns in the label, ignore and categories of a split step.
+// checkSplitColumns reports unknown columns in the label, ignore, categories and text of a split step.
 func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string) {
 	var settings struct {
 		Data, Label string
@@ -213,6 +216,7 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		Read        any
 		Ignore      []string
 		Categories  []string
+		Text        []string
 		Missing     map[string]string
 	}
 	// Decoding fails if a list is still a reference to another step. Such a step is not checked.
@@ -235,13 +239,13 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		}
 	}
 	check(with.Get("label"), settings.Label)
-	for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories} {
+	for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories, "text": settings.Text} {
 		for i, text := range list {
 			n := with.Get(name)
 			if n != nil && i < len(n.Items) {
 				n = n.Items[i]
 			}
-			if name == "ignore" {
+			if name != "categories" {
 				check(n, text)
 			} else if parsed, err := model.ParseCategories([]string{text}); err == nil {
 				for _, column := range model.Columns(parsed) {

@@ -101,6 +101,7 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 		return nil, tableError(name, err)
 	}
 	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
+	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
 	p, err := options.New(name, profile.Profile)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

@@ -1,0 +1,84 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/internal/directory"
+)
+
+// ListAll is like List, but a directory without a table contributes all its files that are not hidden.
+func ListAll(ctx context.Context, name string) (Listing, error) {
+	return Access{}.list(ctx, name, allFiles)
+}
+
+// selection determines which files a directory contributes to a listing.
+type selection int
+
+const (
+	tableFiles selection = iota // see directory.Walk
+	topFiles                    // the data files directly in it, as before edition.TableDirectories
+	allFiles                    // tableFiles if any is certainly a table, and otherwise all that are not hidden
+)
+
+func hasTable(names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return rank(name) == directory.Always })
+}
+
+// isClutter reports whether a relative path is hidden, or is a file that an operating system leaves in directories.
+func isClutter(name string) bool {
+	return slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool {
+		return strings.HasPrefix(part, ".") || slices.Contains([]string{"__macosx", "@eadir", "thumbs.db", "desktop.ini"}, strings.ToLower(part))
+	})
+}
+
+// Records returns the files of a directory that holds one record per file, or no files if the name refers to a table or
+// to anything but one directory. If the directory has images, they are the records. Otherwise all its files are.
+//
+// If label is not empty, each record has a column of that name, whose value is the subdirectory that contains the file.
+func (f *Files) Records(ctx context.Context, name, label string) (t Table, err error) {
+	paths := pathsOf(Select(name, f.submitted))
+	if len(paths) == 0 {
+		listing, err := f.list(ctx, name, allFiles)
+		if err != nil && !errors.Is(err, errNoData) {
+			return t, err
+		}
+		paths = listing.Paths
+	}
+	files, dirs, contents := groupByDirectory(name, paths)
+	if len(files) > 0 || len(dirs) != 1 {
+		return t, nil
+	}
+	members := contents[dirs[0]]
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(members)), isClutter)
+	hasImages := slices.ContainsFunc(names, func(name string) bool {
+		return dataloader.IsImage(name) && (label == "" || strings.Contains(name, "/"))
+	})
+	if found, err := directory.Walk(members.tree(), rank); err != nil || hasTable(found.Files) || len(found.Files) > 0 && !hasImages {
+		return t, nil // Table reports the error.
+	}
+	var skipped []string
+	for _, name := range names {
+		class, _, inClass := strings.Cut(name, "/")
+		if hasImages && !dataloader.IsImage(name) || label != "" && !inClass {
+			skipped = append(skipped, name)
+			continue
+		}
+		t.Files = append(t.Files, f.describe(members[name], dataloader.AsRecord(hasImages, label, class)))
+	}
+	switch {
+	case len(skipped) == 0:
+	case len(t.Files) == 0:
+		return t, fmt.Errorf("%w, or each class must have a subdirectory, as in cat/%s", noDataError(lastSegment(dirs[0])), path.Base(skipped[0]))
+	default:
+		t.Notes = []string{fmt.Sprintf("%s: skipped %s; files outside a class's subdirectory, and other files among images, are not records",
+			lastSegment(dirs[0]), abbreviate(skipped))}
+	}
+	return t, nil
+}

@@ -1,0 +1,51 @@
+"""Modules with the methods prepare and finish."""
+
+import random
+from pathlib import Path
+
+import torch
+
+
+class Counts(torch.nn.Module):
+    """Its inputs are the length of a text, the first byte of a file and a feature."""
+
+    def __init__(self, outputs, tokenizer="", noise="seeded"):
+        super().__init__()
+        self.out, self.noise = torch.nn.Linear(3, outputs), noise
+        if tokenizer:
+            Path(tokenizer).read_text()
+
+    def prepare(self, records, training):
+        numbers = torch.tensor([[len(text), content[0]] for text, content in zip(records["note"], records["file"])], dtype=torch.float32)
+        if training:
+            numbers += {"seeded": random.random, "unseeded": random.Random().random}[self.noise]()
+        return {"numbers": numbers, "features": records["features"]}
+
+    def forward(self, features, numbers):
+        return {"scores": self.out(torch.cat([numbers, features], 1))}
+
+    def finish(self, result):
+        return 2 * result["scores"]
+
+
+class Late(Counts):
+    def __init__(self, outputs, tokenizer):
+        super().__init__(outputs)
+        self.tokenizer = tokenizer
+
+    def prepare(self, records, training):
+        Path(self.tokenizer).read_text()
+        return super().prepare(records, training)
+
+
+class Unrelated(torch.nn.Linear):
+    """Its methods have the same names for another purpose."""
+
+    def __init__(self, inputs, outputs):
+        super().__init__(inputs, outputs)
+
+    def prepare(self, directory):
+        raise AssertionError
+
+    def finish(self):
+        raise AssertionError

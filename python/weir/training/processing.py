@@ -1,0 +1,142 @@
+"""A module's methods `prepare` and `finish`, which training, evaluation and serving all call through this file."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import struct
+import weakref
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import torch
+
+from weir.training import device
+from weir.training.errors import RecordError, UserError, brief
+
+FEATURES = "features"  # the key of the numeric columns among the records
+
+_finishing: weakref.WeakSet[torch.nn.Module] = weakref.WeakSet()
+
+
+def methods_of(module: torch.nn.Module, *, has_raw: bool = False) -> tuple[bool, bool]:
+    """Report whether a module has `prepare` and `finish`.
+
+    Both are common names, so a method counts only if its parameters have the documented names, or if the module could
+    not work without it.
+    """
+
+    def has(name: str, parameters: list[str], *, is_expected: bool) -> bool:
+        method = getattr(module, name, None)
+        return inspect.isroutine(method) and (is_expected or list(inspect.signature(method).parameters) == parameters)
+
+    prepares = has("prepare", ["records", "training"], is_expected=has_raw)
+    return prepares, has("finish", ["outputs"], is_expected=prepares)
+
+
+def enable_finish(module: torch.nn.Module) -> None:
+    """Make `call` apply the module's `finish`."""
+    _finishing.add(module)
+
+
+def call(module: Any, inputs: torch.Tensor | Records) -> Any:
+    """Run `prepare` if the inputs are records, then `forward`, then `finish` if it is enabled."""
+    outputs = forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs)
+    if module in _finishing and not isinstance(outputs := module.finish(outputs), torch.Tensor):
+        raise UserError(f"finish returned {type(outputs).__name__}; return a tensor of logits, from which Weir derives the loss and the label")
+    return outputs
+
+
+def forward(module: torch.nn.Module, prepared: Any) -> Any:
+    """Call a module with the result of its `prepare`."""
+    if isinstance(prepared, Mapping):
+        return module(**prepared)
+    if isinstance(prepared, tuple):
+        return module(*prepared)
+    if isinstance(prepared, torch.Tensor):
+        return module(prepared)
+    raise UserError(f"prepare returned {type(prepared).__name__}; return a tensor, or a tuple or dictionary of arguments for forward")
+
+
+@dataclasses.dataclass(frozen=True)
+class Records:
+    """A batch for `prepare`. It supports the operations that training applies to a tensor of features."""
+
+    features: torch.Tensor
+    raw: Mapping[str, Sequence[str | bytes]]
+    positions: Sequence[int]  # of the records in the worker's request
+
+    @staticmethod
+    def of(features: torch.Tensor, columns: Sequence[Mapping[str, str]], values: Sequence[bytes]) -> Records:
+        """Return the records with the given raw values, which are in row-major order."""
+        raw: dict[str, Sequence[str | bytes]] = {}
+        for index, column in enumerate(columns):
+            own = values[index :: len(columns)]
+            raw[column["name"]] = own if column["kind"] == "file" else [_text(value, column["name"], i) for i, value in enumerate(own)]
+        return Records(features, raw, range(len(features)))
+
+    def __len__(self) -> int:
+        return len(self.positions)
+
+    def __getitem__(self, index: slice | torch.Tensor) -> Records:
+        rows = torch.arange(len(self))[index].tolist()
+        raw = {name: [values[row] for row in rows] for name, values in self.raw.items()}
+        return Records(self.features[index], raw, [self.positions[row] for row in rows])
+
+    def clone(self) -> Records:
+        return dataclasses.replace(self, features=self.features.clone())
+
+    def prepare(self, module: Any) -> Any:
+        """Return the result of the module's `prepare`. If it fails, blame the first record for which it fails alone."""
+        try:
+            return self._prepare(module)
+        except Exception:
+            for row in range(len(self)):
+                try:
+                    self[row : row + 1]._prepare(module)
+                except (ImportError, MemoryError, NameError, UserError):  # No record can cause these.
+                    raise
+                except Exception as error:
+                    raise RecordError(f"prepare failed: {brief(error)}", self.positions[row]) from error
+            raise
+
+    def _prepare(self, module: Any) -> Any:
+        records: dict[str, Any] = {name: list(values) for name, values in self.raw.items()}
+        if self.features.shape[1]:
+            records[FEATURES] = self.features.clone()  # The worker's memory must not be modified.
+        return module.prepare(records, module.training)
+
+
+def doubled(part: Any) -> Any:
+    """Return a tensor or records, followed by a copy."""
+    return part[torch.arange(len(part)).repeat(2)] if isinstance(part, Records) else torch.cat([part, part])
+
+
+def features_of(inputs: torch.Tensor | Records) -> torch.Tensor:
+    return inputs.features if isinstance(inputs, Records) else inputs
+
+
+def split_values(content: bytes) -> list[bytes]:
+    """Split values that are each preceded by their length."""
+    values, offset = [], 0
+    while offset < len(content):
+        (length,) = struct.unpack_from("<I", content, offset)
+        values.append(content[offset + 4 : offset + 4 + length])
+        offset += 4 + length
+    return values
+
+
+def is_equal(a: Any, b: Any) -> bool:
+    """Report whether the tensors in two results of `prepare` are equal."""
+    if isinstance(a, Mapping):
+        return is_equal(list(a.values()), list(b.values()))
+    if isinstance(a, (list, tuple)):
+        return len(a) == len(b) and all(map(is_equal, a, b))
+    return not isinstance(a, torch.Tensor) or a.shape == b.shape and bool(((a == b) | (a != a)).all())
+
+
+def _text(value: bytes, column: str, record: int) -> str:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        raise RecordError(f"the value of {column} is not valid UTF-8; convert the text to UTF-8", record) from None
