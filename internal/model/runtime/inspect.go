@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,13 +18,14 @@ import (
 	"slices"
 	"strings"
 
+	"gorgonia.org/tensor"
+
 	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/serve/protocol"
-	"gorgonia.org/tensor"
 )
 
 // Found describes a local model that passed a test on synthetic records and can be registered.
@@ -36,6 +38,8 @@ type Found struct {
 	Fallback error
 	// Coupled is set if the output for one record depends on the other records of a request.
 	Coupled bool
+
+	examples map[string][]byte // see probe
 }
 
 // CoupledNote describes how a model with Found.Coupled is served.
@@ -162,10 +166,44 @@ func inspectTorch(ctx context.Context, dir string) (*Found, error) {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	defer p.Close() // A close error does not affect the result.
+	found.Description.Settings = p.settings
+	if found.examples, err = readExamples(dir); err != nil {
+		return nil, err
+	}
 	if err := found.runProbes(ctx, p, 0); err != nil {
 		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", dir, err)
 	}
 	return found, nil
+}
+
+// readExamples returns the content of the example that TorchFile names for each input of kind file.
+func readExamples(dir string) (map[string][]byte, error) {
+	var manifest struct {
+		Inputs []struct {
+			model.Port
+			Example string
+		}
+	}
+	content, err := os.ReadFile(filepath.Join(dir, TorchFile))
+	if err == nil {
+		err = json.Unmarshal(content, &manifest)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", TorchFile, err)
+	}
+	examples := make(map[string][]byte)
+	for _, input := range manifest.Inputs {
+		if input.Kind != model.KindFile {
+			continue
+		}
+		if input.Example == "" || input.Datatype != model.DatatypeText || len(input.Shape) > 0 {
+			return nil, fmt.Errorf(`%s: input %q is a file; give it the datatype BYTES, no shape, and a file to test it with, as in "example": "cat.jpg"`, TorchFile, input.Name)
+		}
+		if examples[input.Name], err = os.ReadFile(filepath.Join(dir, input.Example)); err != nil {
+			return nil, fmt.Errorf("%s: example of input %q: %w", TorchFile, input.Name, err)
+		}
+	}
+	return examples, nil
 }
 
 // startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
@@ -198,6 +236,7 @@ func (f *Found) runProbes(ctx context.Context, m Model, declared int) error {
 	var sample probe
 	count := cmp.Or(declared, 2)
 	for _, sample = range probes {
+		sample.examples = f.examples
 		var inputs []protocol.Tensor
 		if inputs, err = syntheticInputs(s, count, sample); err != nil {
 			return err
@@ -241,10 +280,17 @@ var probes = []probe{{dynamicSize: 16}, {dynamicSize: 16, nonzero: true}, {dynam
 type probe struct {
 	dynamicSize int64 // size to use for dynamic dimensions
 	nonzero     bool  // integers are 1 or 2 instead of 0 or 1, for models that divide by them
+	// examples has a real file for each input of kind file, since a model cannot decode synthetic bytes.
+	examples map[string][]byte
 }
 
 func syntheticInputs(s *model.Signature, count int, sample probe) (inputs []protocol.Tensor, err error) {
 	for i, input := range s.Inputs {
+		if example, ok := sample.examples[input.Name]; ok {
+			record := append(binary.LittleEndian.AppendUint32(nil, uint32(len(example))), example...)
+			inputs = append(inputs, protocol.Tensor{Datatype: input.Datatype, Shape: []int64{int64(count)}, Data: bytes.Repeat(record, count)})
+			continue
+		}
 		shape := []int{count}
 		for _, n := range input.Shape {
 			if n < 0 {

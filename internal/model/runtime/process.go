@@ -37,6 +37,8 @@ type response struct {
 	Classes []string        `json:"classes"`
 	Records int             `json:"records"`
 	Bytes   int64           `json:"bytes"`
+	// Settings are stored when the model is registered, and passed to every later load.
+	Settings map[string]string `json:"settings"`
 }
 
 // call sends a request and waits for the response.

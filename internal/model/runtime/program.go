@@ -76,6 +76,9 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	}
 	p.signature = &model.Signature{Inputs: resp.Inputs, Classes: resp.Classes}
 	p.declared, p.records = p.signature, resp.Records
+	if p.settings == nil {
+		p.settings = resp.Settings
+	}
 	if err := json.Unmarshal(resp.Outputs, &p.signature.Outputs); err != nil || len(p.signature.Inputs) == 0 || len(p.signature.Outputs) == 0 {
 		_ = p.Close() // The error below takes precedence.
 		return nil, errors.Join(errors.New("the runtime did not report the model's inputs and outputs"), err)

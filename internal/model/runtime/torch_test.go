@@ -3,8 +3,12 @@ package runtime
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
+	"math"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
@@ -42,5 +46,41 @@ func TestPythonTorchModelWithTiedWeightsAndTextPredictsAsInPyTorch(t *testing.T)
 	got, err := m.Run(t.Context(), []protocol.Tensor{{Datatype: "BYTES", Shape: []int64{1, 1}, Data: data}})
 	if err != nil || !bytes.Equal(got[0].Data, want) {
 		t.Errorf("outputs %v, want the bytes %v; %v", got, want, err)
+	}
+}
+
+func TestPythonTorchModelPreparesFilesAndReturnsStrings(t *testing.T) {
+	interpreter, directory := python.With(t, "torch", "safetensors"), t.TempDir()
+	t.Setenv("WEIR_PYTHON", interpreter)
+	if err := os.CopyFS(directory, os.DirFS("testdata/prepared")); err != nil {
+		t.Fatal(err)
+	}
+	const header = `{"scale":{"dtype":"F32","shape":[],"data_offsets":[0,4]}}`
+	weights := binary.LittleEndian.AppendUint32(append(binary.LittleEndian.AppendUint64(nil, uint64(len(header))), header...), math.Float32bits(1))
+	if err := os.WriteFile(filepath.Join(directory, "model.safetensors"), weights, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	found, err := Inspect(t.Context(), directory, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := Load(t.Context(), Config{Store: store}, register(t, store, found))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	run := func(content string) ([]protocol.Tensor, error) {
+		data := append(binary.LittleEndian.AppendUint32(nil, uint32(len(content))), content...)
+		return m.Run(t.Context(), []protocol.Tensor{{Datatype: "BYTES", Shape: []int64{1}, Data: data}})
+	}
+	if got, err := run("P5 1 1 255\n\xff"); err != nil || got[0].Values().Text(0) != "light" || got[1].Values().Text(0) != "255" {
+		t.Errorf("outputs %v, error %v; want light and 255", got, err)
+	}
+	if _, err := run("text"); !errors.As(err, new(*protocol.StatusError)) || !strings.Contains(err.Error(), "not an image") {
+		t.Errorf("a file that prepare rejects: got %v, want a client error", err)
 	}
 }

@@ -45,6 +45,7 @@ class Refusal(Exception):
 def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
     """Serve requests until the input is closed."""
     model: Model | None = None
+    files: set[int] = set()  # the inputs whose values are bytes instead of strings
     with os.fdopen(REQUESTS) as requests, os.fdopen(RESPONSES, "w", buffering=1) as responses:
         for line in requests:
             request = json.loads(line)
@@ -54,9 +55,10 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
                     case "load":
                         model = load(Path(request["folder"]), request.get("settings") or {})
                         response = model.describe()
+                        files = {i for i, port in enumerate(response.get("inputs", [])) if port.get("kind") == "file"}
                     case "run" if model:
                         with mmap.mmap(MEMORY, 0) as memory:
-                            outputs = model.run([read(memory, tensor) for tensor in request["inputs"]])
+                            outputs = model.run([read(memory, tensor, decode=i not in files) for i, tensor in enumerate(request["inputs"])])
                         response = {"outputs": write(outputs)}
                     case "unload":
                         model = None
@@ -72,7 +74,7 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
             responses.write(json.dumps(response) + "\n")
 
 
-def read(memory: mmap.mmap, tensor: dict[str, Any]) -> Array:
+def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> Array:
     """Return a copy of a tensor, since models may keep their inputs."""
     data = memory[tensor["offset"] : tensor["offset"] + tensor["bytes"]]
     if tensor["datatype"] != "BYTES":
@@ -80,7 +82,11 @@ def read(memory: mmap.mmap, tensor: dict[str, Any]) -> Array:
     strings, offset = [], 0
     while offset < len(data):
         (length,) = struct.unpack_from("<I", data, offset)
-        strings.append(data[offset + 4 : offset + 4 + length].decode())
+        value = data[offset + 4 : offset + 4 + length]
+        try:
+            strings.append(value.decode() if decode else value)
+        except UnicodeDecodeError:
+            raise Refusal(f"value {len(strings) + 1} of a text input is not valid UTF-8") from None
         offset += 4 + length
     return np.array(strings, object).reshape(tensor["shape"])
 

@@ -9,39 +9,74 @@ import importlib
 import json
 import os
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import torch
 from safetensors.torch import load_model
 
-from weir.runtime import Array, serve
+from weir.runtime import Array, Refusal, serve
+from weir.training import processing
+from weir.training.errors import brief
+from weir.training.provenance import Provenance
 
 
 class Module:
-    def __init__(self, directory: Path, _settings: dict[str, str]) -> None:
+    def __init__(self, directory: Path, settings: dict[str, str]) -> None:
+        """Load a model. `settings` has the digests of the pretrained files that it used when it was registered."""
         torch.set_num_threads(int(os.environ.get("WEIR_THREADS", "1")))
         self.description = json.loads((directory / "torch.json").read_text())
+        self.outputs: list[str] = self.description.get("outputs", ["output"])
         sys.path.insert(0, str(directory))
+        provenance = Provenance(directory)
         package, _, name = self.description["class"].partition(":")
         kind = getattr(importlib.import_module(package), name)
         self.module = kind(**self.description.get("arguments", {}))
+        self.files = provenance.seal(self.module)
+        provenance.stop()
+        if changed := [name for name, digest in settings.items() if self.files.get(name) != digest]:
+            raise ValueError(f"{changed[0]} has changed since the model was registered; pin its revision, and push the model again")
         load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
+        self.prepares, self.finishes = processing.methods_of(self.module)
 
     def describe(self) -> dict[str, Any]:
-        outputs = self.description.get("outputs", ["output"])
-        return {"inputs": self.description["inputs"], "outputs": [{"name": name, "datatype": ""} for name in outputs]}
+        outputs = [{"name": name, "datatype": ""} for name in self.outputs]
+        return {"inputs": self.description["inputs"], "outputs": outputs, "settings": self.files}
 
     def run(self, inputs: list[Array]) -> list[Array]:
+        arguments = [_argument(array) for array in inputs]
         with torch.inference_mode():
-            outputs = self.module(*[_argument(array) for array in inputs])
-        return [output.numpy() for output in (outputs if isinstance(outputs, tuple) else (outputs,))]
+            outputs = processing.forward(self.module, self._prepare(arguments)) if self.prepares else self.module(*arguments)
+            if self.finishes:
+                outputs = self.module.finish(outputs)
+        if isinstance(outputs, Mapping):
+            if missing := [name for name in self.outputs if name not in outputs]:
+                raise ValueError(f"the model returns no {missing[0]!r}; list some of {list(outputs)} under 'outputs' in torch.json")
+            outputs = tuple(outputs[name] for name in self.outputs)
+        return [_array(output) for output in (outputs if isinstance(outputs, tuple) else (outputs,))]
+
+    def _prepare(self, arguments: list[Any]) -> Any:
+        records = {port["name"]: argument for port, argument in zip(self.description["inputs"], arguments, strict=True)}
+        try:
+            return self.module.prepare(records, False)
+        except Exception as error:  # The model passed a test when it was registered, so this request must be the cause.
+            raise Refusal(f"prepare failed: {brief(error)}") from error
 
 
 def _argument(array: Array) -> Any:
     """Return an input as a tensor. PyTorch has no tensors of strings, so BYTES become nested lists."""
     return array.tolist() if array.dtype == object else torch.from_numpy(array.copy())
+
+
+def _array(output: Any) -> Array:
+    """Return a tensor, an array, or nested lists of numbers or strings as an array."""
+    if isinstance(output, torch.Tensor):
+        return (output.float() if output.dtype is torch.bfloat16 else output).numpy()
+    array = np.asarray(output)
+    return np.array(output, object) if array.dtype.kind in "SU" else array  # Fixed-width strings lose trailing zero bytes.
 
 
 if __name__ == "__main__":
