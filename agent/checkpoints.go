@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -30,7 +31,16 @@ const (
 	saveFactor   = 4
 	// lastSaveTimeout bounds the final upload, after the command has exited.
 	lastSaveTimeout = time.Minute
+	markTimeout     = 2 * time.Second
 )
+
+// checkpointStore saves the checkpoints of one process.
+type checkpointStore interface {
+	// start saves in the background. The caller calls end after the process has exited. stopped means that it was asked
+	// to exit.
+	start() (end func(exitedCleanly, stopped bool))
+	close()
+}
 
 // checkpointUploader uploads a command's checkpoints to the blob store. Whatever the command renames into
 // $WEIR_CHECKPOINTS is a checkpoint, and the latest one is restored there when the command restarts. It is not safe for
@@ -50,6 +60,9 @@ type checkpointUploader struct {
 	unwatch     func()
 	gang        bool // other ranks may write parts of a checkpoint
 	alwaysPrune bool // older entries are deleted, however the newest one was written
+	rank        uint32
+	deleted     string // the first deleted entry that does not look like an older checkpoint
+	warn        func(text string)
 }
 
 // creationKind describes how an entry was created in the checkpoint directory.
@@ -62,8 +75,20 @@ const (
 	creationUnknown                     // the system does not report renames
 )
 
-// partialWarning is reported when a command resumes from a checkpoint that lacks some of its files.
-const partialWarning = "only %s was restored, so the result may differ from an uninterrupted run; Weir restores only the newest file or " + "directory that rank 0 wrote to $WEIR_CHECKPOINTS, so save all state in a single one, for example with weir.checkpoint()"
+// Warnings for commands that lose files because they do not share their checkpoint directory.
+const (
+	partialWarning = "only %s was restored, so the result may differ from an uninterrupted run; Weir restores only the newest file or " +
+		"directory that rank 0 wrote to $WEIR_CHECKPOINTS; to restore all files of all ranks, set 'checkpoints: shared'"
+	otherRanksWarning = "the files that ranks other than 0 wrote to $WEIR_CHECKPOINTS were not restored; to restore all files of all ranks, set 'checkpoints: shared'"
+	deletedWarning    = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
+)
+
+// warn adds a warning to a command's notes and to its standard output. The last line of standard error would be
+// reported as the cause of a failure.
+func warn(stdout io.Writer, w *workdir.Dir, text string) {
+	w.Warnings = append(w.Warnings, text)
+	fmt.Fprintf(stdout, "weir: warning: %s\n", text)
+}
 
 // checkpointEntry is a file or directory in the checkpoint directory.
 type checkpointEntry struct {
@@ -72,27 +97,39 @@ type checkpointEntry struct {
 	inode        uint64
 }
 
-// openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. It returns nil
-// for other roles.
-func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint)) (*checkpointUploader, error) {
+// nextCheckpoint returns the location of the first checkpoint that a task saves.
+func nextCheckpoint(spec *weirv1.TaskSpec) command.Location {
+	location := command.Location{Version: 1}
+	parts := strings.Split(spec.GetTaskId(), "/") // run, step, attempt, role, index, incarnation
+	if len(parts) == 6 {
+		location.Step = parts[0] + "/" + parts[1]
+		_, _ = fmt.Sscan(parts[2], &location.Try) // the leader generates valid ids
+		_, _ = fmt.Sscan(parts[5], &location.Started)
+	}
+	if known := spec.GetSaved(); len(known) > 0 {
+		location.Version = known[0].GetVersion() + 1
+	}
+	return location
+}
+
+// openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. For other roles,
+// the result does nothing.
+func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint)) (checkpointStore, error) {
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
-		return nil, nil
+		return (*checkpointUploader)(nil), nil
+	}
+	if sharesCheckpoints(launch.Spec) {
+		return r.openSharedCheckpoints(ctx, launch, w, onStatus)
 	}
 	s := &checkpointUploader{store: r.store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
 	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
-	parts := strings.Split(launch.Spec.GetTaskId(), "/") // run, step, attempt, role, index, incarnation
-	if len(parts) == 6 {
-		s.location.Step = parts[0] + "/" + parts[1]
-		_, _ = fmt.Sscan(parts[2], &s.location.Try) // the leader generates valid ids
-		_, _ = fmt.Sscan(parts[5], &s.location.Started)
-	}
+	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
+	s.warn = func(text string) { warn(launch.Stdout, w, text) }
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the command's checkpoint directory: %w", err)
 	}
 	launch.Environment = append(launch.Environment, "WEIR_CHECKPOINTS="+s.dir)
-	s.location.Version = 1
 	if known := launch.Spec.GetSaved(); len(known) > 0 {
-		s.location.Version = known[0].GetVersion() + 1
 		found, _, err := command.Fetch(ctx, r.store, known, s.dir)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -106,9 +143,11 @@ func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w 
 		if partial, err := command.IsPartial(ctx, r.store, found); err != nil {
 			return nil, fmt.Errorf("read checkpoint %d: %w", found.GetVersion(), err)
 		} else if partial {
-			w.Warning = fmt.Sprintf(partialWarning, found.GetFile())
-			fmt.Fprintf(launch.Stdout, "weir: warning: %s\n", w.Warning) // The last line of stderr would be reported as the cause of a failure.
+			s.warn(fmt.Sprintf(partialWarning, found.GetFile()))
 		}
+	}
+	if s.gang && s.rank == 0 && len(w.Warnings) == 0 && command.HasLostRanks(ctx, r.store, s.location) {
+		s.warn(otherRanksWarning)
 	}
 	s.lastUploaded = s.newest()
 	s.creationOf, s.unwatch = watchRenames(s.dir)
@@ -121,11 +160,18 @@ func (u *checkpointUploader) close() {
 	}
 }
 
-// start uploads checkpoints in the background. The caller calls stop after the command has exited. If the command
-// succeeded, nothing will resume from its last checkpoint, so the final upload is skipped.
-func (u *checkpointUploader) start() (end func(succeeded bool)) {
+// start implements checkpointStore. If the command succeeded, nothing will resume from its last checkpoint, so the
+// final upload is skipped.
+func (u *checkpointUploader) start() (end func(exitedCleanly, stopped bool)) {
 	if u == nil {
-		return func(bool) {}
+		return func(bool, bool) {}
+	}
+	if u.rank > 0 { // Only rank 0 saves for a gang.
+		return func(exitedCleanly, stopped bool) {
+			if !exitedCleanly || stopped {
+				u.reportLostFiles()
+			}
+		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -139,15 +185,30 @@ func (u *checkpointUploader) start() (end func(succeeded bool)) {
 			interval = max(saveInterval, saveFactor*time.Since(startTime))
 		}
 	})
-	return func(succeeded bool) {
+	return func(exitedCleanly, stopped bool) {
 		cancel()
 		wg.Wait()
-		if !succeeded {
+		if !exitedCleanly || stopped {
 			ctx, cancel := context.WithTimeout(context.Background(), lastSaveTimeout)
 			defer cancel()
 			u.scan(ctx, true)
 		}
 	}
+}
+
+// reportLostFiles lets the next start warn if this rank has written checkpoints, which are about to be deleted. Those
+// of weir.checkpoint() do not count: scripts save the same state on all ranks for simplicity.
+func (u *checkpointUploader) reportLostFiles() {
+	if found := u.newest(); found.name != "" && found != u.lastUploaded && withoutDigits(strings.TrimSuffix(found.name, ".safetensors")) != "" {
+		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
+		defer cancel()
+		_ = command.MarkLostRanks(ctx, u.store, u.location) // only a warning depends on it
+	}
+}
+
+// withoutDigits returns what the names of successive checkpoints have in common.
+func withoutDigits(name string) string {
+	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
 }
 
 // scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must
@@ -180,6 +241,10 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	}
 	u.forEachEntry(func(other checkpointEntry) {
 		if other.isOlderThan(found) {
+			if u.deleted == "" && withoutDigits(other.name) != withoutDigits(found.name) {
+				u.deleted = other.name
+				u.warn(fmt.Sprintf(deletedWarning, other.name))
+			}
 			_ = u.user.Do(func() error { return os.RemoveAll(filepath.Join(u.dir, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})

@@ -169,17 +169,14 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	r.cfg.Faults.At(fault.TaskStarted, fault.LatestVersion)
 	onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(proc.PID()), Software: software})
 
-	isRankZero := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's checkpoints and outputs
-	if !isRankZero {
-		uploader = nil
-	}
+	isRankZero := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's outputs
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	exit := process.Await(ctx, proc, taskspec.Grace(spec))
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
 	flushMetrics()
-	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() && context.Cause(ctx) == nil)
+	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory(), context.Cause(ctx) != nil)
 	stdout.Flush()
 	stderr.Flush()
 	shipper.Close() // the log must be complete before the exit is reported

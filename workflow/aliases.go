@@ -149,3 +149,6 @@ func Closest(name string, known []string) string { return humanize.Closest(name,
 // FirstClosest is like Closest, but prefers the first of equally close names. It is for messages that can enter the
 // replicated state, which must not change between releases.
 func FirstClosest(name string, known []string) string { return humanize.FirstClosest(name, known) }
+
+// SharedCheckpoints is the value of CommandConfig.Checkpoints for one checkpoint directory per gang.
+const SharedCheckpoints = operator.SharedCheckpoints

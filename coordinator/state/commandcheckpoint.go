@@ -19,6 +19,7 @@ func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
 	}
 	saved = proto.CloneOf(saved)
 	saved.Training, saved.CommittedAt = o.run.Id+"/"+o.step.Name, c.timestamp()
+	c.recordProgress(o, saved)
 	c.state.Checkpoints = append(c.state.Checkpoints, saved)
 	if known := c.checkpointsFor(saved.Training); len(known) > maxCommandCheckpoints {
 		oldest := known[len(known)-maxCommandCheckpoints].Version
@@ -29,10 +30,11 @@ func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
 	c.state.Checkpoints = keepLast(c.state.Checkpoints, maxCheckpoints)
 	o.step.Checkpoint = proto.CloneOf(saved)
 	c.touch(o.run)
-	c.emit(o.run, &weirv1.Event{
-		Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: o.step.Name, Version: saved.Version,
-		Message: fmt.Sprintf("%s has saved its state, checkpoint %d", o.step.Name, saved.Version),
-	})
+	message := fmt.Sprintf("%s has saved its state, checkpoint %d", o.step.Name, saved.Version)
+	if saved.CommittedStep != nil {
+		message = fmt.Sprintf("%s committed step %d as checkpoint %d", o.step.Name, *saved.CommittedStep, saved.Version)
+	}
+	c.emit(o.run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: o.step.Name, Version: saved.Version, Message: message})
 }
 
 // isNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
@@ -52,9 +54,9 @@ func (m *Machine) checkpointsFor(trainingID string) (found []*weirv1.Checkpoint)
 }
 
 // resetRestarts resets the restart count of a command that has saved a newer checkpoint than ever before. Otherwise a
-// command that runs for weeks would fail from occasional losses.
+// command that runs for weeks would fail from occasional losses. Under RuleCommandProgress, endStart does this.
 func (c change) resetRestarts(step *weirv1.Step) {
-	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !isTraining(step) && version > step.Furthest {
+	if version := step.Checkpoint.GetVersion(); c.Has(RuleSaved) && !c.Has(RuleCommandProgress) && !isTraining(step) && version > step.Furthest {
 		step.Furthest, step.Restarts = version, 0
 	}
 }

@@ -10,7 +10,7 @@ import (
 // savedStatus returns a status of a command that includes a checkpoint with the given version.
 func savedStatus(id string, to weirv1.TaskState, exit *weirv1.Exit, version uint64) *weirv1.Entry {
 	status := taskStatus(id, to, exit, nil)
-	status.GetTaskStatus().Saved = &weirv1.Checkpoint{Version: version, File: "state", Manifest: fmt.Sprintf("saved/%d", version)}
+	status.GetTaskStatus().Saved = &weirv1.Checkpoint{Version: version, File: "state", Manifest: fmt.Sprintf("saved/%d", version), ModelDigest: fmt.Sprint(version)}
 	return status
 }
 

@@ -177,6 +177,9 @@ const (
 	// RuleMemory: a default memory reservation grows if the step's model needs more. It added TaskGroup.memory_grows
 	// and Exit.needed_memory_bytes. See memory.go.
 	RuleMemory Rule = 6
+	// RuleCommandProgress: only progress resets the restart count of a command, and a shared checkpoint that may be
+	// incomplete is skipped once. It added Step.command_progress, Checkpoint.shared and committed_step.
+	RuleCommandProgress Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

@@ -30,6 +30,7 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	requeued := c.requeueTask(o, event) || c.growMemory(o, event)
 	c.emit(o.run, event)
 	if requeued {
+		c.endStart(o, true)
 		return nil
 	}
 	if c.mustNotRepeat(o) {
@@ -38,7 +39,8 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 			Step: step.Name, Attempt: step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
 		}, c.now)
 	}
-	if c.isBlameless(o) || c.lostToLink(o) {
+	blameless := c.isBlameless(o) || c.lostToLink(o)
+	if c.endStart(o, blameless); blameless {
 		return nil
 	}
 	c.resetRestarts(step)

@@ -29,6 +29,9 @@ func (c change) rememberSettings(before, steps []*weirv1.Step) {
 		if step.Checkpoint != nil {
 			step.CheckpointConfig = cmp.Or(before[i].CheckpointConfig, before[i].Config)
 			step.Furthest = before[i].Furthest
+			if skipped := before[i].CommandProgress.GetSkipped(); skipped > 0 {
+				step.CommandProgress = &weirv1.CommandProgress{Skipped: skipped}
+			}
 		}
 	}
 }
@@ -45,7 +48,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		if len(changed) == 0 {
 			continue
 		}
-		step.Checkpoint, step.Furthest = nil, 0
+		step.Checkpoint, step.Furthest, step.CommandProgress = nil, 0, nil
 		trainingID := run.Id + "/" + step.Name
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID })
 		c.emit(run, &weirv1.Event{

@@ -329,6 +329,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 			}
 			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
 		}
+		task.Spec.SkippedCheckpoint = o.step.CommandProgress.GetSkipped()
 		return task, nil
 	}
 	if o.step.Checkpoint != nil {

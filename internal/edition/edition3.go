@@ -7,6 +7,9 @@ const Third Edition = 3
 // Earlier editions delete all but the newest entry.
 const KeptCheckpoints Edition = 3
 
+// SharedCheckpoints adds the command setting checkpoints.
+const SharedCheckpoints Edition = 3
+
 // LazyLayersFromData initializes the lazy layers of a PyTorch module with training records, in evaluation mode. Earlier
 // editions use random inputs, which also enter the module's running averages.
 const LazyLayersFromData Edition = 3

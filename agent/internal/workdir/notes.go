@@ -50,9 +50,7 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 		}
 		notes = append(notes, fmt.Sprintf("the command's work directory was deleted, including %s; to pass a file to later steps, list it in the step's 'files' setting; to keep it on the node, write it to an absolute path", names))
 	}
-	if w.Warning != "" {
-		notes = append(notes, w.Warning)
-	}
+	notes = append(notes, w.Warnings...)
 	if len(notes) == numNotes {
 		return nil
 	}

@@ -51,8 +51,8 @@ type Dir struct {
 	initialStamps map[string]fileStamp
 	// staged has the local paths of the inputs that were copied from the blob store.
 	staged map[cas.File]string
-	// Warning is added to the step's notes if the command succeeds.
-	Warning string
+	// Warnings are added to the step's notes if the command succeeds.
+	Warnings []string
 }
 
 // Remove deletes the directory. All of the task's processes must have exited.

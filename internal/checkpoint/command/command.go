@@ -4,7 +4,16 @@
 //	checkpoints/<run>/<step>/saved/<version, 12 digits>-<attempt>-<start>/saved.json
 //
 // The manifest, saved.json, is written last and commits the checkpoint. Each version has a separate directory, so one
-// can be deleted while the next is written. The package keeps no state. Start with Put.
+// can be deleted while the next is written.
+//
+// A shared checkpoint is the union of the directories of a whole gang. It has a Tree in place of objects, and versions
+// share the files that they have in common:
+//
+//	checkpoints/<run>/<step>/saved/<version, 12 digits>-<attempt>-<start>/tree
+//	checkpoints/<run>/<step>/files/<attempt>-<start>-<writer>-<seq>/objects/…
+//
+// A tree refers only to files of the tree before it and to new uploads, so Sweep needs no clock to tell garbage from
+// uploads in progress. The package keeps no state. Start with Put and PutTree.
 package command
 
 import (
@@ -93,6 +102,22 @@ func IsPartial(ctx context.Context, store blob.Store, c *weirv1.Checkpoint) (boo
 	return err == nil, err
 }
 
+func (l Location) lostRanksKey() string { return fmt.Sprintf("checkpoints/%s/lost-ranks-%d", l.Step, l.Try) }
+
+// MarkLostRanks records that a start of the attempt at p has lost checkpoints of ranks other than 0.
+func MarkLostRanks(ctx context.Context, store blob.Store, p Location) error {
+	return store.PutUnsynced(ctx, p.lostRanksKey(), nil)
+}
+
+// HasLostRanks reports whether an earlier start is known to have called MarkLostRanks.
+func HasLostRanks(ctx context.Context, store blob.Store, p Location) bool {
+	if p.Started <= 1 {
+		return false
+	}
+	_, err := store.Get(ctx, p.lostRanksKey(), 1)
+	return err == nil
+}
+
 // Fetch downloads the latest intact checkpoint among versions into dir and returns it with its path. The error
 // describes the newer versions that could not be read, so it may be non-nil even if found is set.
 func Fetch(ctx context.Context, store blob.Store, versions []*weirv1.Checkpoint, dir string) (found *weirv1.Checkpoint, file string, err error) {
@@ -109,15 +134,14 @@ func Fetch(ctx context.Context, store blob.Store, versions []*weirv1.Checkpoint,
 }
 
 func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) (string, error) {
-	scoped := blob.WithPrefix(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
-	content, err := scoped.Get(ctx, manifestFile, maxManifestBytes)
+	m, err := readManifest(ctx, store, c.GetManifest())
 	if err != nil {
 		return "", err
 	}
-	var f cas.File
-	if err := json.Unmarshal(content, &f); err != nil {
-		return "", fmt.Errorf("%w: %w", cas.ErrDamaged, err)
+	if m.Shared > 0 {
+		return dir, fetchShared(ctx, store, c, dir)
 	}
+	f, scoped := m.File, blob.WithPrefix(store, strings.TrimSuffix(c.GetManifest(), manifestFile))
 	if f.Name != path.Base(f.Name) || f.Name == "." || f.Name == "/" || f.Name == ".." {
 		return "", fmt.Errorf("%w: invalid entry name %q", cas.ErrDamaged, f.Name)
 	}
@@ -128,24 +152,39 @@ func fetch(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir stri
 	return target, nil
 }
 
+// fetchShared restores a shared checkpoint into dir, and leaves none of its files behind after an error.
+func fetchShared(ctx context.Context, store blob.Store, c *weirv1.Checkpoint, dir string) error {
+	t, err := Restore(ctx, store, c, dir, func(f func() error) error { return f() })
+	for name := range t.Entries {
+		if err != nil && path.Dir(name) == "." {
+			err = errors.Join(err, os.RemoveAll(path.Join(dir, name)))
+		}
+	}
+	return err
+}
+
 // Sweep deletes a step's checkpoints that are not in retained and returns their number. Versions after the latest kept
 // one remain, because they may still be uploading.
 func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv1.Checkpoint) (deleted int, err error) {
 	if len(retained) == 0 {
 		return 0, nil
 	}
-	newest := slices.MaxFunc(retained, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.GetVersion(), b.GetVersion()) }).GetVersion()
+	newest := slices.MaxFunc(retained, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.GetVersion(), b.GetVersion()) })
 	prefix := "checkpoints/" + step + "/" + savedDir
 	objects, err := store.List(ctx, prefix)
 	if err != nil {
 		return 0, err
 	}
 	removed := make(map[string]bool)
+	var remaining []string // manifests
 	for _, o := range objects {
 		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
 		versionStr, _, _ := strings.Cut(version, "-")
 		n, err := strconv.ParseUint(versionStr, 10, 64)
-		if err != nil || n > newest || slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+		if err != nil || n > newest.GetVersion() || slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+			if path.Base(o.Key) == manifestFile {
+				remaining = append(remaining, o.Key)
+			}
 			continue
 		}
 		if err := store.Delete(ctx, o.Key); err != nil {
@@ -153,7 +192,10 @@ func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv
 		}
 		removed[version] = true
 	}
-	return len(removed), nil
+	if newest.GetShared() {
+		err = sweepFiles(ctx, store, step, newest.GetManifest(), remaining)
+	}
+	return len(removed), err
 }
 
 // List returns a step's stored checkpoints, oldest first, omitting unreadable ones. The coordinators already know them
@@ -164,17 +206,12 @@ func List(ctx context.Context, store blob.Store, step string) (found []*weirv1.C
 		dir, isManifest := strings.CutSuffix(o.Key, "/"+manifestFile)
 		number, _, _ := strings.Cut(path.Base(dir), "-")
 		version, parseErr := strconv.ParseUint(number, 10, 64)
-		content, readErr := []byte(nil), error(nil)
-		if isManifest && parseErr == nil {
-			content, readErr = store.Get(ctx, o.Key, maxManifestBytes)
-		}
-		var f cas.File
-		if !isManifest || parseErr != nil || readErr != nil || json.Unmarshal(content, &f) != nil {
+		if !isManifest || parseErr != nil {
 			continue
 		}
-		found = append(found, &weirv1.Checkpoint{
-			Training: step, Version: version, Manifest: o.Key, File: f.Name, ModelDigest: f.Digest, RawBytes: uint64(f.Bytes), StoredBytes: uint64(f.Bytes),
-		})
+		if m, err := readManifest(ctx, store, o.Key); err == nil {
+			found = append(found, m.record(step, version, o.Key))
+		}
 	}
 	slices.SortFunc(found, func(a, b *weirv1.Checkpoint) int { return cmp.Compare(a.Version, b.Version) })
 	return found, err

@@ -27,9 +27,15 @@ type CommandConfig struct {
 	Code string `json:"code,omitempty"`
 	// Processes is the size of the command's gang; 0 for a single process that is not part of one.
 	Processes int `json:"processes,omitempty"`
+	// Checkpoints is SharedCheckpoints, or empty if each process has its own checkpoint directory.
+	Checkpoints string `json:"checkpoints,omitempty"`
 	// Sbatch is set if the program is a Slurm batch script; see Step.job.
 	Sbatch bool `json:"sbatch,omitempty"`
 }
+
+// SharedCheckpoints is the value of CommandConfig.Checkpoints that makes the whole directory of the whole gang a
+// checkpoint.
+const SharedCheckpoints = "shared"
 
 var _ = register(Operator{
 	Name: "command", position: 6,
@@ -41,10 +47,11 @@ var _ = register(Operator{
 		Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
 		valueFilesSetting,
 		Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
-		Setting{Name: "processes", Since: edition.Placement, Early: true, Type: Type{Kind: Integer, Range: Between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the checkpoint of rank 0. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md."},
+		Setting{Name: "processes", Since: edition.Placement, Early: true, Type: Type{Kind: Integer, Range: Between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md."},
+		Setting{Name: "checkpoints", Since: edition.SharedCheckpoints, Early: true, Type: OneOf(SharedCheckpoints), Doc: "With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored."},
 		Setting{Name: "sbatch", Since: edition.Placement, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
 	),
-	rule:        valueFilesRule,
+	rule:        commandRule,
 	OpenOutputs: true,
 	Gang:        []Place{{Role: weirv1.Role_ROLE_COMMAND, Count: "processes"}},
 })
@@ -54,6 +61,13 @@ var valueFilesSetting = Setting{
 	Doc: "Values that are written to files in the command's work directory before it starts, such as " +
 		`{ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. ` +
 		"Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.",
+}
+
+func commandRule(config map[string]any, node *syntax.Node) (setting, problem string) {
+	if config["checkpoints"] != nil && config["sbatch"] == true {
+		return "checkpoints", "checkpoints: a Slurm batch script cannot share its checkpoint directory; remove the setting, or use 'processes' instead of 'sbatch'"
+	}
+	return valueFilesRule(config, node)
 }
 
 // valueFilesRule rejects keys of value_files that are not plain file names.
