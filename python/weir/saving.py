@@ -9,6 +9,7 @@ import atexit
 import base64
 import contextlib
 import json
+import operator
 import os
 import re
 import shutil
@@ -19,7 +20,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import task
+from weir import commits, task
 
 SUFFIX = ".safetensors"
 METADATA_KEY = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
@@ -31,11 +32,40 @@ DTYPE_NAMES = {kind: name for name, kind in DTYPE_CODES.items()}
 
 
 class Checkpoint:
-    """The latest checkpoint of a script. `weir.checkpoint` returns it."""
+    """The latest checkpoint of a script. `weir.checkpoint` returns it.
+
+    Attributes:
+        folder: The checkpoint directory. With `checkpoints: shared`, a framework can save its own files there.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self._saved_at = time.monotonic()
+        self._shared = "WEIR_COMMITS" in os.environ
+
+    def commit(self, step: int) -> None:
+        """Store the checkpoint directory of all nodes as one checkpoint. Call it on every rank, after a save.
+
+        It returns when all ranks have committed this step and the files are stored, so later writes cannot affect the
+        checkpoint. From then on, the step resumes only from commits. It needs the setting `checkpoints: shared`.
+        Outside a workflow, it records the step in the directory.
+
+        Args:
+            step: The training step. Committing a higher step than before resets the step's restart count.
+
+        Raises:
+            RuntimeError: The ranks commit different steps, or the directory cannot be stored.
+        """
+        if not 0 <= (step := operator.index(step)) < 1 << 63:
+            raise ValueError(f"checkpoint: step {step} is out of range; pass the number of training steps so far")
+        commits.commit(self.folder, step)
+
+    def last_commit(self) -> int | None:
+        """Return the committed step that the script resumes from, or None at its first start. Call it at startup.
+
+        After this call, the directory is stored only by `commit`.
+        """
+        return commits.last_step(self.folder)
 
     def load(self, default: Any = None) -> Any:
         """Load the latest checkpoint.
@@ -56,7 +86,7 @@ class Checkpoint:
         return inner[0] if len(inner) == 1 else path
 
     def save(self, state: Any, *, every: float = 0) -> None:
-        """Save a checkpoint.
+        """Save a checkpoint. In a gang, only the state of rank 0 is stored.
 
         Args:
             state: Any nesting of numbers, strings, lists, dictionaries, NumPy arrays and PyTorch tensors, such as a
@@ -68,6 +98,8 @@ class Checkpoint:
             TypeError: The state contains an unsupported type.
         """
         if time.monotonic() - self._saved_at < every and not task.stop_requested():
+            return
+        if self._shared and commits.rank_and_size()[0] > 0:
             return
         names = [int(path.stem) for _, path in self._entries() if path.stem.isdigit()]
         name = f"{max(names, default=0) + 1:012d}"
@@ -85,11 +117,17 @@ class Checkpoint:
         # Backdate the entry, so that it is not mistaken for a write in progress.
         os.utime(temporary, (0, time.time() - 1))
         temporary.rename(self.folder / name)
+        if self._shared:  # The agent deletes nothing from a shared directory.
+            for _, path in sorted(self._entries())[:-1]:
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
         self._saved_at = time.monotonic()
 
     def _entries(self) -> Iterator[tuple[int, Path]]:
         for path in self.folder.iterdir():
-            if not path.name.startswith("."):
+            if self._shared:  # Other files belong to the script, and restored files have new ctimes.
+                if re.fullmatch(rf"\d{{12}}({re.escape(SUFFIX)})?", path.name):
+                    yield int(path.stem), path
+            elif not path.name.startswith("."):
                 with contextlib.suppress(FileNotFoundError):  # Weir may delete old checkpoints at any time.
                     yield path.stat().st_ctime_ns, path
 

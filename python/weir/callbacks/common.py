@@ -1,0 +1,32 @@
+"""What the callbacks of all frameworks share."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from numbers import Real
+from pathlib import Path
+from typing import Any
+
+from weir import commits, task
+
+
+def require_stored(setting: str, directory: str | os.PathLike[str]) -> None:
+    """Refuse a checkpoint directory that the cluster would not store, because its commits would restore nothing."""
+    if commits.enable() and not Path(directory).resolve().is_relative_to(Path(os.environ["WEIR_CHECKPOINTS"]).resolve()):
+        raise ValueError(f"{setting}: {directory} is outside $WEIR_CHECKPOINTS and would be lost; use weir.checkpoint().folder")
+
+
+def scalars(values: Mapping[str, Any]) -> dict[str, float]:
+    """Return the values that are numbers or one-element tensors, except those whose names the metrics file reserves."""
+    return {
+        name: float(value)
+        for name, value in values.items()
+        if name not in ("step", "time") and (isinstance(value, Real) or hasattr(value, "numel") and value.numel() == 1)
+    }
+
+
+def report(step: int, values: Mapping[str, float]) -> None:
+    """Report metrics to the cluster. Outside a workflow, the framework's own logging is enough."""
+    if values and os.environ.get("WEIR_METRICS") and commits.rank_and_size()[0] == 0:
+        task.report(step, **values)

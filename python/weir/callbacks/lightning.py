@@ -1,0 +1,113 @@
+"""The callback for PyTorch Lightning."""
+
+from __future__ import annotations
+
+import random
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import torch
+
+from weir import commits, reduction, saving
+from weir.callbacks import common
+
+# The two distributions of Lightning reject each other's callbacks.
+if not TYPE_CHECKING and "pytorch_lightning" in sys.modules and "lightning.pytorch" not in sys.modules:
+    import pytorch_lightning as pl
+else:
+    import lightning.pytorch as pl
+
+
+class LightningCallback(pl.Callback):
+    """Commit each checkpoint of a Lightning `Trainer`, and report the metrics that it logs.
+
+    Lightning does not save random state, so the callback saves and restores that of every rank. Set the `dirpath` of
+    `ModelCheckpoint` to `weir.checkpoint().folder`, and the step's `checkpoints` to `shared`.
+
+    Args:
+        ordered: Apply `weir.ordered` to the Trainer's `DistributedDataParallel` module, so that restarts do not change
+            the result.
+    """
+
+    def __init__(self, *, ordered: bool = False) -> None:
+        self._ordered = ordered
+        self._folder: Path | None = None  # None outside a workflow
+        self._resuming = False
+        # Lightning has no hook after a save, so the commit follows before the next batch or at the end.
+        self._saved_step: int | None = None
+        self._reported: dict[str, float] = {}
+
+    def on_train_start(self, trainer: Any, pl_module: Any) -> None:
+        if commits.enable():
+            if isinstance(trainer.strategy.checkpoint_io, pl.plugins.io.AsyncCheckpointIO):
+                raise ValueError("LightningCallback: AsyncCheckpointIO would still be writing during the commit; remove that plugin")
+            for saver in trainer.checkpoint_callbacks:
+                if directory := getattr(saver, "dirpath", None):
+                    common.require_stored("ModelCheckpoint's dirpath", directory)
+            self._folder, self._resuming = saving.checkpoint().folder, trainer.ckpt_path is not None
+        if self._ordered:
+            reduction.ordered(trainer.strategy.model)
+
+    def on_save_checkpoint(self, trainer: Any, pl_module: Any, checkpoint: Any) -> None:
+        self._saved_step = trainer.global_step
+
+    def on_train_epoch_start(self, trainer: Any, pl_module: Any) -> None:
+        self._report(trainer)  # The module logs the metrics of an epoch after the callbacks' on_train_epoch_end.
+
+    def on_train_batch_start(self, trainer: Any, pl_module: Any, batch: Any, batch_idx: int) -> None:
+        if self._resuming and self._folder:
+            self._resuming, path = False, _random_state_path(self._folder, trainer)
+            if path.exists() and (state := saving.read(path))["step"] == trainer.global_step:
+                _set_random_state(state, pl_module.device)
+        self._commit(trainer, pl_module)
+
+    def on_train_batch_end(self, trainer: Any, pl_module: Any, outputs: Any, batch: Any, batch_idx: int) -> None:
+        if trainer.log_every_n_steps and trainer.global_step % trainer.log_every_n_steps == 0:
+            self._report(trainer)
+
+    def on_validation_end(self, trainer: Any, pl_module: Any) -> None:
+        if not trainer.sanity_checking:
+            self._report(trainer)
+
+    def on_train_end(self, trainer: Any, pl_module: Any) -> None:
+        self._report(trainer)
+
+    def on_fit_end(self, trainer: Any, pl_module: Any) -> None:
+        self._commit(trainer, pl_module)
+
+    def _commit(self, trainer: Any, pl_module: Any) -> None:
+        step, self._saved_step = self._saved_step, None
+        if step is not None and self._folder:
+            path = _random_state_path(self._folder, trainer)
+            path.parent.mkdir(exist_ok=True)
+            saving.write(path, {"step": step, **_random_state(pl_module.device)})
+            commits.commit(self._folder, step)
+
+    def _report(self, trainer: Any) -> None:
+        # Reading the metrics may synchronize them, so all ranks do. They include old values, which are not repeated.
+        latest = common.scalars(trainer.callback_metrics)
+        common.report(trainer.global_step, {name: value for name, value in latest.items() if self._reported.get(name) != value})
+        self._reported = latest
+
+
+def _random_state_path(folder: Path, trainer: Any) -> Path:
+    return folder / ".random-state" / f"{trainer.global_rank}{saving.SUFFIX}"
+
+
+def _random_state(device: torch.device) -> dict[str, Any]:
+    state = {"python": random.getstate(), "torch": torch.get_rng_state()}
+    if numpy := sys.modules.get("numpy"):
+        state["numpy"] = numpy.random.get_state()
+    if device.type == "cuda":
+        state["cuda"] = torch.cuda.get_rng_state(device)
+    return state
+
+
+def _set_random_state(state: dict[str, Any], device: torch.device) -> None:
+    random.setstate(state["python"])
+    torch.set_rng_state(state["torch"].clone())
+    if "numpy" in state and (numpy := sys.modules.get("numpy")):
+        numpy.random.set_state(state["numpy"])
+    if "cuda" in state and device.type == "cuda":
+        torch.cuda.set_rng_state(state["cuda"].clone(), device)
