@@ -28,9 +28,11 @@ SECTIONS = {
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "PyTorch models": "model Embedding records load features",
     "Custom training loops": "DistributedOptimizer device kv keys.KeyValue",
-    "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered",
+    "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered callbacks",
     "Exceptions": "Refused Invalid Denied NotFound Conflict Unreachable RunFailed NoTable errors.NoOutput",
 }
+# The classes of weir.callbacks, by module. Their hooks are for the frameworks.
+CALLBACKS = {"trainer": "TrainerCallback", "lightning": "LightningCallback"}
 # Members without a leading underscore that only the package itself uses.
 INTERNAL = {
     "Cluster.send",
@@ -170,6 +172,14 @@ def describe(entry: str, modules: dict[str, str]) -> Iterator[str]:
     yield f"### `{name}`"
     if entry == "steps":
         yield from describe_steps()
+        return
+    if entry == "callbacks":
+        for file, short in CALLBACKS.items():
+            yield f"#### `{name}.{short}`"
+            callback = find(parse(f"callbacks/{file}").body, short)
+            assert isinstance(callback, ast.ClassDef)
+            callback.body = [member for member in callback.body if not getattr(member, "name", "").startswith("on_")]
+            yield from describe_class(f"{name}.{short}", callback, exported=True)
         return
     body = parse(module or modules[short]).body
     node = find(body, short)

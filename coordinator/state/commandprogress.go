@@ -19,7 +19,7 @@ func commandProgressOf(step *weirv1.Step) *weirv1.CommandProgress {
 	return step.CommandProgress
 }
 
-// recordProgress updates a command's progress for a checkpoint that is about to be recorded (GA8).
+// recordProgress updates a command's progress for a checkpoint that is about to be recorded (CK4).
 func (c change) recordProgress(o taskRef, saved *weirv1.Checkpoint) {
 	if !c.Has(RuleCommandProgress) {
 		return
@@ -52,7 +52,7 @@ func (c change) recordProgress(o taskRef, saved *weirv1.Checkpoint) {
 }
 
 // endStart accounts for the loss that ends a start of a command. It resets the restart count if the command has
-// progressed, and selects the checkpoint for the next start (GA7, GA8).
+// progressed, and selects the checkpoint for the next start (CK3, CK4).
 func (c change) endStart(o taskRef, blameless bool) {
 	if !c.Has(RuleCommandProgress) || o.id.Role != weirv1.Role_ROLE_COMMAND {
 		return

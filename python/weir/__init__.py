@@ -6,6 +6,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same names for use at run time.
+    from weir import callbacks as callbacks
     from weir import steps as steps
     from weir.client import Answer as Answer
     from weir.client import Client as Client
@@ -57,6 +58,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
 
 # The public names by module. A module is imported on first access, so "import weir" is fast and does not need PyTorch.
 _EXPORTS = {
+    "callbacks": "",
     "client": "Answer Client",
     "cluster": "Cluster deploy init models predict push run runs submit train",
     "declare": "model",

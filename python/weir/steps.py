@@ -49,7 +49,7 @@ if TYPE_CHECKING:
         retries: int
         """Number of times the whole step is retried after a failure. Default: 1, or 0 for commands."""
         restarts: int
-        """Number of times lost processes are replaced within one attempt. The count is reset whenever a training job makes new progress. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."""
+        """Number of times lost processes are replaced within one attempt. The count is reset whenever a training job makes new progress, and when a command commits a higher step or saves a checkpoint with new content. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."""
         timeout: str
         """Time limit for one attempt, such as 30m. Default: no limit."""
         cache: bool
@@ -623,6 +623,7 @@ def command(
     value_files: Mapping[str, str] | None = None,
     code: str | None = None,
     processes: int | None = None,
+    checkpoints: Literal["shared"] | None = None,
     sbatch: bool | None = None,
     **options: Unpack[Options],
 ) -> Command:
@@ -633,7 +634,8 @@ def command(
     files: Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node.
     value_files: Values that are written to files in the command's work directory before it starts, such as {ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.
     code: Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory.
-    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the checkpoint of rank 0. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md.
+    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md.
+    checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
     sbatch: Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md.
     """
     return _add(Command, "command", locals())

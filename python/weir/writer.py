@@ -70,7 +70,8 @@ class Writer:
 
         # "where" is also a setting of transform, so Python calls the option "nodes".
         options = {"where" if name == "nodes" else name: value for name, value in step.options.items()}
-        processes = options.pop("processes", None)
+        # These are settings of the command, which a Python function can only pass as options.
+        gang = {name: value for name in ("processes", "checkpoints", "stall") if (value := options.pop(name, None)) is not None}
         description, when, after = (options.pop(name, None) for name in ("description", "when", "after"))
         if description:
             write("description", description)
@@ -89,8 +90,7 @@ class Writer:
         settings = self._command(step) if step.function else dict(step.settings)
         if isinstance(settings.get("model"), type):
             settings["model"] = {"class": settings["model"]}
-        if processes is not None:
-            settings["processes"] = processes
+        settings |= gang
         if settings:
             write("with", settings)
 

@@ -1,5 +1,5 @@
 // Package shareddir implements "checkpoints: shared": one checkpoint directory for all ranks of a command on a machine,
-// at the same path on every machine and start (GA5 to GA7).
+// at the same path on every machine and start (CK1, CK2).
 //
 // Every rank has its own Dir, because its neighbors may be supervised by other agents or Slurm jobs. The Dirs of one
 // machine coordinate through file locks: the first restores the checkpoint, one at a time publishes the directory's

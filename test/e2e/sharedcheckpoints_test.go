@@ -1,0 +1,129 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/test/python"
+)
+
+// startTwoAgents starts a cluster on which a gang of three one-CPU processes spans two agents. If isolate is set and
+// this machine allows it, their runs get sandboxes, and therefore separate checkpoint directories as on two machines.
+func startTwoAgents(t *testing.T, interpreter string, isolate bool) *faultyCluster {
+	c := &faultyCluster{t: t, plane: startControlPlane(t, "local", []string{t.TempDir()})}
+	ids := "none"
+	if isolate && uid.CanSwitch() && uid.IsPublic(interpreter) && sandbox.Probe() == nil {
+		ids = uid.DefaultRange.String()
+	}
+	t.Log("--user-ids", ids)
+	for _, name := range []string{"n1", "n2"} {
+		home, err := os.MkdirTemp("", "weir-agent-") // Per-run users cannot traverse t.TempDir.
+		c.must(err)
+		c.must(os.Chmod(home, 0o711))
+		agent := exec.Command(c.plane.binary, "agent", "--name", name, "--coordinators", c.plane.addresses[0], "--storage", c.plane.storage,
+			"--dir", filepath.Join(home, "tasks"), "--serve-port", "0", "--task-ports", "0", "--start-gateway=false", "--metrics-listen", "",
+			"--cpus", "2", "--memory", "8GiB", "--user-ids", ids)
+		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_PYTHON="+interpreter)
+		var log strings.Builder
+		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, exitWithParent()
+		c.must(agent.Start())
+		t.Cleanup(func() {
+			_ = agent.Process.Signal(syscall.SIGTERM) // If it has exited already, its log shows why.
+			if err := agent.Wait(); err != nil || t.Failed() {
+				t.Logf("agent %s: %v\n%s", name, err, &log)
+			}
+			c.must(os.RemoveAll(home))
+		})
+		c.awaitNode(&faultyNode{name: name}, "ready", "")
+	}
+	return c
+}
+
+// runGang runs a script on three ranks with shared checkpoints, and returns its step after it has succeeded.
+func (c *faultyCluster) runGang(t *testing.T, script string, faults bool, files ...string) (number string, step *weirv1.Step) {
+	t.Helper()
+	number = c.submit(fmt.Sprintf(`{operator: command, restarts: 2, grace: 1s, resources: {cpu: 1, memory: 2GiB},
+  with: {command: [python3, %s], processes: 3, checkpoints: shared, environment: {FAULTS: "%v"}}}`, script, faults), files...)
+	for deadline := time.Now().Add(10 * waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+		response, err := c.plane.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: number})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if run := response.Run; run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+			return number, run.Steps[0]
+		} else if run.EndedAt != nil || time.Now().After(deadline) {
+			t.Fatalf("%s\n%s", c.weir("run", "show", number).stdout, c.weir("run", "logs", number, "--tail", "150").stdout)
+		}
+	}
+}
+
+// Rank 2 is killed while all ranks overwrite the files that they have committed.
+const shardedScript = `
+import os, weir
+rank, checkpoint = int(os.environ["RANK"]), weir.checkpoint()
+if checkpoint.last_commit() is None:
+    (checkpoint.folder / f"shard-{rank}").write_text(str(checkpoint.folder))
+    checkpoint.save({"rank": rank})
+    checkpoint.commit(7)
+    (checkpoint.folder / f"shard-{rank}").write_text("torn")
+    if rank == 2:
+        os.kill(os.getpid(), 9)
+    checkpoint.commit(8)
+assert [path.read_text() for path in checkpoint.folder.glob("shard-*")] == [str(checkpoint.folder)] * 3
+assert checkpoint.load() == {"rank": 0}
+weir.output(resumed=checkpoint.last_commit(), nodes=int(os.environ["GROUP_WORLD_SIZE"]))
+`
+
+func TestGangResumesFromSharedCheckpoint(t *testing.T) {
+	t.Parallel()
+	interpreter, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip("SKIPPED: python3 is not installed")
+	}
+	for name, isolate := range map[string]bool{"one directory": false, "sandboxes": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, step := startTwoAgents(t, interpreter, isolate).runGang(t, "sharded.py", true, "sharded.py", shardedScript)
+			if step.Outputs["resumed"] != "7" || step.Outputs["nodes"] != "2" {
+				t.Errorf("outputs = %v", step.Outputs)
+			}
+		})
+	}
+}
+
+// A rank of each framework is killed before, during and after a save. The scripts check from which step they resume.
+func TestPythonFrameworksEndWithTheSameWeightsAfterKills(t *testing.T) {
+	onlyInSoak(t)
+	interpreter := python.With(t, "torch", "transformers", "accelerate", "lightning")
+	for _, framework := range []string{"accelerate", "fsdp", "lightning", "trainer"} {
+		t.Run(framework, func(t *testing.T) {
+			c, script := startTwoAgents(t, interpreter, true), "with_"+framework+".py"
+			var files []string
+			for _, name := range []string{script, "faults.py"} {
+				content, err := os.ReadFile(filepath.Join("testdata", "frameworks", name))
+				c.must(err)
+				files = append(files, name, string(content))
+			}
+			number, killed := c.runGang(t, script, true, files...)
+			_, undisturbed := c.runGang(t, script, false, files...)
+			if got, want := killed.Outputs["digest"], undisturbed.Outputs["digest"]; got != want || got == "" || killed.Outputs["starts"] != "4" {
+				t.Errorf("outputs after the kills: %v; without: %v", killed.Outputs, undisturbed.Outputs)
+			}
+			if step := killed.Checkpoint.GetCommittedStep(); step != 12 {
+				t.Errorf("the last commit is of step %d", step)
+			}
+			if metrics := c.weir("run", "metrics", number).stdout; !strings.Contains(strings.ToLower(metrics), "loss") {
+				t.Errorf("no loss was reported:\n%s", metrics)
+			}
+		})
+	}
+}
