@@ -16,22 +16,35 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-// startTwoAgents starts a cluster on which a gang of three one-CPU processes spans two agents. If isolate is set and
-// this machine allows it, their runs get sandboxes, and therefore separate checkpoint directories as on two machines.
-func startTwoAgents(t *testing.T, interpreter string, isolate bool) *faultyCluster {
+// isolation is what separates the checkpoint directories of two agents on this machine.
+type isolation int
+
+const (
+	noIsolation     isolation = iota
+	mountNamespaces           // each agent has its own /var/tmp, as on two machines
+	sandboxes                 // each run has its own user and /var/tmp on each agent
+)
+
+// startTwoAgents starts a cluster on which a gang of three one-CPU processes spans two agents.
+func startTwoAgents(t *testing.T, interpreter string, separation isolation) *faultyCluster {
+	if separation != noIsolation && (!uid.CanSwitch() || sandbox.Probe() != nil) {
+		t.Skip("SKIPPED: needs root and namespaces")
+	}
 	c := &faultyCluster{t: t, plane: startControlPlane(t, "local", []string{t.TempDir()})}
-	ids := "none"
-	if isolate && uid.CanSwitch() && uid.IsPublic(interpreter) && sandbox.Probe() == nil {
+	ids, command := "none", []string{c.plane.binary}
+	switch separation {
+	case mountNamespaces:
+		command = []string{"unshare", "--mount", "sh", "-c", `mount -t tmpfs none /var/tmp && exec "$@"`, "sh", c.plane.binary}
+	case sandboxes:
 		ids = uid.DefaultRange.String()
 	}
-	t.Log("--user-ids", ids)
 	for _, name := range []string{"n1", "n2"} {
 		home, err := os.MkdirTemp("", "weir-agent-") // Per-run users cannot traverse t.TempDir.
 		c.must(err)
 		c.must(os.Chmod(home, 0o711))
-		agent := exec.Command(c.plane.binary, "agent", "--name", name, "--coordinators", c.plane.addresses[0], "--storage", c.plane.storage,
+		agent := exec.Command(command[0], append(command[1:], "agent", "--name", name, "--coordinators", c.plane.addresses[0], "--storage", c.plane.storage,
 			"--dir", filepath.Join(home, "tasks"), "--serve-port", "0", "--task-ports", "0", "--start-gateway=false", "--metrics-listen", "",
-			"--cpus", "2", "--memory", "8GiB", "--user-ids", ids)
+			"--cpus", "2", "--memory", "8GiB", "--user-ids", ids)...)
 		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_PYTHON="+interpreter)
 		var log strings.Builder
 		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, exitWithParent()
@@ -85,14 +98,14 @@ weir.output(resumed=checkpoint.last_commit(), nodes=int(os.environ["GROUP_WORLD_
 
 func TestGangResumesFromSharedCheckpoint(t *testing.T) {
 	t.Parallel()
-	interpreter, err := exec.LookPath("python3")
-	if err != nil {
-		t.Skip("SKIPPED: python3 is not installed")
+	const interpreter = "/usr/bin/python3" // Per-run users cannot reach one in a home directory.
+	if exec.Command(interpreter, "-c", "import sys; assert sys.version_info >= (3, 10)").Run() != nil {
+		t.Skip("SKIPPED: needs Python 3.10 or later as " + interpreter)
 	}
-	for name, isolate := range map[string]bool{"one directory": false, "sandboxes": true} {
+	for name, separation := range map[string]isolation{"one directory": noIsolation, "sandboxes": sandboxes} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			_, step := startTwoAgents(t, interpreter, isolate).runGang(t, "sharded.py", true, "sharded.py", shardedScript)
+			_, step := startTwoAgents(t, interpreter, separation).runGang(t, "sharded.py", true, "sharded.py", shardedScript)
 			if step.Outputs["resumed"] != "7" || step.Outputs["nodes"] != "2" {
 				t.Errorf("outputs = %v", step.Outputs)
 			}
@@ -106,7 +119,7 @@ func TestPythonFrameworksEndWithTheSameWeightsAfterKills(t *testing.T) {
 	interpreter := python.With(t, "torch", "transformers", "accelerate", "lightning")
 	for _, framework := range []string{"accelerate", "fsdp", "lightning", "trainer"} {
 		t.Run(framework, func(t *testing.T) {
-			c, script := startTwoAgents(t, interpreter, true), "with_"+framework+".py"
+			c, script := startTwoAgents(t, interpreter, mountNamespaces), "with_"+framework+".py"
 			var files []string
 			for _, name := range []string{script, "faults.py"} {
 				content, err := os.ReadFile(filepath.Join("testdata", "frameworks", name))
