@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
@@ -20,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/python"
 )
 
@@ -29,6 +32,9 @@ type StepSource struct {
 	Fetch func(f cas.File, path string) error
 	// Checkpoints holds the step's checkpoints. It is only read.
 	Checkpoints blob.Store
+	// Cache is the directory that keeps Python environments, and Output receives the progress of their builds.
+	Cache  string
+	Output io.Writer
 }
 
 // LocalStep is a step's work directory on a machine that is not a node.
@@ -40,11 +46,16 @@ type LocalStep struct {
 	Environment []string
 	// Notes describe how it differs from the step on a node.
 	Notes []string
+
+	python pyenv.Environment
 }
 
+// Close releases the step's Python environment.
+func (s *LocalStep) Close() error { return s.python.Close() }
+
 // RecreateStep prepares a step in an empty directory as an agent would, for 'weir run debug'. The step's variables are
-// added to environment. It starts no process.
-func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from StepSource, environment []string) (*LocalStep, error) {
+// added to those of the machine. The caller closes the result.
+func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from StepSource, machine []string) (*LocalStep, error) {
 	s := new(LocalStep)
 	spec = proto.CloneOf(spec)
 	spec.InputPaths = slices.DeleteFunc(spec.InputPaths, func(path string) bool {
@@ -75,12 +86,12 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 	if err := s.runAlone(spec.Gang, variables); err != nil {
 		return nil, err
 	}
-	s.checkSecrets(spec.Secrets, environment)
+	s.checkSecrets(spec.Secrets, machine)
 	if spec.Image != "" {
 		s.notef("the step ran in the image %s, but this shell uses the software of this machine", spec.Image)
 	}
 	maps.Insert(spec.Environment, maps.All(variables))
-	environment = slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
+	environment := slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		_, replaced := spec.Environment[name]
 		return replaced
@@ -89,7 +100,36 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		environment = append(environment, name+"="+spec.Environment[name])
 	}
 	s.Command, s.Directory, s.Environment = withInterpreter(spec.Command, environment), spec.Directory, taskenv.WithPythonPath(environment, library)
+	s.activate(ctx, spec.GetPythonLock(), dir, from, machine)
+	if err := ctx.Err(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	return s, nil
+}
+
+// activate builds and enters the step's Python environment, if it has one. The step can be inspected without it, as when
+// its packages do not support this platform.
+func (s *LocalStep) activate(ctx context.Context, lock *weirv1.Content, dir string, from StepSource, machine []string) {
+	if lock.GetDigest() == "" {
+		return
+	}
+	cache := (&Config{Cache: from.Cache, Environment: machine}).environments()
+	var err error
+	s.python, err = cache.Open(ctx, pyenv.Request{Digest: lock.Digest, Output: from.Output, Fetch: func() ([]byte, error) {
+		path := filepath.Join(dir, "lock.json")
+		if err := from.Fetch(cas.File{Name: "lock.json", Digest: lock.Digest, Bytes: int64(lock.Bytes)}, path); err != nil {
+			return nil, err
+		}
+		return os.ReadFile(path)
+	}})
+	if err != nil {
+		s.notef("the step's Python environment is not active: %v", err)
+		return
+	}
+	s.notef("the step's Python environment is active: %s", s.python.Venv)
+	if s.Environment = s.python.Activate(s.Environment); len(s.Command) > 0 {
+		s.Command = s.python.Command(s.Command, cache.Interpreter)
+	}
 }
 
 func (s *LocalStep) notef(format string, args ...any) {

@@ -54,6 +54,9 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.
 		return process.Launch{Spec: spec, Arguments: []string{"serve"}, Environment: r.platformEnvironment(spec, port)}, nil
 	case weirv1.Role_ROLE_COMMAND:
 		spec, err := r.workdirs.Prepare(ctx, spec, w)
+		if err == nil {
+			spec, err = r.withMLflow(ctx, spec, w)
+		}
 		if err != nil {
 			return process.Launch{}, err
 		}

@@ -118,6 +118,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer releaseEnvironment()
+	launch.Environment = append(launch.Environment, modelVariables(spec)...)
 	uploader, err := r.openCheckpoints(ctx, &launch, w, onCheckpoint)
 	if err != nil {
 		fail(err)

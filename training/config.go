@@ -76,6 +76,8 @@ type Config struct {
 	VerifyVersions bool `json:"verify_versions,omitempty"`
 	// EarlierEpochs is dataloader.Plan.EarlierEpochs. A warm start sets it.
 	EarlierEpochs uint64 `json:"-"`
+	// Environment holds variables for the program of a custom model. The agent applies them.
+	Environment map[string]string `json:"environment,omitempty"`
 }
 
 // DecodeConfig decodes the settings of a training job, and fits its learning rate schedules to the length of the job.

@@ -79,6 +79,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 			content = []any{content, "software"} // Leaders that ignore the software never find these results.
 		}
 	}
+	if step.Image != "" {
+		content = []any{content, "image", step.Image}
+	}
 	sum := sha256.Sum256([]byte(syntax.EncodeJSON([]any{step.Operator, content, run.Seed, run.Edition, run.Numerics})))
 	return hex.EncodeToString(sum[:])
 }

@@ -147,7 +147,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	return &weirv1.Step{
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
-		Python: step.Python, Software: before.Software, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
+		Python: step.Python, Image: step.Image, Software: before.Software, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
 	}
 }
 

@@ -27,7 +27,7 @@ var stepType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "best", Type: Type{Kind: Text, Pattern: bestPattern, Form: "'highest' or 'lowest' followed by an output, such as highest evaluate.accuracy"}, Doc: "For a loop ('each'): select the best run by one of its outputs. The best run's outputs are ${steps.STEP.best.OUTPUT}, and its loop values are ${steps.STEP.best.each.NAME}. Failed runs are excluded."},
 	Setting{Name: "search", Type: searchType, Doc: "For a loop ('each'): use random search or successive halving instead of a full grid search. With 'samples', a loop value can also be an interval such as 0.001..0.3, or log(0.001..0.3) for log-uniform sampling."},
 	Setting{Name: "resources", Type: resourcesType, Doc: "Resources for each process of the step."},
-	secretsSetting, pythonSetting,
+	secretsSetting, pythonSetting, imageSetting,
 	Setting{Name: "where", Since: edition.Placement, Type: whereType, Doc: "Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."},
 	Setting{Name: "retries", Type: Type{Kind: Integer, Range: operator.Between(0, 100)}, Doc: "Number of times the whole step is retried after a failure. Default: 1, or 0 for commands."},
 	Setting{Name: "restarts", Type: Type{Kind: Integer, Range: operator.Between(0, 10_000)}, Doc: "Number of times lost processes are replaced within one attempt. The count is reset whenever a training job makes new progress, and when a command commits a higher step or saves a checkpoint with new content. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."},
@@ -125,6 +125,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
 	c.compileSecrets(step, f)
+	c.compileImage(step, f, settings["image"])
 	for _, place := range op.Gang {
 		requested := resourcesOf(resources)
 		if place.Role == weirv1.Role_ROLE_PS {

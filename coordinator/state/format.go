@@ -169,7 +169,7 @@ const (
 	// RuleFlow: runs record the format under which they were submitted, in Run.log_format. In such runs an empty loop
 	// succeeds, failure handlers can read what failed, and steps record their software, which is part of the cache key.
 	// A schedule that cannot start records a failed run. It added software.proto, Run.start_error and RunRetry.fresh.
-	// Step.python requires it too, as every setting of edition 3 does.
+	// Step.python and Step.image require it too, as every setting of edition 3 does.
 	RuleFlow Rule = 6
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys
 	// entry that the gateways have switched or that the wait has timed out. See gatewaywait.go.

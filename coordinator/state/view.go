@@ -261,7 +261,7 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 		spec.Folder = workDirOf(o.run, workflow.CodeFolder(o.run.Body, code))
 	}
 	if o.id.Role != weirv1.Role_ROLE_PS {
-		spec.PythonLock = proto.CloneOf(workflow.LockOf(o.run, o.step))
+		spec.PythonLock, spec.Image = proto.CloneOf(workflow.LockOf(o.run, o.step)), o.step.Image
 	}
 	if o.id.Role == weirv1.Role_ROLE_COMMAND {
 		var config workflow.CommandConfig

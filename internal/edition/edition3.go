@@ -107,3 +107,9 @@ const PythonEnvironments Edition = 3
 // RawRecords lets a split keep text columns unparsed and read a directory of files as records, and makes Weir call the
 // methods prepare and finish of a PyTorch module. Earlier editions reject such data and ignore those methods.
 const RawRecords Edition = 3
+
+// Images adds the setting image, with which a step runs in a container image of its choice.
+const Images Edition = 3
+
+// StepVariables adds the settings environment of train and mlflow of command.
+const StepVariables Edition = 3

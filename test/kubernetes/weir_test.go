@@ -153,6 +153,10 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 	if response := run("predict", "digits", firstDigit); !strings.Contains(response, "\n0 ") {
 		t.Errorf("prediction for an image of a zero:\n%s", response)
 	}
+	run("submit", "testdata/image.yaml", "--watch")
+	if log := run("run", "logs", "last"); !strings.Contains(log, "hello from greet") {
+		t.Errorf("the step did not run in its image:\n%s", log)
+	}
 	c.Await("the run's pods and secrets are deleted", time.Minute, func() bool {
 		var secrets struct{ Items []any }
 		if err := c.Client.Get(t.Context(), "/api/v1/namespaces/weir-tasks/secrets", nil, &secrets); err != nil {

@@ -72,6 +72,7 @@ func (opts *debugOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+	defer step.Close()
 	if err := opts.introduce(cmd.ErrOrStderr(), step, dir); err != nil {
 		return err
 	}

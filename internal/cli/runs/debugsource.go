@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -51,7 +52,11 @@ func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, d
 		}
 		return nil
 	}
-	return agent.RecreateStep(ctx, spec, dir, agent.StepSource{Fetch: fetch, Checkpoints: remote}, os.Environ())
+	from := agent.StepSource{Fetch: fetch, Checkpoints: remote, Cache: dir, Output: w}
+	if cache, err := os.UserCacheDir(); err == nil {
+		from.Cache = filepath.Join(cache, "weir")
+	}
+	return agent.RecreateStep(ctx, spec, dir, from, os.Environ())
 }
 
 // remoteStep reads the parts of a step from the cluster. As a blob.Store it has the step's checkpoints, and supports

@@ -26,6 +26,7 @@ var _ = register(Operator{
 		Setting{Name: "optimizer_state", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
 		Setting{Name: "again", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
 		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
+		trainEnvironmentSetting,
 		Setting{Name: "optimizer", Required: true, Type: optimizerType, Doc: "Optimizer and its hyperparameters."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
 		gangSetting("replicas"),
@@ -76,6 +77,9 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 		return setting, problem
 	}
 	if setting, problem := modelRule(config["model"]); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := trainEnvironmentRule(config); problem != "" {
 		return setting, problem
 	}
 	optimizer, ok := config["optimizer"].(map[string]any)

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -37,6 +38,12 @@ const fileChunkBytes = 1 << 20
 // store.
 func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
+	if own := auth.CallOf(ctx).OwnRun; own != "" {
+		if !strings.HasPrefix(request.GetArtifact(), own+"/") {
+			return status.Error(codes.PermissionDenied, mlflow.OwnRunOnly)
+		}
+		request = &weirv1.ReadFileRequest{Artifact: request.GetArtifact()}
+	}
 	if request.GetModel() != "" {
 		return h.readModel(request.GetModel(), stream)
 	}

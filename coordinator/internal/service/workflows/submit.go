@@ -250,6 +250,12 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 			Key: step.Name, Numerics: run.Numerics, Edition: edition.Edition(run.Edition), Where: step.Where, PerNode: int(step.PerNode),
 			Team: scheduler.TeamOf(c.Term, run), User: run.User,
 		}
+		if step.Image != "" {
+			if err := c.checkImageNode(step); err != nil {
+				return warnings, err
+			}
+			gang.Where = append(slices.Clip(gang.Where), schedule.RunsImages)
+		}
 		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Matches(node.Record, step.Where) }) {
 			warnings = append(warnings, fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'", step.Name, schedule.DescribeWhere(step.Where)))
 			continue
@@ -277,6 +283,18 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes return; see 'weir node ls'", step.Name))
 	}
 	return warnings, nil
+}
+
+// checkImageNode rejects a step with an image unless some node, whether ready or not, can run it.
+func (c *call) checkImageNode(step *weirv1.Step) error {
+	var all []schedule.Node
+	c.View(func(m *state.Machine) { all = m.AllNodes() })
+	if slices.ContainsFunc(all, func(node schedule.Node) bool {
+		return schedule.Matches(node.Record, []*weirv1.Where{schedule.RunsImages})
+	}) {
+		return nil
+	}
+	return fmt.Errorf("step %s: %s", step.Name, schedule.NoImageNode)
 }
 
 // setSubmitter sets the user, tags, note and request id of a new run.

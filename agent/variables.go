@@ -1,0 +1,82 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	"github.com/weir-ml/weir/agent/internal/workdir"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// modelVariables returns the variables through which a worker passes the "environment" of a train step to the model's
+// program. They use the prefix of secrets, so that they cannot reconfigure the worker itself.
+func modelVariables(spec *weirv1.TaskSpec) (variables []string) {
+	var config struct{ Environment map[string]string }
+	if spec.GetRole() != weirv1.Role_ROLE_WORKER || !workflow.TraitsOf(spec.GetOperator()).BuiltInLoop() {
+		return nil
+	}
+	if json.Unmarshal([]byte(spec.GetConfig()), &config) != nil || len(config.Environment) == 0 {
+		return nil // The worker reports invalid settings.
+	}
+	for _, name := range slices.Sorted(maps.Keys(config.Environment)) {
+		variables = append(variables, plugin.SecretPrefix+name+"="+config.Environment[name])
+	}
+	// A forked program has already imported PyTorch, and would miss the variables that are read at startup.
+	return append(variables, "WEIR_PARENT=")
+}
+
+// systemRoots are the usual locations of the system's CA certificates.
+var systemRoots = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"}
+
+// withMLflow returns the spec of a command with the variables that direct the MLflow client to its run, if the step
+// requests them. The token is one of the task's secrets.
+func (r *runner) withMLflow(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (*weirv1.TaskSpec, error) {
+	certificates := []byte(spec.GetMlflowCertificates())
+	if len(certificates) == 0 {
+		return spec, nil
+	}
+	for _, path := range systemRoots { // A coordinator may present a public certificate instead.
+		if roots, err := os.ReadFile(path); err == nil {
+			certificates = append(certificates, roots...)
+			break
+		}
+	}
+	path := filepath.Join(w.Path, "mlflow.pem")
+	if err := os.WriteFile(path, certificates, 0o644); err != nil {
+		return nil, fmt.Errorf("write the certificates for MLflow: %w", err)
+	}
+	variables := map[string]string{
+		"MLFLOW_TRACKING_URI":              "https://" + firstReachable(ctx, r.addresses()),
+		"MLFLOW_TRACKING_SERVER_CERT_PATH": path,
+		"MLFLOW_RUN_ID":                    taskspec.RunID(spec.GetTaskId()),
+	}
+	maps.Copy(variables, spec.GetEnvironment())
+	spec = proto.CloneOf(spec)
+	spec.Environment = variables
+	return spec, nil
+}
+
+// firstReachable returns the first address that accepts connections, or else the first one. The MLflow client takes a
+// single address, and every coordinator forwards to the leader.
+func firstReachable(ctx context.Context, addresses []string) string {
+	dialer := net.Dialer{Timeout: time.Second}
+	for _, address := range addresses {
+		if conn, err := dialer.DialContext(ctx, "tcp", address); err == nil {
+			_ = conn.Close() // nothing was written
+			return address
+		}
+	}
+	return addresses[0]
+}
