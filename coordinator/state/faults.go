@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -36,12 +37,12 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 }
 
 // faults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to the
-// first attempt, so that a retry succeeds.
+// first attempt, so that a retry succeeds. A fault that names no process applies to the first that is not requeued.
 func (o taskRef) faults() string {
 	var values []string
 	for _, f := range o.step.Faults {
 		planned, err := PlannedFault(f)
-		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Trace && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != max(f.Process, 1)+o.task.Requeues) {
+		if err != nil || f.Role != o.id.Role || planned.Kind != fault.Trace && (o.id.Attempt != 1 || f.Index != o.id.Index || o.id.Incarnation != cmp.Or(f.Process, 1+o.task.Requeues)) {
 			continue
 		}
 		values = append(values, planned.String())

@@ -265,7 +265,11 @@ func reasonOf(step *weirv1.Step) string {
 func countReplaced(step *weirv1.Step) int {
 	n := 0
 	for _, task := range step.GetTasks() {
-		n += max(int(task.GetIncarnation())-int(step.GetSkippedIncarnations()+task.GetPreemptions()), 1) - 1
+		planned := step.GetSkippedIncarnations() + task.GetPreemptions()
+		if slices.ContainsFunc(step.GetGroups(), (*weirv1.TaskGroup).GetMemoryGrows) { // A restart with more memory is not a failure.
+			planned += task.GetRequeues()
+		}
+		n += max(int(task.GetIncarnation())-int(planned), 1) - 1
 	}
 	return max(n, int(step.GetRestarts()))
 }

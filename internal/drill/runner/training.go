@@ -160,7 +160,7 @@ func (r *runner) trainWithFaults(ctx context.Context, injections []drill.Injecti
 	var startFaults []*weirv1.Fault
 	if i := slices.IndexFunc(injections, func(injection drill.Injection) bool { return injection.AtStart }); i >= 0 {
 		for _, f := range injections[i].Faults {
-			startFaults = append(startFaults, faultProto(f, 1))
+			startFaults = append(startFaults, faultProto(f, 0))
 		}
 		injected = append(injected, injections[i])
 	}
@@ -171,7 +171,7 @@ func (r *runner) trainWithFaults(ctx context.Context, injections []drill.Injecti
 	return job, append(injected, job.injected...), nil
 }
 
-// faultProto converts a fault for the API. process is the incarnation to target.
+// faultProto converts a fault for the API. process is the incarnation to target, or 0 for the first that trains.
 func faultProto(f drill.Fault, process uint32) *weirv1.Fault {
 	return &weirv1.Fault{
 		Role: roles[f.Role], Index: uint32(f.Index), Version: f.Version, Point: string(f.Point), Kind: string(f.Kind),

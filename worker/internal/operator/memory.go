@@ -13,7 +13,7 @@ import (
 type memoryError int64
 
 func (e memoryError) Error() string {
-	return "the model needs about " + formatMemory(int64(e)) + " of memory"
+	return "the model needs about " + formatMemory(int64(e)) + " of memory, so the task asks to be restarted with more"
 }
 
 // RequireMemory returns an error if a task's memory is a default that is less than an estimate of its needs. Memory
