@@ -226,6 +226,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 		waitReasons:     make(map[string]string),
 		unreportedWaits: make(map[string]bool),
 	}
+	a.leader = a
 	a.health = nodehealth.NewMonitor(a.healthChanged)
 	if cfg.Engine != nil {
 		a.dispatcher = a.newDispatcher(cfg.Engine)
@@ -349,6 +350,7 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 			a.startTask(spec)
 		}
 	}
+	a.applyStackRequests(order)
 	a.jobs.Apply(order, func(id string) bool { return a.tasks[id] != nil })
 	for _, size := range order.GetSizes() {
 		a.resize(size)
@@ -400,7 +402,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	clear(a.unreported)
 	a.fileReplies, a.diagnostics = nil, nil
 	a.goodbyeSent = a.closing && len(a.survivingTasks()) == 0 // otherwise a goodbye must still list the tasks that keep running
-	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, Resizes: a.serving != nil, Node: &weirv1.Node{
+	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, InjectsFaults: a.dispatcher == nil, Resizes: a.serving != nil, Node: &weirv1.Node{
 		Name:     a.cfg.Node,
 		Host:     a.cfg.Host,
 		Capacity: a.cfg.Resources,

@@ -114,14 +114,14 @@ func nextCheckpoint(spec *weirv1.TaskSpec) command.Location {
 
 // openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. For other roles,
 // the result does nothing.
-func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint)) (checkpointStore, error) {
+func (r *runner) openCheckpoints(ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint)) (checkpointStore, error) {
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
 		return (*checkpointUploader)(nil), nil
 	}
 	if sharesCheckpoints(launch.Spec) {
-		return r.openSharedCheckpoints(ctx, launch, w, onStatus)
+		return r.openSharedCheckpoints(ctx, store, launch, w, onStatus)
 	}
-	s := &checkpointUploader{store: r.store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
+	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
 	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
 	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
 	s.warn = func(text string) { warn(launch.Stdout, w, text) }
@@ -130,7 +130,7 @@ func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w 
 	}
 	launch.Environment = append(launch.Environment, "WEIR_CHECKPOINTS="+s.dir)
 	if known := launch.Spec.GetSaved(); len(known) > 0 {
-		found, _, err := command.Fetch(ctx, r.store, known, s.dir)
+		found, _, err := command.Fetch(ctx, store, known, s.dir)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -140,13 +140,13 @@ func (r *runner) openCheckpoints(ctx context.Context, launch *process.Launch, w 
 		if found == nil {
 			return nil, fmt.Errorf("none of the command's checkpoints can be read: %w", err)
 		}
-		if partial, err := command.IsPartial(ctx, r.store, found); err != nil {
+		if partial, err := command.IsPartial(ctx, store, found); err != nil {
 			return nil, fmt.Errorf("read checkpoint %d: %w", found.GetVersion(), err)
 		} else if partial {
 			s.warn(fmt.Sprintf(partialWarning, found.GetFile()))
 		}
 	}
-	if s.gang && s.rank == 0 && len(w.Warnings) == 0 && command.HasLostRanks(ctx, r.store, s.location) {
+	if s.gang && s.rank == 0 && len(w.Warnings) == 0 && command.HasLostRanks(ctx, store, s.location) {
 		s.warn(otherRanksWarning)
 	}
 	s.lastUploaded = s.newest()

@@ -125,6 +125,10 @@ func (a *Agent) runStream(ctx context.Context) (registered bool, err error) {
 				go a.diagnose(ctx, request) // not awaited, for the same reason
 				continue
 			}
+			if f := order.GetFault(); f != nil {
+				a.queueFault(f)
+				continue
+			}
 			if update := order.GetRoutes(); update != nil {
 				if a.routes == nil {
 					continue
@@ -160,6 +164,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 		case <-ctx.Done():
 			return nil
 		case <-heartbeat.C:
+			a.cfg.Faults.At(fault.Heartbeat, fault.LatestVersion)
 			reports = append(reports, a.heartbeat())
 		case <-a.reportPending:
 			if err := a.checkCapacity(); err != nil {

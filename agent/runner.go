@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/rendezvous"
 	"github.com/weir-ml/weir/agent/internal/scratch"
+	"github.com/weir-ml/weir/agent/internal/stall"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/tasklog"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
@@ -52,6 +53,7 @@ type runner struct {
 	serving *servingDir
 	health  *nodehealth.Monitor // nil on a machine that an engine provides
 	scratch scratch.Tracker
+	leader  leaderLink // nil on a machine that an engine provides
 }
 
 // run runs a task to completion. It calls onStatus when the task starts and when it ends, and onCheckpoint for each
@@ -119,7 +121,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	}
 	defer releaseEnvironment()
 	launch.Environment = append(launch.Environment, modelVariables(spec)...)
-	uploader, err := r.openCheckpoints(ctx, &launch, w, onCheckpoint)
+	checkpoints := &stall.Store{Store: r.store}
+	uploader, err := r.openCheckpoints(ctx, checkpoints, &launch, w, onCheckpoint)
 	if err != nil {
 		fail(err)
 		return
@@ -142,7 +145,9 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	launch.Environment = append(allocation.Environment(launch.Environment, spec), gangVariables...)
 	flushMetrics := sync.OnceFunc(r.collectMetrics(&launch))
 	defer flushMetrics()
-	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
+	watch, err := r.prepareStallWatch(&launch, w, checkpoints.Busy, taskSecrets.Text)
+	defer watch.close()
+	if err == nil && spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		err = w.User.Chown(w.Path)
 	}
 	var proc process.Process
@@ -173,7 +178,11 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	isRankZero := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's outputs
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
+	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
+	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"), stdout)
 	exit := process.Await(ctx, proc, taskspec.Grace(spec))
+	stopWatch()
+	stopFaults()
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
 	flushMetrics()

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/shareddir"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -27,11 +28,11 @@ func sharesCheckpoints(spec *weirv1.TaskSpec) bool {
 const skippedWarning = "checkpoint %d was skipped as possibly incomplete, because the command failed after resuming from it; " +
 	"to store only complete checkpoints, call weir.checkpoint().commit(step) after each save"
 
-func (r *runner) openSharedCheckpoints(ctx context.Context, launch *process.Launch, w *workdir.Dir, onCheckpoint func(*weirv1.Checkpoint)) (checkpointStore, error) {
+func (r *runner) openSharedCheckpoints(ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onCheckpoint func(*weirv1.Checkpoint)) (checkpointStore, error) {
 	spec := launch.Spec
 	skipped := spec.GetSkippedCheckpoint()
 	dir, err := shareddir.Open(ctx, shareddir.Config{
-		Root: shareddir.Root, Store: r.store, Location: nextCheckpoint(spec), Rank: spec.GetGang().GetRank(), Size: max(1, spec.GetGang().GetSize()),
+		Root: shareddir.Root, Store: store, Location: nextCheckpoint(spec), Rank: spec.GetGang().GetRank(), Size: max(1, spec.GetGang().GetSize()),
 		Saved: slices.DeleteFunc(slices.Clone(spec.GetSaved()), func(c *weirv1.Checkpoint) bool { return c.GetVersion() == skipped }),
 		User:  w.User, Log: launch.Stdout, OnCheckpoint: onCheckpoint,
 	})

@@ -22,20 +22,23 @@ type task struct {
 	done chan struct{}
 	// version is the Weir release of an adopted process.
 	version string
+	// faults holds the faults that a drill has planned for a command.
+	faults chan string
 
 	// Guarded by Agent.mu.
-	process    process.Detached   // set while a detached process runs
-	size       *weirv1.Resources  // overrides the resources in spec
-	status     *weirv1.TaskStatus // nil until the process has started
-	checkpoint *weirv1.Checkpoint // a command's latest checkpoint
-	ended      bool
-	confirmed  bool
+	process      process.Detached     // set while a detached process runs
+	size         *weirv1.Resources    // overrides the resources in spec
+	status       *weirv1.TaskStatus   // nil until the process has started
+	checkpoint   *weirv1.Checkpoint   // a command's latest checkpoint
+	stackRequest *weirv1.StackRequest // the leader's latest request for a command's stacks
+	ended        bool
+	confirmed    bool
 }
 
 // startTask starts a task asynchronously. The caller holds a.mu.
 func (a *Agent) startTask(spec *weirv1.TaskSpec) {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	t := &task{spec: spec, cancel: cancel, done: make(chan struct{})}
+	t := &task{spec: spec, cancel: cancel, done: make(chan struct{}), faults: make(chan string, maxPendingFaults)}
 	var predecessors []*task
 	for id, other := range a.tasks {
 		if spec.GetRole() == weirv1.Role_ROLE_SERVE && taskspec.Slot(id) == taskspec.Slot(spec.GetTaskId()) {

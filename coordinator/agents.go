@@ -75,6 +75,12 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		diagnostics, unregister = t.diagnostics.Register(node.Name)
 		defer unregister()
 	}
+	var faults <-chan *weirv1.CommandFault
+	if hello.GetHello().GetInjectsFaults() {
+		var unregister func()
+		faults, unregister = t.faults.RegisterNode(node.Name)
+		defer unregister()
+	}
 	var survivingTasks []string // tasks that outlive the agent
 	orders := &agentOrders{leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), canResize: hello.GetHello().GetResizes(), confirmed: confirmed}
 	routes := &routeReader{leaderState: t, hasGateway: hello.GetHello().GetGateway() != ""}
@@ -105,6 +111,10 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			}
 		case request := <-diagnostics:
 			if err := stream.Send(&weirv1.NodeOrder{Examine: request}); err != nil {
+				return err
+			}
+		case f := <-faults:
+			if err := stream.Send(&weirv1.NodeOrder{Fault: f}); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -174,6 +184,8 @@ type agentOrders struct {
 	sent map[string]bool
 	// jobs holds the last job order sent, by task.
 	jobs map[string]state.JobOrder
+	// stackRequests holds the number of the last stack request sent, by task.
+	stackRequests map[string]uint64
 }
 
 // next returns the next order to send, or nil if the agent is up to date, and a channel that is closed when the desired
@@ -189,6 +201,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}
 		order.Jobs = o.jobUpdates(m.JobOrders(o.node), time.Now())
+		order.StackRequests = o.stackUpdates(m.StackRequests(o.node, time.Now()))
 		added := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.sent[id] })
 		for _, id := range ids {
 			desired[id] = true
@@ -216,7 +229,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 			}
 		}
 	})
-	if o.sent != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs) == 0 {
+	if o.sent != nil && len(order.Tasks)+len(order.Unwished)+len(order.Confirmed)+len(order.Sizes)+len(order.Jobs)+len(order.StackRequests) == 0 {
 		return nil, changed
 	}
 	o.sent, o.confirmed = desired, nil
@@ -248,6 +261,19 @@ func (o *agentOrders) sizeUpdates(current map[string]*weirv1.Resources) (sizes [
 	}
 	o.sizes = current
 	return sizes
+}
+
+// stackUpdates returns the requests that changed since the last call. On a new stream it returns all, because one that
+// the agent still has may have been withdrawn.
+func (o *agentOrders) stackUpdates(all []*weirv1.StackRequest) (updates []*weirv1.StackRequest) {
+	previous := o.stackRequests
+	o.stackRequests = make(map[string]uint64, len(all))
+	for _, request := range all {
+		if o.stackRequests[request.TaskId] = request.Number; o.sent == nil || previous[request.TaskId] != request.Number {
+			updates = append(updates, request)
+		}
+	}
+	return updates
 }
 
 // routeReader tracks which route updates a node's gateway still needs.

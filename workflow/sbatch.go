@@ -47,6 +47,10 @@ func (c *compiler) compileScript(step *weirv1.Step, f syntax.Field) bool {
 		c.Report(n.At, "'processes' cannot be combined with 'sbatch'; set #SBATCH --ntasks and start the tasks with srun")
 		return false
 	}
+	if n := f.Value.Get("with").Get("stall"); n != nil {
+		c.Report(n.At, "'stall' cannot be combined with 'sbatch'; set a time limit with #SBATCH --time")
+		return false
+	}
 	name := program.Value.(string)
 	key := resolvePath(c.path, name)
 	text, ok := c.sources[key]

@@ -100,7 +100,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if op.Outlives && f.Value.Get("resources").Get("cpu") == nil {
 		resources["cpu"] = 0 // An idle model must not keep CPUs from training jobs.
 	}
-	mostWorkers := operator.ExtractMaxWorkers(config)
+	mostWorkers, mostProcesses := operator.ExtractMaximum(config, "workers"), operator.ExtractMaximum(config, "processes")
 	step := &weirv1.Step{
 		Name: f.Name, Operator: op.Name, Config: syntax.EncodeJSON(config),
 		When: when, OutlivesFailure: isHandler,
@@ -108,6 +108,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		MaxAttempts: 1 + uint32(intOr(settings["retries"], op.Retries)),
 		MaxRestarts: uint32(intOr(settings["restarts"], op.Restarts)),
 		TimeoutMs:   uint64(intOr(settings["timeout"], 0)),
+		StallMs:     uint64(intOr(config["stall"], 0)),
 		GraceMs:     uint64(intOr(settings["grace"], 0)),
 		Where:       whereOf(settings["where"]),
 	}
@@ -138,6 +139,11 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		group.MemoryGrows = f.Value.Get("resources").Get("memory") == nil && memoryDependsOnModel(op, step)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
+		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {
+			group.Most = mostProcesses
+			if step.Reuse {
+				c.Report(f.Value.Get("cache").At, "the result of an elastic command depends on its size, so it cannot be cached; remove 'cache', or set 'processes' to a number")
+			}
 		}
 		step.Groups = append(step.Groups, group)
 	}

@@ -98,6 +98,8 @@ type pass struct {
 	borrowed     amount
 	quotaBlocked [numMeasures]bool
 	preempted    map[*alloc]bool
+	// elastic lists the elastic commands that have started in this pass, and growing those that ask to grow.
+	elastic, growing []*entry
 }
 
 // Pass runs one scheduling pass and returns its plan. It also accounts for past usage, so it must be called after every
@@ -132,6 +134,7 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	p.blockUnresponsive()
 	p.candidates = q.cluster.candidates
 	p.walk()
+	p.resizeCommands()
 	q.cluster.candidates, p.candidates = p.candidates, nil
 	return p.plan
 }
@@ -158,7 +161,10 @@ func (p *pass) consider(e *entry, tier Tier) {
 	if !p.visit() {
 		return
 	}
-	e.seen = p.numPasses
+	if e.seen = p.numPasses; !e.Saved.IsZero() {
+		p.growing = append(p.growing, e)
+		return
+	}
 	w := Waiting{Gang: e.Gang, Tier: tier, Priority: e.priority.priority(), shape: e.shape, nodes: e.shape.class.nodes}
 	eligible := false // whether it can eventually start with the current nodes and limits
 	switch {

@@ -30,6 +30,8 @@ const (
 	WhyPriority
 	// WhyStalled means that the victim is the gang's own step, which cannot make progress.
 	WhyStalled
+	// WhyGrows means that the victim is the gang's own step, an elastic command that restarts with more processes.
+	WhyGrows
 )
 
 // claim is a gang that needs capacity, with the properties that determine what it may preempt.

@@ -60,6 +60,8 @@ type entry struct {
 
 	// stalledSince is when a Stalled gang first failed to start.
 	stalledSince time.Time
+	// fitsSince is since when an elastic command has had the capacity to grow.
+	fitsSince time.Time
 	// reserved lists the nodes of the gang's last reservation.
 	reserved []string
 	pinned   bool

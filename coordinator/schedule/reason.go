@@ -205,6 +205,8 @@ func (p Preemption) Reason() string {
 		return fmt.Sprintf("for %s, which is within its team's quota", name)
 	case WhyPriority:
 		return fmt.Sprintf("for %s, which has a higher priority", name)
+	case WhyGrows:
+		return "to use free capacity"
 	case WhyStalled:
 		return "because it cannot continue without a task for which there is no capacity"
 	}

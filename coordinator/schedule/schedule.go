@@ -70,6 +70,11 @@ type Gang struct {
 	Name  string
 	Kind  Kind
 	Tasks []Task
+	// Optional lists further tasks of an elastic command. As many of them as fit start together with Tasks.
+	Optional []Task
+	// Saved is set for a Spare gang that only asks whether an elastic command could grow, and is never placed. It is the
+	// time of the command's newest checkpoint.
+	Saved time.Time
 	// Moves is set if the tasks replace processes on nodes that are disconnected, drained or shared with their peers.
 	// Such a gang does not count against limits and quotas.
 	Moves bool

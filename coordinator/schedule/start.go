@@ -53,6 +53,9 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 		tasks = tasks[b.count:]
 	}
 	p.plan.Started = append(p.plan.Started, e.Gang)
+	if len(e.Optional) > 0 {
+		p.elastic = append(p.elastic, e)
+	}
 	return true
 }
 

@@ -24,21 +24,15 @@ func roundOf(step *weirv1.Step) uint32 {
 	return max(step.Gang.Round, 1)
 }
 
-// waitingGangSlots returns all slots of a command gang, or none while the current round is placed or a process of an
+// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a process of an
 // earlier round or attempt is alive.
-func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) (slots []schedule.Task) {
+func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	for _, task := range step.Tasks {
 		if id, err := ParseTaskID(task.Id); err == nil && (isLive(task) || isCurrentSlot(step, id)) {
 			return nil
 		}
 	}
-	for _, group := range step.Groups {
-		for index := range group.Count {
-			id := TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: roundOf(step)}
-			slots = append(slots, schedule.Task{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
-		}
-	}
-	return slots
+	return commandSlots(run, step, 0, step.Groups[0].Count)
 }
 
 // startRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
@@ -68,6 +62,7 @@ func (c change) finishCommand(o taskRef, outputs map[string]string) error {
 	}
 	for _, task := range o.step.Tasks {
 		if isLive(task) {
+			c.requestStacks(o.step)
 			return nil
 		}
 		if task.Index == 0 {

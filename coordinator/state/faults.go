@@ -30,6 +30,9 @@ func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	if slot, known := fault.Find(planned.Point); !known || !slot.HasRole(role) {
 		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", ErrInvalid, role, planned.Point)
 	}
+	if role == fault.Command && planned.Kind != fault.Kill && planned.Kind != fault.Stop {
+		return planned, fmt.Errorf("%w: a command does not support faults of kind %s; use kill or stop", ErrInvalid, planned.Kind)
+	}
 	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
 		return planned, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}

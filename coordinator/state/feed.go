@@ -169,7 +169,7 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	if workflow.LimitsDisk(step) {
 		gang.Where = append(slices.Clip(gang.Where), schedule.EnforcesDiskLimits)
 	}
-	gang.Preemptible = gang.Kind == schedule.Spare || m.isPreemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
+	gang.Preemptible = gang.Kind == schedule.Spare && step.Gang == nil || m.isPreemptible(step) || gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step)
 	if gang.Kind == schedule.Start {
 		gang.TimeLimit, gang.Grace = maxRuntime(run, step), milliseconds(step.GraceMs)
 	}
@@ -309,6 +309,9 @@ func Preemptions(plan *schedule.Plan) *weirv1.Entry {
 		preemption.Stalled = p.Why == schedule.WhyStalled
 		if p.Victim.Preemptibility == schedule.UntilNeeded {
 			preemption.TaskId, preemption.Reason = p.Victim.TaskID, "spare "+describeSlot(id)+" is preempted "+p.Reason()
+		}
+		if p.Why == schedule.WhyGrows {
+			preemption.Grows, preemption.Reason = true, p.Reason()
 		}
 		all.Preemptions = append(all.Preemptions, preemption)
 	}

@@ -171,6 +171,11 @@ const (
 	// A schedule that cannot start records a failed run. It added software.proto, Run.start_error and RunRetry.fresh.
 	// Step.python and Step.image require it too, as every setting of edition 3 does.
 	RuleFlow Rule = 6
+	// RuleStall: agents report idle commands, and a command whose processes are all idle is noted or restarted. It added
+	// stall.proto, Step.stall_ms and Step.notes. See stall.go.
+	RuleStall Rule = 6
+	// RuleElasticCommands: a command gang can have a range of sizes. It added Preemption.grows. See resize.go.
+	RuleElasticCommands Rule = 6
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys
 	// entry that the gateways have switched or that the wait has timed out. See gatewaywait.go.
 	RuleGatewayWait Rule = 6

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -61,6 +62,11 @@ func waitingGangs(run *weirv1.Run) (gangs []waitingGang) {
 			g.notBefore = step.NotBefore.AsTime()
 		}
 		stepGangs := gangsFor(run, step, run.Id+"/"+step.Name, demandsOf(step, waitingSlots(run, step)))
+		if len(stepGangs) == 0 {
+			stepGangs = growthGangs(run, step)
+		} else if isElasticCommand(step) {
+			stepGangs[0].Optional = commandSlots(run, step, step.Groups[0].Count, step.Groups[0].Most)
+		}
 		if len(stepGangs) == 0 && !g.notBefore.IsZero() {
 			gangs = append(gangs, g)
 		}
@@ -160,7 +166,8 @@ func (c change) place(placements []*weirv1.Placement) error {
 			free[node.Name] = c.freeResources(node)
 		}
 	}
-	if err := c.checkWholeGangs(placements); err != nil {
+	gangs, err := c.wholeGangs(placements)
+	if err != nil {
 		return err
 	}
 	for _, p := range placements {
@@ -195,6 +202,11 @@ func (c change) place(placements []*weirv1.Placement) error {
 			c.addTask(p)
 		}
 	}
+	for _, g := range gangs {
+		if isElasticCommand(g.step) {
+			c.settleSize(g.run, g.step, g.previousSize)
+		}
+	}
 	return nil
 }
 
@@ -216,25 +228,41 @@ type openSlot struct {
 	selector []*weirv1.Where
 }
 
-// checkWholeGangs returns an error if a plan places only part of a command gang.
-func (c change) checkWholeGangs(plan []*weirv1.Placement) error {
-	planned := make(map[*weirv1.Step]uint32)
-	var gangs []*weirv1.Step // in plan order, so that the error is deterministic
+// plannedGang is a command gang in a plan.
+type plannedGang struct {
+	run          *weirv1.Run
+	step         *weirv1.Step
+	previousSize int
+	// size counts its placements, and end is one more than their highest rank.
+	size, end uint32
+}
+
+// wholeGangs returns the command gangs of a plan in plan order, or an error if it places only part of one.
+func (c change) wholeGangs(plan []*weirv1.Placement) (gangs []*plannedGang, err error) {
+	byStep := make(map[*weirv1.Step]*plannedGang)
 	for _, p := range plan {
-		if id, err := ParseTaskID(p.GetTaskId()); err == nil && !id.Serves() {
-			if step := findStep(c.run(id.Run), id.Step); step.GetGang() != nil {
-				if planned[step]++; planned[step] == 1 {
-					gangs = append(gangs, step)
-				}
-			}
+		id, err := ParseTaskID(p.GetTaskId())
+		if err != nil || id.Serves() {
+			continue
+		}
+		run := c.run(id.Run)
+		step := findStep(run, id.Step)
+		if step.GetGang() == nil {
+			continue
+		}
+		if byStep[step] == nil {
+			byStep[step] = &plannedGang{run: run, step: step, previousSize: len(step.Tasks)}
+			gangs = append(gangs, byStep[step])
+		}
+		g := byStep[step]
+		g.size, g.end = g.size+1, max(g.end, id.Index+1)
+	}
+	for _, g := range gangs {
+		if needed := max(g.step.Groups[0].Count, g.end); g.size < needed {
+			return nil, fmt.Errorf("%w: only %d of %d processes of %s have a node, and the gang must be scheduled together", ErrStale, g.size, needed, g.step.Name)
 		}
 	}
-	for _, step := range gangs {
-		if planned[step] != step.Groups[0].Count {
-			return fmt.Errorf("%w: only %d of %d processes of %s have a node, and the gang must be scheduled together", ErrStale, planned[step], step.Groups[0].Count, step.Name)
-		}
-	}
-	return nil
+	return gangs, nil
 }
 
 // placeableSlots returns the slots that the owners in a plan can fill, keyed by the id of the new task. occupied marks
@@ -255,8 +283,10 @@ func (c change) placeableSlots(plan []*weirv1.Placement) (waiting map[string]ope
 			gangs = c.waitingReplicas(o.deployment, inBackoff)
 		}
 		for _, gang := range gangs {
-			for _, slot := range gang.Tasks {
-				waiting[slot.TaskID] = openSlot{slot, gang.Where}
+			for _, slot := range slices.Concat(gang.Tasks, gang.Optional) {
+				if gang.Saved.IsZero() {
+					waiting[slot.TaskID] = openSlot{slot, gang.Where}
+				}
 			}
 		}
 		if !c.Has(RuleNodesReturn) {

@@ -82,6 +82,8 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		step := findStep(run, p.GetStep())
 		switch {
 		case step == nil || !isActive(step) || step.Attempt != p.Attempt || step.Yield != nil:
+		case p.Grows && c.Has(RuleElasticCommands):
+			problems = errors.Join(problems, c.restartResized(run, step, p.Reason))
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
 		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
@@ -183,12 +185,6 @@ func deadlineOf(run *weirv1.Run) time.Time {
 // vacateStep marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	step.StartsShort = isTraining(step) && (step.StartsShort && !isAssigned(step) || !hasMinSize(step, c.isReachable))
-	for _, task := range step.Tasks {
-		task.Preempted = task.Preempted || isLive(task)
-	}
-	if step.Gang != nil {
-		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}
-	}
 	if a := step.Assignment; isAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{
 			Training: a.Training, Fence: &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
@@ -196,8 +192,19 @@ func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) er
 		}
 	}
 	step.Preemptions++
-	c.releasePlaced(step)
+	c.preemptTasks(step)
 	return workflow.RequeueStep(run, step.Name, reason, c.now)
+}
+
+// preemptTasks marks all processes of a step as preempted, and ends the round of a command gang.
+func (c change) preemptTasks(step *weirv1.Step) {
+	for _, task := range step.Tasks {
+		task.Preempted = task.Preempted || isLive(task)
+	}
+	if step.Gang != nil {
+		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}
+	}
+	c.releasePlaced(step)
 }
 
 // isReachable reports whether the node of a task is connected.

@@ -43,6 +43,9 @@ func slotHolders(step *weirv1.Step, role weirv1.Role) (tasks []*weirv1.Task) {
 
 // spares returns the workers above the minimum. Late workers are chosen first, then the most recently placed.
 func spares(step *weirv1.Step) []*weirv1.Task {
+	if step.Gang != nil {
+		return spareRanks(step)
+	}
 	if !isElastic(step) || !isActive(step) {
 		return nil
 	}
@@ -67,6 +70,9 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 	o, err := c.findTask(p.TaskId)
 	if err != nil || o.step != step || !isSpare(step, o.task) {
 		return nil
+	}
+	if step.Gang != nil {
+		return c.restartResized(run, step, "because "+p.Reason)
 	}
 	return c.update(run, func() error {
 		o.task.Preempted = true

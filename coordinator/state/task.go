@@ -79,7 +79,7 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	c.recordSoftware(o, status.Software)
 	switch status.State {
 	case weirv1.TaskState_TASK_STATE_RUNNING:
-		return c.observeRunning(o, status.Pid)
+		return errors.Join(c.observeRunning(o, status.Pid), c.recordIdleness(o, status.Idle))
 	case weirv1.TaskState_TASK_STATE_ENDED, weirv1.TaskState_TASK_STATE_LOST:
 		return c.observeEnd(o, status)
 	}

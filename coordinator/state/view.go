@@ -305,7 +305,7 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	task.Spec.RequiresHealthyNode = m.requiresHealth(o.task.Node)
 	if o.step != nil {
 		task.Spec.Gang, task.Spec.Job = m.gangPosition(o.step, o.id), jobInfo(o)
-		task.Spec.SoftwareCheck = o.softwareCheck()
+		task.Spec.SoftwareCheck, task.Spec.StallCheck = o.softwareCheck(), m.stallCheck(o.step)
 		if o.run.Packs && o.run.Parent != "" {
 			task.Spec.WholeOutputs = m.inlineOutputs(o.run)
 		}
@@ -364,7 +364,7 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 		return errors.Is(err, ErrStale)
 	}
 	return !isLive(o.task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.task.State == status.State && !isNewReport(o, status.Job) &&
-		!(isNewCheckpoint(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software)
+		!(isNewCheckpoint(o, status.Saved) && m.Has(RuleSaved)) && !m.reportsNewSoftware(o, status.Software) && !m.reportsNewIdleness(o, status.Idle)
 }
 
 // Running returns the ids of the tasks that were last reported as running on a node.

@@ -43,6 +43,9 @@ const (
 	// is valid. In earlier editions, the step cache ignores installed software.
 	InstalledSoftware Edition = 3
 
+	// GangRecovery lets a command set "stall", and a range of processes.
+	GangRecovery Edition = 3
+
 	// ValueFiles lets a command receive values as files.
 	ValueFiles Edition = 3
 

@@ -95,6 +95,13 @@ const (
 	StatusReported Point = "status-reported"
 	StatusKept     Point = "status-kept"
 	LogStored      Point = "log-stored"
+	Heartbeat      Point = "heartbeat"
+)
+
+// The injection points of commands, which their agents observe from outside.
+const (
+	Running Point = "running"
+	Saving  Point = "saving"
 )
 
 // The injection points of coordinators.
@@ -121,6 +128,7 @@ type Role string
 const (
 	Server      Role = "ps"
 	Worker      Role = "worker"
+	Command     Role = "command"
 	Agent       Role = "agent"
 	Coordinator Role = "coordinator"
 )
@@ -140,6 +148,9 @@ func (p PointInfo) HasRole(role Role) bool { return slices.Contains(p.Roles, rol
 
 // WithCopies is the PointInfo.Only value of points that require replicated partitions.
 const WithCopies = copies
+
+// InCommands is the PointInfo.Only value of points for drills of commands.
+const InCommands = "commands"
 
 const (
 	copies            = "with copies"
@@ -223,6 +234,9 @@ var points = []PointInfo{
 	{OutputsMade, []Role{Worker}, "runs replica 0, and produced the step's outputs, but has not delivered them", ""},
 	{StoodIn, []Role{Worker}, "speculatively computed a gradient on behalf of a straggler", "with speculate_after"},
 
+	{Running, []Role{Command}, "is running", InCommands},
+	{Saving, []Role{Command}, "or another rank on its node is writing a file to $WEIR_CHECKPOINTS", InCommands},
+
 	{AgentStarted, []Role{Agent}, "started, but has not registered with a coordinator", ""},
 	{AgentJoined, []Role{Agent}, "registered with the leader", ""},
 	{OrderReceived, []Role{Agent}, "received new tasks, but has not started them", ""},
@@ -232,6 +246,7 @@ var points = []PointInfo{
 	{StatusReported, []Role{Agent}, "reported a task's status, but has no acknowledgment yet", ""},
 	{StatusKept, []Role{Agent}, "learned that a task's exit is recorded", ""},
 	{LogStored, []Role{Agent}, "stored a log chunk", ""},
+	{Heartbeat, []Role{Agent}, "is about to send a heartbeat", InCommands},
 
 	{CoordinatorStarted, []Role{Coordinator}, "opened its Raft log, but has no peers yet", ""},
 	{LeadershipBegun, []Role{Coordinator}, "became the leader, but has made no decision yet", ""},

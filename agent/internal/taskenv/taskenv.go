@@ -64,6 +64,15 @@ func WithPythonPath(environment []string, dir string) []string {
 	return environment
 }
 
+// WithFirstPythonPath puts dir before all other directories of PYTHONPATH.
+func WithFirstPythonPath(environment []string, dir string) []string {
+	if rest := Lookup(environment, PythonPath); rest != "" {
+		dir += string(os.PathListSeparator) + rest
+	}
+	others := slices.DeleteFunc(environment, func(variable string) bool { return strings.HasPrefix(variable, PythonPath+"=") })
+	return append(others, PythonPath+"="+dir)
+}
+
 // Secrets are the team secrets that a task's user code receives in its environment. The Redactor removes their values
 // from the task's output.
 type Secrets struct {

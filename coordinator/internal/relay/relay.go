@@ -185,6 +185,29 @@ type FaultInjector struct {
 	tasks map[string]chan string
 	// pending holds the faults of tasks that have not connected yet.
 	pending map[string][]string
+	// nodes holds the streams of agents, which inject the faults of commands.
+	nodes map[string]chan *weirv1.CommandFault
+}
+
+// RegisterNode returns the channel of faults for the commands on a node. It is valid until unregister is called.
+func (m *FaultInjector) RegisterNode(node string) (planned <-chan *weirv1.CommandFault, unregister func()) {
+	faults := make(chan *weirv1.CommandFault, maxPlannedFaults)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return faults, register(&m.mu, m.nodes, node, faults)
+}
+
+// InjectCommand queues a fault for the agent of a running command.
+func (m *FaultInjector) InjectCommand(node, taskID, planned string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	select {
+	case m.nodes[node] <- &weirv1.CommandFault{TaskId: taskID, Fault: planned}:
+		return nil
+	default:
+		return status.Errorf(codes.Unimplemented, "node %s: cannot inject faults into commands, because it is disconnected, "+
+			"runs an older release, or uses Kubernetes or Slurm; run the drill with --local", node)
+	}
 }
 
 // Register returns the channel of faults for a task. It is valid until unregister is called.
@@ -218,7 +241,7 @@ func (m *FaultInjector) Inject(taskID, planned string) error {
 
 // NewFaultInjector returns a FaultInjector without tasks.
 func NewFaultInjector() *FaultInjector {
-	return &FaultInjector{tasks: make(map[string]chan string), pending: make(map[string][]string)}
+	return &FaultInjector{tasks: make(map[string]chan string), pending: make(map[string][]string), nodes: make(map[string]chan *weirv1.CommandFault)}
 }
 
 // maxPlannedFaults limits both the buffered faults per task and the number of tasks in FaultInjector.pending.

@@ -313,7 +313,11 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 		words = append(words, "checkpoint "+output.Age(c.GetCommittedAt(), now))
 	}
 	if workers := elasticWorkers(step); workers != nil && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
-		words = append(words, fmt.Sprintf("%d of %d..%d workers", len(step.GetAssignment().GetWorkers()), workers.Count, workers.Most))
+		size, unit := len(step.GetAssignment().GetWorkers()), "workers"
+		if step.GetGang() != nil {
+			size, unit = len(step.GetTasks()), "processes"
+		}
+		words = append(words, fmt.Sprintf("%d of %d..%d %s", size, workers.Count, workers.Most, unit))
 	}
 	if n := int(step.GetPreemptions()); n > 0 {
 		words = append(words, humanize.Amount(n, "preemption"))
@@ -328,7 +332,7 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 	return strings.Join(words, "  ")
 }
 
-// elasticWorkers returns the worker group of an elastic training job, or nil for other steps.
+// elasticWorkers returns the elastic group of a training job or command, or nil for other steps.
 func elasticWorkers(step *weirv1.Step) *weirv1.TaskGroup {
 	for _, group := range step.GetGroups() {
 		if group.GetMost() > group.GetCount() {

@@ -76,7 +76,9 @@ class TrainedModule:
     def _find_processing(self) -> dict[str, Any] | None:
         """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
         raw = [column["name"] for column in self.request.get("raw", [])]
-        self.prepares, finishes = processing.methods_of(self.module, has_raw=bool(raw)) if self.request.get("processing") else (False, False)
+        self.prepares, finishes = (
+            processing.methods_of(self.module, has_raw=bool(raw)) if self.request.get("processing") else (False, False)
+        )
         if raw and not self.prepares:
             raise UserError(
                 f"the data has raw values, which forward cannot receive; add a method prepare(self, records, training) that turns "

@@ -63,14 +63,14 @@ func processRange(value any) (lo, hi uint64) {
 	return uint64(r.Least), uint64(r.Most)
 }
 
-// ExtractMaxWorkers replaces a range of workers in config by its minimum, which every release can read, and returns its
+// ExtractMaximum replaces the range in a setting of config by its minimum, which every release can read, and returns its
 // maximum. It returns 0 if there is no range.
-func ExtractMaxWorkers(config map[string]any) uint32 {
-	if _, isRange := config["workers"].(string); !isRange {
+func ExtractMaximum(config map[string]any, setting string) uint32 {
+	if _, isRange := config[setting].(string); !isRange {
 		return 0
 	}
-	lo, hi := processRange(config["workers"])
-	config["workers"] = lo
+	lo, hi := processRange(config[setting])
+	config[setting] = lo
 	return uint32(hi)
 }
 

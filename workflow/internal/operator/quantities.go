@@ -212,6 +212,10 @@ func (c *Checker) checkElastic(t Type, n *syntax.Node, loc Location) (any, bool)
 		return c.reportMismatch(t, n, loc)
 	}
 	r, err := ParseWorkers(n.Text)
+	if err == nil && !t.Range.contains(float64(r.Most)) {
+		err = errors.New(t.Range.String())
+	}
+	c.MinEdition = max(c.MinEdition, t.RangeSince)
 	if err != nil {
 		c.Report(n.At, "%s must be %v, got %s", loc.Path, err, n)
 		return nil, false

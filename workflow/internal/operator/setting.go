@@ -30,7 +30,7 @@ const (
 	Model    Kind = "model"            // Settings only: Trained or Exported.
 	Records  Kind = "dataset or table" // Settings only: a dataset, or a table read with the model's preprocessing.
 	Span     Kind = "integer or range" // Settings only: Replicas.
-	Elastic  Kind = "number or range"  // Settings only: the workers of a training job.
+	Elastic  Kind = "number or range"  // Settings only: the size of an elastic gang.
 	Share    Kind = "share"            // Settings only: a number from 0 to 1, or true for 1.
 	JSON     Kind = "JSON"             // Settings only: any value, which may contain references.
 	Any      Kind = "value"            // Any output of a command, or a setting that the caller validates.
@@ -93,6 +93,8 @@ type Type struct {
 	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value: the replicated state
 	// checks those, and must do so as earlier releases do.
 	ZeroSince edition.Edition
+	// RangeSince is the edition that a range requires, for the kind Elastic.
+	RangeSince edition.Edition
 	// Items is the type of the values of a list or map. AtLeast and AtMost bound their number; an AtMost of 0 means no
 	// limit.
 	Items           *Type

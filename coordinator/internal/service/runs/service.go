@@ -323,11 +323,28 @@ func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsReque
 		response.TaskIds = append(response.TaskIds, taskID)
 	}
 	for i, taskID := range response.TaskIds {
-		if err := c.faults.Inject(taskID, planned[i]); err != nil {
+		if request.Faults[i].GetRole() == weirv1.Role_ROLE_COMMAND {
+			err = c.injectCommand(run, taskID, planned[i])
+		} else {
+			err = c.faults.Inject(taskID, planned[i])
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
 	return response, nil
+}
+
+// injectCommand sends a fault to the agent of a command. Unlike other tasks, a command must be running already.
+func (c *call) injectCommand(run *weirv1.Run, taskID, planned string) error {
+	for _, step := range run.Steps {
+		for _, task := range step.Tasks {
+			if task.Id == taskID && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+				return c.faults.InjectCommand(task.Node, taskID, planned)
+			}
+		}
+	}
+	return status.Errorf(codes.FailedPrecondition, "task %s is not running", taskID)
 }
 
 // targetTask returns the id of the current or future task that a fault targets, or "" if there is no such slot.

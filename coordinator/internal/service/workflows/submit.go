@@ -208,6 +208,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		if i < 0 {
 			return nil, fmt.Errorf("fault: workflow %s has no step %q", run.Workflow, fault.GetStep())
 		}
+		if fault.GetRole() == weirv1.Role_ROLE_COMMAND {
+			return nil, errors.New("fault: a command accepts faults only while it runs; use 'weir drill run'")
+		}
 		if _, err := state.PlannedFault(fault); err != nil {
 			return nil, err
 		}
