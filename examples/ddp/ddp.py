@@ -10,7 +10,7 @@ import torch.distributed as dist
 import weir
 from torch.nn.parallel import DistributedDataParallel
 
-STEPS, BATCH = int(os.environ.get("STEPS", "400")), 256
+STEPS, BATCH, SAVE_EVERY = int(os.environ.get("STEPS", "400")), 256, 100
 
 
 def batch(step: int, rank: int) -> tuple[torch.Tensor, torch.Tensor]:
@@ -27,10 +27,10 @@ def main() -> None:
     rank = dist.get_rank()
     torch.manual_seed(1)
     layers = torch.nn.Sequential(torch.nn.Linear(2, 32), torch.nn.Tanh(), torch.nn.Linear(32, 1)).to(device)
-    net = DistributedDataParallel(layers)
+    net = weir.ordered(DistributedDataParallel(layers))  # A restart then does not change the order of sums.
     optimizer = torch.optim.Adam(net.parameters(), lr=0.01)
 
-    checkpoint = weir.checkpoint()  # Rank 0 saves, and every rank loads.
+    checkpoint = weir.checkpoint()  # Only the state of rank 0 is saved, and every rank loads it.
     first = 0
     if saved := checkpoint.load():
         first = saved["step"]
@@ -45,12 +45,15 @@ def main() -> None:
         optimizer.step()
         if rank == 0:
             weir.report(step + 1, loss=loss.item())
-            checkpoint.save({"step": step + 1, "net": layers.state_dict(), "optimizer": optimizer.state_dict()}, every=1)
+        if (step + 1) % SAVE_EVERY == 0:
+            checkpoint.save({"step": step + 1, "net": layers.state_dict(), "optimizer": optimizer.state_dict()})
+            checkpoint.commit(step + 1)
 
     x, y = (part.to(device) for part in batch(STEPS, rank))
     right = ((net(x)[:, 0] > 0) == (y > 0)).float().mean()
     dist.all_reduce(right)
     if rank == 0:
+        torch.save(layers.state_dict(), "model.pt")
         weir.output(accuracy=right.item() / dist.get_world_size(), processes=dist.get_world_size())
     dist.destroy_process_group()
 

@@ -5,6 +5,7 @@ name: ddp
 
 inputs:
   processes: {type: integer, default: 2}
+  steps: {type: integer, default: 400}
 
 steps:
   train:
@@ -13,3 +14,7 @@ steps:
     with:
       command: [python3, ddp.py]
       processes: ${inputs.processes}
+      checkpoints: shared
+      stall: 5m
+      environment: {STEPS: "${inputs.steps}"}
+      files: {model: model.pt}

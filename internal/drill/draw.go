@@ -100,6 +100,9 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 		var reasons []string
 		for _, info := range fault.AllPoints() {
 			for _, role := range info.Roles {
+				if info.Only == fault.InCommands {
+					continue
+				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: info.Point, For: p.drawDuration(p.Each, random)}}
 				if reason := shape.skipReason(f); reason != "" {
 					reasons = append(reasons, string(role)+"@"+string(info.Point)+": "+reason)
@@ -176,6 +179,9 @@ func (p *Plan) drawDuration(kind fault.Kind, random *rand.Rand) time.Duration {
 
 // skipReason returns why a fault is impossible for this job or cluster, or "" if it is possible.
 func (s Shape) skipReason(f Fault) string {
+	if info, _ := fault.Find(f.Point); info.Only == fault.InCommands {
+		return "this point applies only to a drill of a command"
+	}
 	if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
 		return "this kind of fault is not possible at this injection point"
 	}

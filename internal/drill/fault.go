@@ -18,7 +18,7 @@ type Fault struct {
 	// the leader when the fault is due.
 	Index  int
 	Leader bool
-	// Host selects the agent that hosts worker 0.
+	// Host selects the agent that hosts worker 0 or, for a command, the rank Index.
 	Host bool
 	// Process is the incarnation of the task to target, counted from 1; 0 means the one running when the fault is due.
 	Process int
@@ -57,7 +57,7 @@ func ParseLocation(text string) (f Fault, err error) {
 	if role, _, found := strings.Cut(index, "/"); found {
 		return f, fmt.Errorf("a plan covers one training job, so omit the step name; write %s%s", role, text[strings.LastIndex(target, "/"):])
 	}
-	roles := []string{string(fault.Server), string(fault.Worker), string(fault.Agent), string(fault.Coordinator)}
+	roles := []string{string(fault.Server), string(fault.Worker), string(fault.Command), string(fault.Agent), string(fault.Coordinator)}
 	if !slices.Contains(roles, role) {
 		return f, fmt.Errorf("unknown role %q%s", role, workflow.Suggest(role, roles))
 	}
@@ -70,6 +70,9 @@ func ParseLocation(text string) (f Fault, err error) {
 	point, version, found := strings.Cut(location, ":")
 	if !found {
 		point, version = string(fault.Published), location
+		if f.Role == fault.Command {
+			point = string(fault.Running)
+		}
 		if _, err := strconv.ParseUint(location, 10, 64); err != nil {
 			point, version = location, "0"
 		}

@@ -32,6 +32,8 @@ type Plan struct {
 	// Each is a kind of fault to inject once at every point that the job reaches; empty for none.
 	Each   fault.Kind `json:"each_point"`
 	Expect Expect     `json:"expect"`
+	// IgnoreOutputs names the outputs of a command that may differ between runs.
+	IgnoreOutputs []string `json:"ignore_outputs"`
 }
 
 // Random configures the faults that are drawn from the drill's seed.
@@ -88,7 +90,7 @@ func atLeast(low float64) workflow.Range { return workflow.Range{Low: low, HasLo
 var (
 	anyMapType = workflow.Type{Kind: workflow.Map, Items: &workflow.Type{Kind: workflow.JSON}}
 	kindType   = workflow.Type{Kind: workflow.Text, Choices: toStrings(fault.Kinds())}
-	roleType   = workflow.Type{Kind: workflow.Text, Choices: toStrings([]fault.Role{fault.Server, fault.Worker, fault.Agent, fault.Coordinator})}
+	roleType   = workflow.Type{Kind: workflow.Text, Choices: toStrings([]fault.Role{fault.Server, fault.Worker, fault.Command, fault.Agent, fault.Coordinator})}
 	faultType  = object(
 		workflow.Setting{Name: "at", Required: true, Type: workflow.Type{Kind: workflow.Text}, Doc: "Where to inject the fault: ROLE/INDEX@POINT:STEP, such as ps/0@held:40."},
 		workflow.Setting{Name: "kind", Default: string(fault.Kill), Type: kindType, Doc: "Kind of fault."},
@@ -105,6 +107,7 @@ var (
 		workflow.Setting{Name: "step", Type: workflow.Type{Kind: workflow.Text}, Doc: "Name of the step that trains; required if the workflow has several."},
 		workflow.Setting{Name: "nodes", Default: 1, Type: workflow.Type{Kind: workflow.Integer, Range: workflow.Range{Low: 1, High: 16, HasLow: true, HasHigh: true}}, Doc: "Number of nodes, if the drill starts its own cluster."},
 		workflow.Setting{Name: "faults", Type: workflow.Type{Kind: workflow.List, Items: &faultType, AtMost: maxFaults}, Doc: "Faults to inject, once each."},
+		workflow.Setting{Name: "ignore_outputs", Type: workflow.Type{Kind: workflow.List, Items: &workflow.Type{Kind: workflow.Text}}, Doc: "Outputs of a command that are not compared, such as timings."},
 		workflow.Setting{Name: "each_point", Type: kindType, Doc: "Kind of fault to inject once at every point that the training job reaches."},
 		workflow.Setting{Name: "random", Type: object(
 			workflow.Setting{Name: "faults", Default: 0, Type: workflow.Type{Kind: workflow.Integer, Range: workflow.Range{High: maxFaults, HasLow: true, HasHigh: true}}, Doc: "Number of random faults."},

@@ -29,6 +29,8 @@ type Report struct {
 
 // Result is the outcome of a whole drill, which has one or more training jobs.
 type Result struct {
+	// Command is set if the drilled step is a command. Its digests then identify the outputs.
+	Command  bool
 	Clean    string
 	Observed []Observation
 	Verdicts []Verdict
@@ -91,6 +93,9 @@ func (r *Result) Report() Report {
 
 // Write prints a human-readable summary.
 func (r *Result) Write(out io.Writer) error {
+	if r.Command {
+		return r.writeCommand(out)
+	}
 	report := r.Report()
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "FAULT\tRECOVERY TIME\tEXCLUDING HOST STALLS\tREPEATED\t")

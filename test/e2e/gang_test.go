@@ -18,12 +18,12 @@ steps:
   plain:
     operator: command
     resources: {cpu: 0.5, memory: 1GiB}
-    with: {command: ["${inputs.python}", ddp.py], processes: 2, environment: {STEPS: "300"}}
+    with: {command: ["${inputs.python}", ddp.py], processes: 2, checkpoints: shared, environment: {STEPS: "300"}}
   launched:
     operator: command
     after: [plain]
     resources: {cpu: 0.5, memory: 2GiB}
-    with: {command: ["${inputs.python}", -m, torch.distributed.run, ddp.py], processes: 2, environment: {STEPS: "300"}}
+    with: {command: ["${inputs.python}", -m, torch.distributed.run, ddp.py], processes: 2, checkpoints: shared, environment: {STEPS: "300"}}
 outputs: {plain: "${steps.plain.accuracy}", launched: "${steps.launched.accuracy}", processes: "${steps.launched.processes}"}
 `
 

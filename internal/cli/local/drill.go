@@ -38,7 +38,7 @@ see it.`,
 		Args: cobra.NoArgs,
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.role, "role", "", "list only the points of this role: ps, worker, agent or coordinator")
+	cmd.Flags().StringVar(&opts.role, "role", "", "list only the points of this role: ps, worker, command, agent or coordinator")
 	output.AddListFlag(cmd, &opts.format)
 	return cmd
 }
@@ -49,7 +49,7 @@ type drillPointsOptions struct {
 }
 
 func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
-	list := output.List{Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, agent or coordinator"}
+	list := output.List{Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, command, agent or coordinator"}
 	var points []fault.PointInfo
 	for _, point := range fault.AllPoints() {
 		if opts.role != "" && !point.HasRole(fault.Role(opts.role)) {
@@ -76,6 +76,10 @@ failures that the file PLAN specifies. The drill checks three guarantees: no upd
 at most one training step is repeated, and the model is bit-for-bit identical. These
 guarantees hold as long as one copy of each partition (a shard of the parameters) survives.
 
+If the step is a command, such as a distributed PyTorch script, the drill kills and pauses
+its processes and their agents, also during a save. It checks that the command resumes and
+ends with the same outputs and output files, and otherwise reports what to fix.
+
 The drill uses the current cluster and injects faults only into the tasks of this
 training job. Later workflow steps do not run, so nothing is exported or deployed.
 Without a cluster, or with --local, it starts a temporary cluster on this machine. There
@@ -84,7 +88,7 @@ it can also inject faults into agents and coordinators.
 If a guarantee is violated, the drill searches for the smallest set of faults that
 reproduces the violation, and exits with code 1. Exit code 2 means that nothing was tested:
 either the plan is invalid, or none of its faults occurred.`,
-		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m",
+		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/ddp/drill.yaml --local",
 		Args:    cobra.ExactArgs(1),
 		RunE:    opts.run,
 	}
@@ -131,6 +135,9 @@ func (opts *drillRunOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	if len(violations) == 0 {
 		return nil
+	}
+	if result.Command {
+		return fmt.Errorf("%s\nto reproduce:  %s", strings.Join(violations, "\n"), opts.config.CommandLine())
 	}
 	return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), opts.config.CommandLine())
 }

@@ -85,7 +85,7 @@ func awaitNodes(ctx context.Context, client weirv1.ControlClient, nodes int) err
 	}
 }
 
-// inject sends a fault to an agent or a coordinator by writing the fault file that the process watches.
+// inject sends a fault to an agent or a coordinator.
 func (c *localCluster) inject(ctx context.Context, client weirv1.ControlClient, f drill.Fault, step *weirv1.Step) error {
 	name := devcluster.AgentName(f.Index)
 	for _, task := range step.GetTasks() {
@@ -104,7 +104,11 @@ func (c *localCluster) inject(ctx context.Context, client weirv1.ControlClient, 
 			name = response.GetCoordinators()[max(i, 0)].GetId()
 		}
 	}
-	planned := f.Fault
+	return c.send(name, f.Fault)
+}
+
+// send writes the fault file of the named agent or coordinator.
+func (c *localCluster) send(name string, planned fault.Fault) error {
 	planned.Version = 0 // The version refers to the training job, and the fault is already due.
 	return atomicfile.Replace(filepath.Join(c.dir, "faults", name), []byte(planned.String()))
 }

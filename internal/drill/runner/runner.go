@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/shell"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Options configures a drill.
@@ -72,6 +73,11 @@ type runner struct {
 }
 
 func (r *runner) run(ctx context.Context) (*drill.Result, error) {
+	if _, step, err := r.prepare(ctx); err != nil {
+		return nil, err
+	} else if !workflow.TraitsOf(step.GetOperator()).Trains {
+		return r.drillCommand(ctx)
+	}
 	r.stalls = watchStalls()
 	defer r.stalls.stop()
 	fmt.Fprintln(r.Log, "training without faults")

@@ -3,14 +3,11 @@ package runner
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,12 +18,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/runview"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -36,77 +31,6 @@ const minReportedGap = 5 * time.Millisecond
 
 // roles maps the roles of package fault to those of the API.
 var roles = map[fault.Role]weirv1.Role{fault.Server: weirv1.Role_ROLE_PS, fault.Worker: weirv1.Role_ROLE_WORKER}
-
-// submit starts the plan's training job with the given faults, and enables version tracing on its workers.
-func (r *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Run, string, error) {
-	parameters := make([]string, 0, len(r.Plan.With))
-	for name, value := range r.Plan.With {
-		parameters = append(parameters, name+"="+formatParameter(value))
-	}
-	slices.Sort(parameters)
-	file := r.Plan.Workflow
-	if !filepath.IsAbs(file) {
-		file = filepath.Join(filepath.Dir(r.File), file)
-	}
-	submission, err := client.Prepare(ctx, file, parameters)
-	if err != nil {
-		return nil, "", exitcode.Usagef("%s: the plan's 'workflow' or 'with' setting is invalid:\n%w", r.File, err)
-	}
-	step, err := r.trainingStep(submission.Workflow.Steps())
-	if err != nil {
-		return nil, "", err
-	}
-	request := submission.Request
-	request.Drill, request.Fresh, request.Note = step, true, "fault drill: "+filepath.Base(r.File)
-	request.Settings = make(map[string]string)
-	for name, value := range r.Plan.Set {
-		content, err := json.Marshal(value)
-		if err != nil {
-			return nil, "", err
-		}
-		request.Settings[name] = string(content)
-	}
-	request.Faults = append(faults, &weirv1.Fault{Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.Trace), ForMs: uint64(minReportedGap.Milliseconds())})
-	for _, f := range request.Faults {
-		f.Step = step
-	}
-	if err := submission.Store(ctx, r.client, r.UploadProgress()); err != nil {
-		return nil, "", err
-	}
-	response, err := r.client.SubmitRun(ctx, request)
-	if status.Code(err) == codes.InvalidArgument && len(r.Plan.Set) > 0 {
-		err = exitcode.Usagef("%s: the plan's 'set' overrides make the workflow invalid:\n%s", r.File, status.Convert(err).Message())
-	}
-	return response.GetRun(), step, err
-}
-
-// formatParameter formats a value in the syntax of the -p flag.
-func formatParameter(value any) string {
-	if s, ok := value.(string); ok {
-		return s
-	}
-	content, _ := json.Marshal(value) // Cannot fail: the value was decoded from JSON.
-	return string(content)
-}
-
-// trainingStep returns the name of the step that the drill targets.
-func (r *runner) trainingStep(steps []*weirv1.Step) (string, error) {
-	var names []string
-	for _, step := range steps {
-		if workflow.TraitsOf(step.GetOperator()).Trains {
-			names = append(names, step.GetName())
-		}
-	}
-	switch {
-	case len(names) == 0:
-		return "", exitcode.Usagef("%s: no step trains a model; a drill needs a training job, such as a train or replicate step", r.Plan.Workflow)
-	case r.Plan.Step == "" && len(names) > 1:
-		return "", exitcode.Usagef("%s: the workflow has several training jobs; set 'step' in the plan to one of: %s", r.Plan.Workflow, strings.Join(names, ", "))
-	case r.Plan.Step != "" && !slices.Contains(names, r.Plan.Step):
-		return "", exitcode.Usagef("%s: no training job named %q; use one of: %s", r.Plan.Workflow, r.Plan.Step, strings.Join(names, ", "))
-	}
-	return cmp.Or(r.Plan.Step, names[0]), nil
-}
 
 // trainBaseline trains without faults, with every process tracing the points that it reaches.
 func (r *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape drill.Shape, err error) {
@@ -238,36 +162,20 @@ type reachedPoint struct {
 
 // runJob runs a training job to completion, applying each injection once the job has recovered from the previous one.
 func (r *runner) runJob(ctx context.Context, faults []*weirv1.Fault, injections []drill.Injection) (*trainingJob, error) {
-	run, step, err := r.submit(ctx, faults)
+	trace := &weirv1.Fault{Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.Trace), ForMs: uint64(minReportedGap.Milliseconds())}
+	run, step, err := r.submit(ctx, append(faults, trace))
 	if err != nil {
 		return nil, err
 	}
 	job := &trainingJob{runner: r, run: run, step: step, pending: injections, progressedAt: time.Now(), nextInjectionAt: time.Now().Add(r.Plan.Interval() / 2)}
-	defer func() {
-		if job.run.GetEndedAt() == nil { // Cancel an abandoned run.
-			cancelCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), login.ConnectTimeout)
-			defer cancel()
-			_, _ = r.client.CancelRun(cancelCtx, &weirv1.CancelRunRequest{RequestId: rand.Text(), Run: run.GetId()})
-		}
-	}()
 	start := time.Now()
-	watchCtx, stop := context.WithCancel(ctx)
-	defer stop()
-	updates, done := make(chan *weirv1.WatchRunResponse), make(chan error, 1)
-	go func() { done <- runview.Watch(watchCtx, r.client, run.GetId(), updates) }()
-	ticks := time.Tick(time.Second)
-	for err == nil && job.run.GetEndedAt() == nil && !job.isStalled() {
-		select {
-		case <-ticks:
-		case update := <-updates:
-			job.observe(update)
-			err = job.injectNext(ctx)
-		case err = <-done:
-			if err == nil && job.run.GetEndedAt() == nil {
-				err = errors.New("the coordinators closed the watch stream before the run finished")
-			}
+	err = r.follow(ctx, run, time.Second, func(update *weirv1.WatchRunResponse) (bool, error) {
+		if update == nil {
+			return !job.isStalled(), nil
 		}
-	}
+		job.observe(update)
+		return !job.isStalled(), job.injectNext(ctx)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -476,32 +384,9 @@ func (job *trainingJob) recordOutcome() {
 	}
 }
 
-// fetchLogs returns the log lines of the job's processes. A pending fault may still kill the leader that streams them,
-// in which case it retries with the next leader.
-func (job *trainingJob) fetchLogs(ctx context.Context) (lines []*weirv1.LogLine, err error) {
-	request := &weirv1.ReadLogsRequest{
-		Run: job.run.GetId(), Step: job.step,
-		Follow: job.run.GetEndedAt() != nil, // wait until the processes have exited and their last lines are stored
-	}
-	for began := time.Now(); ; lines = nil {
-		stream, err := job.client.ReadLogs(ctx, request)
-		for err == nil {
-			var response *weirv1.ReadLogsResponse
-			response, err = stream.Recv()
-			lines = append(lines, response.GetLines()...)
-		}
-		if err == io.EOF {
-			return lines, nil
-		}
-		if status.Code(err) != codes.Unavailable || ctx.Err() != nil || time.Since(began) > stallTimeout {
-			return nil, err
-		}
-	}
-}
-
 // readLogs extracts the fault events, traces and gradient counts from the job's logs.
 func (job *trainingJob) readLogs(ctx context.Context) error {
-	lines, err := job.fetchLogs(ctx)
+	lines, err := job.fetchLogs(ctx, job.run, job.step)
 	if err != nil {
 		return err
 	}

@@ -55,7 +55,7 @@ func (l *flakyLogClient) Recv() (*weirv1.ReadLogsResponse, error) {
 
 func TestFetchLogsRetriesAfterLeaderFailure(t *testing.T) {
 	job := &trainingJob{runner: &runner{client: &flakyLogClient{streamErrs: []error{status.Error(codes.Unavailable, "connection reset"), io.EOF}}}}
-	if lines, err := job.fetchLogs(t.Context()); err != nil || len(lines) != 1 {
+	if lines, err := job.fetchLogs(t.Context(), job.run, job.step); err != nil || len(lines) != 1 {
 		t.Errorf("got %d lines, want 1: %v", len(lines), err)
 	}
 }

@@ -1,0 +1,8 @@
+apiVersion: weir/v1
+kind: Workflow
+name: count
+inputs: {mode: {type: string, default: complete}}
+steps:
+  train:
+    operator: command
+    with: {command: [python3, count.py, "${inputs.mode}"], processes: 2..3, checkpoints: shared, files: {total: total.txt}}
