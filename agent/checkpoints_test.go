@@ -90,3 +90,26 @@ func TestInPlaceCheckpointIsUploadedOnceStable(t *testing.T) {
 		t.Errorf("the checkpoint was stored twice: %v", stored)
 	}
 }
+
+func TestLostFilesAreNoted(t *testing.T) {
+	t.Parallel()
+	l := startWithStore(t)
+	s, _ := l.accept(t)
+	run := func(id string, gang *weirv1.GangPlace, script string) *weirv1.TaskStatus {
+		task := commandTask(id, "sh", "-c", `cd "$WEIR_CHECKPOINTS"; `+script)
+		task.Gang = gang
+		s.sendOrder(t, nil, task)
+		return s.exit(t, id)
+	}
+	exit := run("r/prunes/1/command/0/1", nil, `touch best .new; mv .new last; while [ -e best ]; do sleep 0.05; done`)
+	if notes := exit.GetOutputs()["notes"]; !strings.Contains(notes, "best was deleted") {
+		t.Errorf("notes after a deletion = %s", notes)
+	}
+
+	run("r/shards/1/command/0/1", &weirv1.GangPlace{Size: 2}, "exit 1")
+	run("r/shards/1/command/1/1", &weirv1.GangPlace{Rank: 1, Size: 2}, "touch shard-1; exit 1")
+	exit = run("r/shards/1/command/0/2", &weirv1.GangPlace{Size: 2}, "true")
+	if notes := exit.GetOutputs()["notes"]; !strings.Contains(notes, "ranks other than 0") {
+		t.Errorf("notes after losing a shard = %s", notes)
+	}
+}

@@ -80,7 +80,7 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		"WEIR_RUN_ID": taskspec.RunID(spec.TaskId), "WEIR_STEP": filepath.Base(spec.TaskId), "WEIR_CHECKPOINTS": filepath.Join(dir, "checkpoints"),
 		"WEIR_OUTPUTS": filepath.Join(dir, "outputs.json"), "WEIR_METRICS": filepath.Join(dir, "metrics.jsonl"),
 	}
-	if err := s.restore(ctx, spec, from.Checkpoints, variables["WEIR_CHECKPOINTS"]); err != nil {
+	if err := s.restore(ctx, spec, from.Checkpoints, variables); err != nil {
 		return nil, err
 	}
 	if err := s.runAlone(spec.Gang, variables); err != nil {
@@ -137,7 +137,11 @@ func (s *LocalStep) notef(format string, args ...any) {
 }
 
 // restore creates the checkpoint directory with the last checkpoint of a command. The step can be debugged without it.
-func (s *LocalStep) restore(ctx context.Context, spec *weirv1.TaskSpec, store blob.Store, dir string) error {
+func (s *LocalStep) restore(ctx context.Context, spec *weirv1.TaskSpec, store blob.Store, variables map[string]string) error {
+	dir := variables["WEIR_CHECKPOINTS"]
+	if sharesCheckpoints(spec) {
+		variables["WEIR_COMMITS"] = "" // No agent serves commits, so the Python package only records them.
+	}
 	if err := os.Mkdir(dir, 0o700); err != nil || len(spec.Saved) == 0 {
 		return err
 	}
@@ -147,6 +151,9 @@ func (s *LocalStep) restore(ctx context.Context, spec *weirv1.TaskSpec, store bl
 		s.notef("the last checkpoint is unavailable: %v", err)
 	} else {
 		s.notef("checkpoint %d is in $WEIR_CHECKPOINTS", found.Version)
+		if found.CommittedStep != nil {
+			variables["WEIR_COMMITTED_STEP"] = fmt.Sprint(found.GetCommittedStep())
+		}
 	}
 	return ctx.Err()
 }

@@ -31,17 +31,16 @@ def enable() -> Path | None:
     if directory := os.environ.get("WEIR_COMMITS"):
         Path(directory, "explicit").touch()
         return Path(directory)
-    if os.environ.get("WEIR_CHECKPOINTS") and os.environ.get("WEIR_RUN_ID"):
+    # In a debugging shell, WEIR_COMMITS is empty.
+    if directory is None and os.environ.get("WEIR_CHECKPOINTS") and os.environ.get("WEIR_RUN_ID"):
         raise RuntimeError("checkpoint: commits need a shared directory; add 'checkpoints: shared' to the step's settings")
     return None
 
 
 def last_step(folder: Path) -> int | None:
     """Return the step of the commit that this start resumes from."""
-    if enable():
-        text = os.environ.get("WEIR_COMMITTED_STEP")
-    else:
-        text = (folder / STEP_FILE).read_text() if (folder / STEP_FILE).exists() else None
+    recorded = not enable() and (folder / STEP_FILE).exists()
+    text = (folder / STEP_FILE).read_text() if recorded else os.environ.get("WEIR_COMMITTED_STEP")
     return int(text) if text else None
 
 

@@ -45,7 +45,7 @@ func startTwoAgents(t *testing.T, interpreter string, separation isolation) *fau
 		agent := exec.Command(command[0], append(command[1:], "agent", "--name", name, "--coordinators", c.plane.addresses[0], "--storage", c.plane.storage,
 			"--dir", filepath.Join(home, "tasks"), "--serve-port", "0", "--task-ports", "0", "--start-gateway=false", "--metrics-listen", "",
 			"--cpus", "2", "--memory", "8GiB", "--user-ids", ids)...)
-		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_PYTHON="+interpreter)
+		agent.Env = baseEnvironment(home, "WEIR_TOKEN="+planeToken, "PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
 		var log strings.Builder
 		agent.Stdout, agent.Stderr, agent.SysProcAttr = &log, &log, exitWithParent()
 		c.must(agent.Start())

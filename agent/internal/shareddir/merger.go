@@ -27,7 +27,7 @@ type merger struct {
 }
 
 func newMerger(ctx context.Context, d *Dir) (m *merger, err error) {
-	m = &merger{dir: d, location: d.cfg.Location, parts: make(map[uint32]part), receipt: receipt{Answered: make(map[uint32]uint64)}}
+	m = &merger{dir: d, location: d.cfg.Location, parts: make(map[uint32]part), receipt: receipt{Completed: make(map[uint32]uint64)}}
 	if d.restored != nil {
 		m.tree, err = command.ReadTree(ctx, d.cfg.Store, d.restored.GetManifest())
 	}
@@ -107,7 +107,7 @@ func (m *merger) merge(ctx context.Context) (err error) {
 	var parts []command.Part
 	waiting := make(map[uint32]request)
 	for _, writer := range slices.Sorted(maps.Keys(m.parts)) {
-		if p := m.parts[writer]; p.Seq > m.receipt.Answered[writer] {
+		if p := m.parts[writer]; p.Seq > m.receipt.Completed[writer] {
 			parts = append(parts, p.Part)
 			maps.Copy(waiting, p.Waiting)
 		}
@@ -126,7 +126,7 @@ func (m *merger) merge(ctx context.Context) (err error) {
 			return err
 		}
 		for _, p := range parts {
-			m.receipt.Answered[p.Writer] = p.Seq
+			m.receipt.Completed[p.Writer] = p.Seq
 		}
 		m.receipt.Merged, m.receipt.Error, m.unsent = m.tree.Merged, "", true
 		if failure != nil {

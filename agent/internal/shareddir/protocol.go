@@ -51,9 +51,9 @@ type part struct {
 type receipt struct {
 	// Merged has the Seq of each writer's last merged part.
 	Merged map[uint32]uint64 `json:"merged"`
-	// Answered has the Seq of each writer's last part whose requests are complete. Error is why they failed.
-	Answered map[uint32]uint64 `json:"answered"`
-	Error    string            `json:"error,omitempty"`
+	// Completed has the Seq of each writer's last part whose requests are complete. Error is why they failed.
+	Completed map[uint32]uint64 `json:"answered"`
+	Error     string            `json:"error,omitempty"`
 }
 
 func (d *Dir) key(name string) string {
@@ -113,8 +113,8 @@ func (d *Dir) requestPath(rank uint32) string {
 	return filepath.Join(d.path(commitsDir), fmt.Sprint(rank))
 }
 
-// answer releases the waiting ranks. failure is why their commit failed, or "".
-func (d *Dir) answer(waiting map[uint32]request, failure string) (err error) {
+// release unblocks the waiting ranks. failure is why their commit failed, or "".
+func (d *Dir) release(waiting map[uint32]request, failure string) (err error) {
 	for rank := range waiting {
 		if failure != "" {
 			err = errors.Join(err, d.writeJSON(d.requestPath(rank)+".error", failure))

@@ -100,7 +100,7 @@ func (p *publisher) poll(ctx context.Context) (err error) {
 	return err
 }
 
-// serveCommit publishes the directory once its ranks wait in a commit, and releases them when rank 0 has answered. The
+// serveCommit publishes the directory once its ranks wait in a commit, and releases them when rank 0 has acknowledged it. The
 // ranks write nothing meanwhile, so the checkpoint cannot be torn.
 func (p *publisher) serveCommit(ctx context.Context, waiting map[uint32]request) error {
 	if !p.Part.Explicit {
@@ -123,7 +123,7 @@ func (p *publisher) serveCommit(ctx context.Context, waiting map[uint32]request)
 			err = p.record(ctx, found)
 		}
 		if errors.Is(err, errUnstorable) {
-			return p.dir.answer(waiting, err.Error())
+			return p.dir.release(waiting, err.Error())
 		}
 		if err != nil {
 			return err
@@ -132,12 +132,12 @@ func (p *publisher) serveCommit(ctx context.Context, waiting map[uint32]request)
 		return p.publish(ctx, part{Explicit: true, Waiting: waiting})
 	}
 	r, err := p.readReceipt(ctx)
-	if err != nil || r.Answered[p.Part.Writer] < p.Part.Seq {
+	if err != nil || r.Completed[p.Part.Writer] < p.Part.Seq {
 		p.notBefore = time.Now().Add(min(time.Since(p.waitingSince)/4, scanInterval))
 		return err
 	}
 	p.Part.Waiting = nil
-	return p.dir.answer(waiting, r.Error)
+	return p.dir.release(waiting, r.Error)
 }
 
 // watch publishes the directory of a command that does not commit, once it has been quiet for a while.
@@ -245,7 +245,7 @@ func (p *publisher) publish(ctx context.Context, next part) error {
 	if next.Busy {
 		encoded.Changes = nil
 	}
-	// A failed write may still take effect and be answered, so it is repeated rather than replaced.
+	// A failed write may still take effect and be acknowledged, so it is repeated rather than replaced.
 	for err := p.dir.put(ctx, key, encoded); err != nil; err = p.dir.put(ctx, key, encoded) {
 		if p.dir.report(ctx, err); !wait.Sleep(ctx, retryInterval) {
 			p.Part.Waiting = nil // The next publisher must publish the requests again.

@@ -103,7 +103,7 @@ func (g *gang) isWaiting(rank int) bool {
 	return err == nil
 }
 
-func (g *gang) awaitAnswers() {
+func (g *gang) awaitRelease() {
 	for rank := range g.ranks {
 		g.await("the commit returns", func() bool { return !g.isWaiting(rank) })
 	}
@@ -113,7 +113,7 @@ func (g *gang) commit(step uint64) *weirv1.Checkpoint {
 	for rank := range g.ranks {
 		g.request(rank, step)
 	}
-	g.awaitAnswers()
+	g.awaitRelease()
 	return g.next()
 }
 
@@ -199,7 +199,7 @@ func TestCommitWaitsForAllRanks(t *testing.T) {
 	})
 	g.write(1, "b", "whole")
 	g.request(1, 5)
-	g.awaitAnswers()
+	g.awaitRelease()
 	c := g.next()
 	if g.want(c, "a=0 b=whole"); c.Version != 1 || c.GetCommittedStep() != 5 {
 		t.Errorf("checkpoint = %v", c)
@@ -208,7 +208,7 @@ func TestCommitWaitsForAllRanks(t *testing.T) {
 	for rank, step := range []uint64{6, 6, 7} {
 		g.request(rank, step)
 	}
-	g.awaitAnswers()
+	g.awaitRelease()
 	for rank, d := range g.ranks {
 		if got := must(os.ReadFile(d.requestPath(uint32(rank)) + ".error")); !strings.Contains(string(got), "rank 2 commits step 7") || len(g.saved) > 0 {
 			t.Errorf("rank %d got %s, and %d checkpoints were stored", rank, got, len(g.saved))

@@ -12,7 +12,7 @@
 //	checkpoints/<run>/<step>/saved/<version, 12 digits>-<attempt>-<start>/tree
 //	checkpoints/<run>/<step>/files/<attempt>-<start>-<writer>-<seq>/objects/…
 //
-// A tree refers only to files of the tree before it and to new uploads, so Sweep needs no clock to tell garbage from
+// A tree refers only to files of the tree before it and to new uploads, so Sweep needs no clock to separate garbage from
 // uploads in progress. The package keeps no state. Start with Put and PutTree.
 package command
 
@@ -102,7 +102,9 @@ func IsPartial(ctx context.Context, store blob.Store, c *weirv1.Checkpoint) (boo
 	return err == nil, err
 }
 
-func (l Location) lostRanksKey() string { return fmt.Sprintf("checkpoints/%s/lost-ranks-%d", l.Step, l.Try) }
+func (l Location) lostRanksKey() string {
+	return fmt.Sprintf("checkpoints/%s/lost-ranks-%d", l.Step, l.Try)
+}
 
 // MarkLostRanks records that a start of the attempt at p has lost checkpoints of ranks other than 0.
 func MarkLostRanks(ctx context.Context, store blob.Store, p Location) error {
