@@ -107,7 +107,7 @@ class Client:
             timeout: The time limit for a request in seconds, including retries and failover.
         """
         token = token or context.load()["token"]
-        addresses = addresses or (context.dev_gateway or LOCAL_GATEWAY,)
+        addresses = addresses or tuple(context.default_gateways() if context.default_gateways else [LOCAL_GATEWAY])
         # Never send a cluster secret to a gateway. Gateways on this machine need no authentication.
         self._servers = ServerPool("gateway", addresses, timeout, token=token if tls.authority(token) else "")
         self._classes: dict[str, list[str]] = {}  # cached by model version digest

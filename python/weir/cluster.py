@@ -312,7 +312,7 @@ class Cluster:
         """Return gateway addresses. Every gateway serves every deployment."""
         deployments = self.call("GET", "/deployments")["deployments"]
         deployments.sort(key=lambda deployment: deployment["name"] != model)
-        return next((d["addresses"] for d in deployments if d["addresses"]), [context.dev_gateway or LOCAL_GATEWAY])
+        return next((d["addresses"] for d in deployments if d["addresses"]), [])
 
     def call(self, method: str, path: str, body: Mapping[str, Any] | None = None, **query: Any) -> dict[str, Any]:
         """Call the HTTP API. Write requests carry an idempotency key, so a retry takes effect only once.

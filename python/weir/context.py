@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import os
 import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-# The gateway of the cluster that weir.dev() started in this process, or "".
-dev_gateway = ""
+# Returns the gateways of the cluster that weir.dev() started in this process, if there is one.
+default_gateways: Callable[[], list[str]] | None = None
 
 
 def load() -> dict[str, Any]:

@@ -7,11 +7,11 @@ import contextlib
 import fcntl
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections import deque
 from functools import cache
 from importlib import metadata
@@ -57,7 +57,7 @@ class DevCluster(Cluster):
         )
         atexit.register(self.stop)
         try:
-            self._gateway = self._wait_until_ready(program)
+            self._wait_until_ready(program)
             config = json.loads(self._context.read_text("utf-8"))
             super().__init__(*config["addresses"], token=config["token"])
         except BaseException:  # Includes Ctrl-C, after which a notebook keeps running.
@@ -73,7 +73,7 @@ class DevCluster(Cluster):
         atexit.unregister(self.stop)
         if self._replaced:
             _set_variables(self._replaced)
-            self._replaced, context.dev_gateway = {}, ""
+            self._replaced, context.default_gateways = {}, None
         self._process.terminate()
         with contextlib.suppress(subprocess.TimeoutExpired):  # Releasing the lock stops it anyway.
             self._process.wait(STOP_TIMEOUT)
@@ -85,14 +85,13 @@ class DevCluster(Cluster):
     def __exit__(self, *_: object) -> None:
         self.stop()
 
-    def _wait_until_ready(self, program: str) -> str:
-        """Return the address of the gateway, or "" if it has not started."""
+    def _wait_until_ready(self, program: str) -> None:
         lines = self._process.stdout
         assert lines is not None
         output: deque[str] = deque(maxlen=20)
         for line in lines:
             output.append(line)
-            if found := re.match(r"  predictions +(http\S+)?", line):  # part of the message "cluster ready"
+            if line.startswith("cluster ready"):
                 break
         else:
             lines.close()
@@ -103,13 +102,21 @@ class DevCluster(Cluster):
                 deque(lines, maxlen=0)
 
         threading.Thread(target=discard, daemon=True).start()
-        return found[1] or ""
+
+    def _node_gateways(self) -> list[str]:
+        """Return the address of the agent's gateway, which a new cluster records just after it is ready."""
+        deadline = time.monotonic() + self.servers.timeout
+        while not (found := [node["gateway"] for node in self.call("GET", "/nodes")["nodes"] if node["gateway"]]):
+            if time.monotonic() > deadline:
+                raise Unreachable(f"the local cluster has no gateway; see the logs in {self._directory / 'logs'}")
+            time.sleep(0.05)
+        return found
 
     def _make_default(self) -> None:
         """Select the cluster through the environment, so that `weir` commands in a notebook use it too."""
         self._replaced = self._replaced or {name: os.environ.get(name) for name in SELECTORS}
         _set_variables({**dict.fromkeys(SELECTORS), "WEIR_CONTEXT": str(self._context)})
-        context.dev_gateway = self._gateway
+        context.default_gateways = self._node_gateways
 
 
 _default: DevCluster | None = None

@@ -35,7 +35,7 @@ func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
       environment: {MLFLOW_DISABLE_TELEMETRY: "true", MLFLOW_HTTP_REQUEST_MAX_RETRIES: 1, GIT_PYTHON_REFRESH: quiet}
       mlflow: true
 `, interpreter, absPath(t, "testdata", "mlflow", "ownrun.py"), id, tokenFile)))
-	c.mustPrint(t, fmt.Sprint("run show ", own.Number), "depth", "score", "note.txt")
+	c.mustPrint(t, fmt.Sprint("run show ", own.Number), "score", "note.txt")
 	token, err := os.ReadFile(tokenFile)
 	if log := c.weir(t, "run", "logs", fmt.Sprint(own.Number)).stdout; err != nil || !strings.Contains(log, "the token is") || strings.Contains(log, string(token)) {
 		t.Errorf("the log must mask the token: %v\n%s", err, log)
@@ -65,7 +65,7 @@ steps:
     operator: train
     with:
       data: ${steps.split.train}
-      model: {class: "net:Net", loss: squared}
+      model: {class: "net:Net", loss: mse}
       environment: {DEPTH: 7, PYTHONWARNINGS: "ignore:marker"}
       optimizer: {name: sgd, learning_rate: 0.01}
       replicas: 1

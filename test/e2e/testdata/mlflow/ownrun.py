@@ -17,6 +17,7 @@ with mlflow.start_run() as run:
     assert mlflow.artifacts.load_text(run.info.artifact_uri + "/note.txt") == "logged"
 
 client = mlflow.MlflowClient()
+assert client.get_run(run.info.run_id).data.params["depth"] == "3"
 assert [m.value for m in client.get_metric_history(run.info.run_id, "score")] == [0.5]
 files = run.info.artifact_uri.replace(run.info.run_id, other)
 for name, call in {
