@@ -100,6 +100,9 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 		return context.Cause(ctx)
 	}
 	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err)}
+	if needed, ok := errors.AsType[reservationError](err); ok {
+		failure.NeededMemoryBytes = uint64(needed)
+	}
 	if partErr, ok := errors.AsType[partitionError](err); ok {
 		failure.Partition, failure.Fence = &partErr.partition, partErr.fence
 	}
@@ -201,6 +204,9 @@ func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 		return nil
 	}
 	if err != nil {
+		return err
+	}
+	if err := checkReservation(spec, t); err != nil {
 		return err
 	}
 	for i := range t.Tables {

@@ -35,7 +35,8 @@ func (c change) growMemory(o taskRef, event *weirv1.Event) bool {
 		event.Message = fmt.Sprintf("%s may run out of memory, because the cluster cannot provide the %d MiB per %s that its model needs",
 			o.step.Name, needed>>20, RoleName(o.id.Role))
 	case exit.GetOutOfMemory() && had > 0 && had < maxDoubledMemory && c.raiseMemory(o.step, group, min(2*had, maxDoubledMemory)):
-		event.Message += fmt.Sprintf("; it restarts with %d MiB, which costs no attempt; set resources.memory to avoid this", group.Resources.MemoryBytes>>20)
+		event.Message = fmt.Sprintf("%s on %s ran out of memory with the default of %d MiB; it restarts with %d MiB, which costs no attempt",
+			describeSlot(o.id), o.task.Node, had>>20, group.Resources.MemoryBytes>>20)
 	default:
 		return false
 	}

@@ -114,7 +114,9 @@ func (c *cluster) leakedFiles() error {
 		return err
 	}
 	for _, entry := range entries {
-		err = errors.Join(err, fmt.Errorf("leaked temporary file: %s", entry.Name()))
+		if !strings.HasPrefix(entry.Name(), "torchinductor_") { // PyTorch keeps its compiler cache in $TMPDIR.
+			err = errors.Join(err, fmt.Errorf("leaked temporary file: %s", entry.Name()))
+		}
 	}
 	if _, missing := os.Stat(filepath.Join(c.directory, "context.json")); missing == nil {
 		err = errors.Join(err, errors.New("the context file was not removed when the cluster stopped"))
