@@ -1,0 +1,84 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/test/python"
+)
+
+// TestPythonExamplesFineTune runs each example twice, the second time with a worker and a server killed. It downloads
+// the pretrained models.
+func TestPythonExamplesFineTune(t *testing.T) {
+	onlyInSoak(t)
+	interpreter := python.With(t, "torch", "transformers", "peft", "PIL")
+	home, err := os.UserHomeDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	environment := []string{"WEIR_PYTHON=" + interpreter, "PYTHONDONTWRITEBYTECODE=1", "HF_HOME=" + filepath.Join(home, ".cache", "huggingface")}
+	for _, variable := range os.Environ() {
+		if strings.HasPrefix(variable, "HF_") || strings.HasPrefix(variable, "SSL_CERT_") {
+			environment = append(environment, variable)
+		}
+	}
+	environment = append(environment, "PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
+	for name, example := range map[string]struct{ deployment, column string }{"text": {"tickets", "message"}, "images": {"shapes", "image"}} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, environment...)
+			c.environment = append(c.environment, "TMPDIR="+t.TempDir())
+			code := absPath(t, "..", "..", "examples", "finetune-"+name)
+			records, want := []string{"Hello, my parcel never came.", "You billed me twice"}, []string{"delivery", "billing"}
+			if name == "images" {
+				images := t.TempDir()
+				c.runPython(t, interpreter, code, "shapes.py", "4", images)
+				records, _ = filepath.Glob(filepath.Join(images, "*", "*.jpg"))
+				want = nil
+				for _, path := range records {
+					want = append(want, filepath.Base(filepath.Dir(path)))
+				}
+			}
+			var models []string
+			for i, faults := range [][]string{nil, {"--fault", "train/worker/0@7", "--fault", "train/ps/0@15"}} {
+				r := c.mustSucceed(t, withNodePackages(t, code), faults...)
+				if tasks := r.step(t, "train").Tasks; i > 0 && slices.ContainsFunc(tasks, func(task struct{ Incarnation int }) bool { return task.Incarnation < 2 }) {
+					t.Errorf("not every task was restarted: %+v", tasks)
+				}
+				models = append(models, filepath.Join(t.TempDir(), "model"))
+				if r := c.weir(t, "model", "pull", example.deployment, models[i]); r.code != 0 {
+					t.Fatalf("weir model pull: %+v", r)
+				}
+			}
+			arguments := slices.Concat([]string{absPath(t, "testdata", "finetuned.py"), example.deployment, example.column}, models, records)
+			if got := strings.Fields(c.runPython(t, interpreter, code, arguments...)); !slices.Equal(got, want) {
+				t.Errorf("labels %q, want %q", got, want)
+			}
+			if r := c.weir(t, "predict", example.deployment, records[0]); r.code != 0 || !strings.Contains(r.stdout, want[0]) {
+				t.Errorf("weir predict: %+v, want %s", r, want[0])
+			}
+		})
+	}
+}
+
+// withNodePackages copies an example without its requirements, which would install several gigabytes, and returns the
+// path of its workflow.
+func withNodePackages(t *testing.T, example string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(example)); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, filepath.Base(example)+".yaml")
+	content, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := slices.DeleteFunc(strings.Split(string(content), "\n"), func(line string) bool { return strings.Contains(line, "requirements.txt") })
+	if err := os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
