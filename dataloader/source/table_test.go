@@ -435,6 +435,7 @@ func TestBucketPrefixes(t *testing.T) {
 	objects := tree{
 		"hive/k=a b/1.csv": "x\n1\n", "hive/k=c%2Fd/1.csv": "x\n2\n", "hive/k=e/": "", "flat/1.csv": "x\n1\n", "flat/old/1.csv": "x\n2\n",
 		"ice/metadata/v1.metadata.json": "{}", "ice/data/1.parquet": "x",
+		"photos/a b/1.jpg": "x", "photos/c/": "", "photos/c/1.jpg": "y", "photos/.DS_Store": "z",
 	}
 	for name, content := range deltaTable(t, "") {
 		objects["delta/"+name] = content
@@ -465,6 +466,18 @@ func TestBucketPrefixes(t *testing.T) {
 	url := func(name string) string {
 		return "s3://data/" + name + "?region=test&use_path_style=true&endpoint=" + server.URL
 	}
+	photos, err := source.New(nil, nil).Records(t.Context(), url("photos/"), "label")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var records []string
+	err = dataloader.Source{Files: photos.Files}.Read(t.Context(), source.Open, []string{"label", "image"}, func(fields []string, _ *dataloader.Place) error {
+		records = append(records, fields...)
+		return nil
+	})
+	if want := []string{"a b", "x", "c", "y"}; err != nil || !slices.Equal(records, want) {
+		t.Errorf("photos: got %q, error %v, want %q", records, err, want)
+	}
 	const hive = "x|k\n1|a b\n2|c/d"
 	for name, want := range map[string]string{"hive/": hive, "hive/*/": hive, "hive/*/*.csv": hive, "flat/": "x\n1", "delta/": deltaRecords} {
 		if got, err := read(t, submit(t, url(name)), url(name), dataloader.ReadOptions{}); err != nil || got.String() != want {
@@ -474,6 +487,6 @@ func TestBucketPrefixes(t *testing.T) {
 	if listing, err := source.List(t.Context(), url("flat/")); err != nil || !strings.Contains(strings.Join(listing.Warnings, ""), "skipped old/") {
 		t.Errorf("got %+v, error %v", listing, err)
 	}
-	_, err := read(t, source.New(nil, nil), url("ice/data/"), dataloader.ReadOptions{})
+	_, err = read(t, source.New(nil, nil), url("ice/data/"), dataloader.ReadOptions{})
 	wantError(t, err, "Apache Iceberg")
 }

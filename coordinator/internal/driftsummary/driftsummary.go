@@ -48,7 +48,7 @@ func Summarize(v *weirv1.RecordFigures, since time.Time, imported bool) (status,
 		if len(findings) > 0 {
 			return Drift, strings.Join(append(findings, text), " ")
 		}
-		return NotMeasured, text + " Models that were trained with an earlier release have no baseline."
+		return NotMeasured, text + " Raw text, files, and models that were trained with an earlier release have no baseline."
 	case v.DriftRecords < drift.MinRecords:
 		return TooFew, fmt.Sprintf("Too few records to measure drift: version %d has %d recent records%s. At least %d must reach the same serving process. %s",
 			v.Version, v.DriftRecords, window, drift.MinRecords, resetNote)

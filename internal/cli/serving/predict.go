@@ -104,6 +104,7 @@ func (s *recordSource) predictAll(ctx context.Context, p *predictor, w *predicti
 		predictions, err := p.predict(ctx, next)
 		switch {
 		case err != nil:
+			err = next.nameFile(err)
 		case predictions.records() != next.records:
 			err = fmt.Errorf("sent %d records but received %d predictions", next.records, predictions.records())
 		default:

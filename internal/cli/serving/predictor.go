@@ -146,6 +146,7 @@ type batch struct {
 	data    [][]byte // by input
 	records int
 	bytes   int
+	files   []string // by record, if the model's input is a file
 }
 
 func (p *predictor) newBatch() *batch {
@@ -173,6 +174,7 @@ func (b *batch) add(fields []string) (field int, err error) {
 		input, oldLen := &b.inputs[i], len(b.data[i])
 		for _, text := range fields[next : next+input.width()] {
 			if input.Parameters.Kind == model.KindFile {
+				b.files = append(b.files[:b.records], text)
 				if text, err = readRecordFile(text); err != nil {
 					return next, err
 				}
@@ -212,6 +214,16 @@ func readRecordFile(path string) (string, error) {
 		err = fmt.Errorf("%s: the file is too large for a request; reduce it to less than 11 MiB", path)
 	}
 	return string(content), err
+}
+
+// nameFile adds the file of a record to an error that blames the record.
+func (b *batch) nameFile(err error) error {
+	var record int
+	if _, scanErr := fmt.Sscanf(err.Error(), "record %d:", &record); scanErr != nil || record < 1 || record > len(b.files) {
+		return err
+	}
+	_, problem, _ := strings.Cut(err.Error(), ":")
+	return fmt.Errorf("%s:%s", b.files[record-1], problem)
 }
 
 // body encodes the request: header bytes of JSON, followed by the binary tensors.

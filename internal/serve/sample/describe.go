@@ -65,7 +65,7 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 	trimmed := strings.TrimSpace(field)
 	switch {
 	case port.Kind == model.KindFile: // too long to type
-		return "null"
+		return `"BASE64"`
 	case ok && trimmed == "":
 		return "null"
 	case ok && port.Kind == model.KindNumber && number.MatchString(trimmed):
@@ -137,8 +137,13 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
 		if in.Example == "null" {
 			fields[i] = ""
 		}
+		if in.Kind == string(model.KindFile) {
+			fields[i] = "FILE"
+		}
 	}
-	if flat {
+	if len(fields) == 1 && d.Takes[0].Kind == string(model.KindRawText) { // The argument is the text, not a line of CSV.
+		d.Command = "weir predict " + name + " -- " + quote(fields[0])
+	} else if flat {
 		d.Command = "weir predict " + name + " " + Argument(fields)
 	}
 	if host != "" {

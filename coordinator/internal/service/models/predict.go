@@ -151,6 +151,9 @@ func (c *call) exampleRecord(ctx context.Context, runID string, signature *model
 	if schema == nil {
 		return nil, "Synthetic values: an imported model has no information about its training data."
 	}
+	if len(schema.Raw) > 0 && schema.Raw[0].Kind == model.KindFile {
+		return nil, "Replace the placeholder with a file."
+	}
 	const fallback = "Typical values: the coordinator cannot read a record of the dataset."
 	ctx, cancel := context.WithTimeout(ctx, exampleTimeout)
 	defer cancel()
