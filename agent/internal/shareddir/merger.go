@@ -148,7 +148,7 @@ func (m *merger) store(ctx context.Context, parts []command.Part, committedStep 
 			"include the rank in the file's name, or write it on one rank", conflicts[0])
 		m.dir.warn("%s", m.note)
 	}
-	if committedStep != nil || next.Digest() != m.tree.Digest() {
+	if committedStep != nil || !next.Equal(m.tree) {
 		c, err := command.PutTree(ctx, m.dir.cfg.Store, m.location, next, committedStep)
 		if err != nil {
 			return err

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -127,14 +126,23 @@ func (e Entry) content() Entry {
 	return Entry{Mode: e.Mode.Type(), Link: e.Link, Bytes: e.Bytes, Digest: e.Digest}
 }
 
-// Digest returns a digest of the names and contents in t.
+// Equal reports whether two trees have the same names and contents.
+func (t Tree) Equal(other Tree) bool {
+	return maps.EqualFunc(t.Entries, other.Entries, func(a, b Entry) bool { return a.content() == b.content() })
+}
+
+// Digest returns a digest of the distinct file contents in t. It ignores names, so that saving the same state under
+// the next number does not look like progress. The exception is an empty file, whose name is all that it holds.
 func (t Tree) Digest() string {
-	contents := make(map[string]Entry, len(t.Entries))
+	contents := make(map[string]bool)
 	for name, entry := range t.Entries {
-		contents[name] = entry.content()
+		if entry.Bytes > 0 {
+			contents[entry.Digest] = true
+		} else if entry.Mode.IsRegular() {
+			contents["/"+name] = true
+		}
 	}
-	encoded, _ := json.Marshal(contents) // Entries always encode, and in sorted order.
-	return cas.Digest(encoded)
+	return cas.Digest([]byte(strings.Join(slices.Sorted(maps.Keys(contents)), "\x00")))
 }
 
 // validate returns an error unless restoring t writes only below the target directory.

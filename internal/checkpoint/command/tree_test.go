@@ -21,7 +21,7 @@ func partOf(writer uint32, seq uint64, changes string) Part {
 			p.Changes[name] = Change{Seq: seq, Entry: &Entry{Mode: fs.ModeDir}}
 		} else {
 			name, content, _ := strings.Cut(word, "=")
-			p.Changes[name] = Change{Seq: seq, Entry: &Entry{Digest: content, Modified: int64(writer)}}
+			p.Changes[name] = Change{Seq: seq, Entry: &Entry{Digest: content, Bytes: int64(len(content)), Modified: int64(writer)}}
 		}
 	}
 	return p
@@ -47,10 +47,23 @@ func TestMerge(t *testing.T) {
 			if got := fmt.Sprint(strings.Join(words, " "), " ", conflicts); got != c.want || next.validate() != nil {
 				t.Errorf("got %q, want %q; validation: %v", got, c.want, next.validate())
 			}
-			if again, _ := next.Merge([]Part{partOf(1, 2, "replayed=1")}); again.Digest() != next.Digest() {
+			if again, _ := next.Merge([]Part{partOf(1, 2, "replayed=1")}); !again.Equal(next) {
 				t.Error("a change was merged twice")
 			}
 		})
+	}
+}
+
+func TestDigestChangesOnlyWithTheSavedState(t *testing.T) {
+	digest := func(files string) string {
+		tree, _ := Tree{}.Merge([]Part{partOf(0, 1, files)})
+		return tree.Digest()
+	}
+	if digest("1/ 1/state=a") != digest("1/ 1/state=a 2/ 2/state=a") {
+		t.Error("saving the same state again changes the digest")
+	}
+	if digest("state=a") == digest("state=b") || digest("step-1=") == digest("step-2=") {
+		t.Error("a new state keeps the digest")
 	}
 }
 
