@@ -70,7 +70,7 @@ func TestPythonDrillOfAGang(t *testing.T) {
 
 func TestPythonDrillOfTheDDPExample(t *testing.T) {
 	onlyInSoak(t)
-	if r := drillCommand(t, python.With(t, "torch"), absPath(t, "..", "..", "examples", "ddp", "drill.yaml")); r.code != 0 {
+	if r := drillCommand(t, python.With(t, "torch"), absPath(t, "..", "..", "examples", "drills", "ddp.yaml")); r.code != 0 {
 		t.Error("the drill failed")
 	}
 }

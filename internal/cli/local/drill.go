@@ -88,7 +88,7 @@ it can also inject faults into agents and coordinators.
 If a guarantee is violated, the drill searches for the smallest set of faults that
 reproduces the violation, and exits with code 1. Exit code 2 means that nothing was tested:
 either the plan is invalid, or none of its faults occurred.`,
-		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/ddp/drill.yaml --local",
+		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/drills/ddp.yaml --local",
 		Args:    cobra.ExactArgs(1),
 		RunE:    opts.run,
 	}
