@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -62,6 +63,39 @@ func TestPreemptibleField(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%q gives %s", setting, got)
+		}
+	}
+}
+
+func TestCommandMayBeElasticAndDetectStalls(t *testing.T) {
+	compileCommand := func(fields, settings string) (*Workflow, error) {
+		return Compile("spec.yaml", "{apiVersion: weir/v1, kind: Workflow, name: w, steps: {a: {operator: command, "+fields+"with: {command: [a.sh], "+settings+"}}}}", Options{})
+	}
+	for settings, want := range map[string]struct {
+		size    Replicas
+		stallMS uint64
+		isNew   bool
+	}{
+		"processes: 2":    {Replicas{Least: 2, Most: 2}, 0, false},
+		"processes: 2..8": {Replicas{Least: 2, Most: 8}, 0, true},
+		"stall: 10m":      {Replicas{Least: 1, Most: 1}, 600_000, true},
+	} {
+		w, err := compileCommand("", settings)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if step := w.Steps()[0]; CountOf(step.Groups[0]) != want.size || step.StallMs != want.stallMS || w.Edition().Has(edition.GangRecovery) != want.isNew {
+			t.Errorf("%s gives %v in edition %d", settings, step, w.Edition())
+		}
+	}
+	for want, c := range map[string][2]string{
+		"cannot be cached":                 {"cache: true, ", "processes: 2..8"},
+		"processes must be from 1 to 4096": {"", "processes: 2..5000"},
+		"stall must be":                    {"", "stall: 10ms"},
+		"'stall' cannot be combined":       {"", "stall: 10m, sbatch: true"},
+	} {
+		if _, err := compileCommand(c[0], c[1]); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", c, err, want)
 		}
 	}
 }

@@ -276,6 +276,8 @@ func describeExit(exit *weirv1.Exit) string {
 		return "out of memory"
 	case exit.GetSignal() != "":
 		return exit.GetSignal()
+	case exit.GetCode() == 0 && strings.HasPrefix(exit.GetMessage(), "stalled"): // The failure was recorded before the kill.
+		return "stalled"
 	}
 	return fmt.Sprintf("exit code %d", exit.GetCode())
 }

@@ -163,6 +163,11 @@ func (job *commandJob) injectNext(ctx context.Context) error {
 			job.victims = append(job.victims, task.GetId())
 		}
 	}
+	target := fmt.Sprintf("rank %d", f.Index)
+	if f.Role == fault.Agent {
+		target = "the agent of " + node
+	}
+	fmt.Fprintf(job.Log, "  after checkpoint %d: %s %s\n", len(job.observed.Checkpoints), f.Kind, target)
 	if f.Role == fault.Agent {
 		return job.cluster.send(node, f.Fault)
 	}
