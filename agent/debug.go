@@ -87,6 +87,9 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		return nil, err
 	}
 	s.checkSecrets(spec.Secrets, machine)
+	if spec.Role == weirv1.Role_ROLE_WORKER && len(spec.Command) > 0 {
+		s.notef("the script runs as a single replica, without parameter servers")
+	}
 	if spec.Image != "" {
 		s.notef("the step ran in the image %s, but this shell uses the software of this machine", spec.Image)
 	}

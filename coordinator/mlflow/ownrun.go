@@ -15,7 +15,7 @@ var ownRunEndpoints = []string{
 }
 
 // OwnRunOnly is the reason why any other request with the token of a command is denied.
-const OwnRunOnly = "a step's MLflow token is valid only for the metrics, params, tags and artifacts of its own run; " +
+const OwnRunOnly = "a step's MLflow token is valid only for the metrics, params, tags and artifacts of the step's run; " +
 	"for anything else, pass a user's token as a secret"
 
 type ownRunKey struct{}

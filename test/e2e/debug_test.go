@@ -55,3 +55,25 @@ func TestDebugRecreatesAFailedStep(t *testing.T) {
 		}
 	}
 }
+
+func TestDebugResumesFromASharedCheckpoint(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("python3"); err != nil {
+		t.Skip("python3 is not installed")
+	}
+	c, dir := pooledCluster(t), t.TempDir()
+	writeTestFile(t, filepath.Join(dir, "gang.py"), `import os, pathlib, weir
+directory = pathlib.Path(os.environ["WEIR_CHECKPOINTS"])
+print(sorted(os.listdir(directory)), os.environ.get("WEIR_COMMITTED_STEP"))
+(directory / os.environ["RANK"]).touch()
+weir.checkpoint().commit(3)
+raise SystemExit(4)
+`)
+	record := c.startRun(t, writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+
+		"steps: {a: {operator: command, restarts: 0, with: {command: [python3, gang.py], processes: 2, checkpoints: shared}}}"))
+	number := fmt.Sprint(record.Number)
+	c.weir(t, "run", "watch", number)
+	if r := c.weir(t, "run", "debug", number, "a", "--", "run-step"); r.code != 4 || r.stdout != "['0', '1'] 3\n" {
+		t.Errorf("got %+v, want the files of both ranks, the committed step, and a commit that succeeds", r)
+	}
+}

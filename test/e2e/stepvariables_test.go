@@ -48,15 +48,15 @@ func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
 // Python reads PYTHONWARNINGS at startup, so a forked program would miss it.
 func TestPythonModuleReceivesEnvironment(t *testing.T) {
 	c, dir := newCluster(t, "WEIR_PYTHON="+python.With(t, "torch")), t.TempDir()
-	writeTestFile(t, filepath.Join(dir, "data.csv"), "x,y\n"+strings.Repeat("1,1.5\n2,2.5\n3,3.7\n4,4.1\n", 10))
+	writeTestFile(t, filepath.Join(dir, "data.csv"), "x,y\n"+strings.Repeat("1,a\n2,b\n", 20))
 	writeTestFile(t, filepath.Join(dir, "net.py"), `import os, sys, torch
 
 assert os.environ["DEPTH"] == "7" and sys.warnoptions == ["ignore:marker"]
 
 
 class Net(torch.nn.Linear):
-    def __init__(self):
-        super().__init__(1, 1)
+    def __init__(self, inputs, outputs):
+        super().__init__(inputs, outputs)
 `)
 	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+`inputs: {data: {type: file, default: data.csv}}
 steps:
@@ -65,13 +65,16 @@ steps:
     operator: train
     with:
       data: ${steps.split.train}
-      model: {class: "net:Net", loss: mse}
+      model: {class: "net:Net"}
       environment: {DEPTH: 7, PYTHONWARNINGS: "ignore:marker"}
       optimizer: {name: sgd, learning_rate: 0.01}
       replicas: 1
       batch: 4
       servers: 1
 `))
+	if r := c.weir(t, "run", "debug", "1", "train", "--", "sh", "-c", "ls net.py && echo $DEPTH"); r.stdout != "net.py\n7\n" {
+		t.Errorf("a debug shell must have the model's code and variables: %+v", r)
+	}
 }
 
 func TestPythonDebugActivatesTheEnvironment(t *testing.T) {

@@ -33,7 +33,7 @@ for name, call in {
         call()
         sys.exit(f"{name}: allowed")
     except mlflow.MlflowException as error:
-        assert "its own run" in str(error) or "403" in str(error), (name, error)
+        assert "valid only for" in str(error) or "403" in str(error), (name, error)
 
 address = os.environ["MLFLOW_TRACKING_URI"].replace("https", "http")
 for path in ("/api/v1/runs", f"/api/2.0/mlflow-artifacts/artifacts/0/{other}/artifacts/secret.txt"):
