@@ -24,6 +24,8 @@ const (
 	NetworkFile = "network.onnx"
 	// CodeFile is a tar archive of the program's code. It replaces NetworkFile if Weir cannot execute the model.
 	CodeFile = "code.tar"
+	// LockFile is the lock of the Python environment in which a program or an imported model runs.
+	LockFile = "weir-python.lock"
 
 	// Size limits that readers apply to these files.
 	MaxDescriptionBytes = 64 << 20
@@ -77,6 +79,8 @@ type Bundle struct {
 	// them.
 	Graph []byte `json:"-"`
 	Code  []byte `json:"-"`
+	// Lock is the content of LockFile. It is read only for a program that has no graph.
+	Lock []byte `json:"-"`
 	// Frozen is the content of the model's Base, if it has one.
 	Frozen []byte `json:"-"`
 	// Network executes a program's model with these parameters.

@@ -22,6 +22,8 @@ type Program struct {
 	Folder string `json:"code,omitempty"`
 	// Code is the digest of that directory's archive, packed like the code of a command step.
 	Code string `json:"code_object,omitempty"`
+	// Lock is the digest of the lock of the program's Python environment. Without one it uses the node's interpreter.
+	Lock string `json:"python_lock,omitempty"`
 	// Layout is the program's description of its model. The tensors are unknown until it is set.
 	Layout *Layout `json:"layout,omitempty"`
 }

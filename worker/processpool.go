@@ -83,6 +83,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 			pool.close()
 		}
 	}()
+	pool.config.Program.Lock = step.Spec.GetPythonLock().GetDigest() // not that of a warm start's base model
 	key, err := modelspec.KeyOf(step.Spec, config)
 	if err != nil {
 		return pool, err
@@ -106,7 +107,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)
-	config.Model.Program.Code = step.Spec.GetFolder().GetCode().GetDigest()
+	config.Model.Program.Code, config.Model.Program.Lock = step.Spec.GetFolder().GetCode().GetDigest(), pool.config.Program.Lock
 	return pool, nil
 }
 

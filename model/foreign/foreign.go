@@ -22,8 +22,12 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// format is the version of the description format. Releases that support only native models reject it.
-const format = 3
+// Versions of the description format. Releases that support only native models reject format, and those that would
+// ignore a model.LockFile reject formatLock.
+const (
+	format     = 3
+	formatLock = 5
+)
 
 // Runtimes that execute imported models.
 const (
@@ -84,8 +88,8 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if d.Format != format {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports version %d for imported models", model.DescriptionFile, d.Format, format)
+	if d.Format != format && d.Format != formatLock {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d and %d for imported models", model.DescriptionFile, d.Format, format, formatLock)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
@@ -113,6 +117,9 @@ func parse(content []byte) (*Description, error) {
 // Marshal returns the canonical JSON encoding of the description.
 func (d *Description) Marshal() ([]byte, error) {
 	d.Format = format
+	if _, isLocked := d.Files[model.LockFile]; isLocked {
+		d.Format = formatLock
+	}
 	return json.MarshalIndent(d, "", "  ")
 }
 

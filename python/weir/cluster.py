@@ -126,6 +126,7 @@ class Cluster:
         workers: int | str | None = None,
         validation: float | None = None,
         categories: Sequence[str] | None = None,
+        python: Mapping[str, Any] | None = None,
         settings: Mapping[str, Any] | None = None,
         tags: Mapping[str, str] | None = None,
         note: str = "",
@@ -153,6 +154,8 @@ class Cluster:
             workers: The number of worker processes.
             validation: The fraction of rows to hold out as a validation set.
             categories: The categorical columns.
+            python: The module's Python environment, such as `{"requirements": ["torch", "numpy"]}`. A file is relative to
+                the module's directory.
             settings: Any other step settings, such as `{"train.clip_norm": 1}`.
             tags: The tags of the run.
             note: A note on the run.
@@ -171,7 +174,7 @@ class Cluster:
         rate = aliases.either("learning_rate", learning_rate, "rate", rate)
         optimizer = aliases.resolve(optimizer, aliases.OPTIMIZER)
         options: dict[str, Any] = {"epochs": epochs, "batch": batch, "rate": rate, "optimizer": optimizer, "workers": workers}
-        options |= {"validation": validation, "categories": categories}
+        options |= {"validation": validation, "categories": categories, "python": python}
         spec, inputs = proposal.plan(self, model, data, label, name, deploy, options, settings or {}, arguments)
         return self.submit(spec, inputs, tags=tags, note=note, fresh=fresh)
 
@@ -207,13 +210,14 @@ class Cluster:
         """
         return proposal.write(self, Path(folder), data, model, label, settings or {}, arguments)
 
-    def push(self, model: str | os.PathLike[str], name: str, *, alias: str = "") -> str:
+    def push(self, model: str | os.PathLike[str], name: str, *, alias: str = "", python: Mapping[str, Any] | None = None) -> str:
         """Import a model that was trained outside Weir into the model registry.
 
         Args:
             model: A model file, such as an ONNX file, or a directory that contains one.
             name: The model name in the registry.
             alias: An alias to point at the new version.
+            python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
 
         Returns:
             The new model version, such as `"flats@2"`.
@@ -221,7 +225,8 @@ class Cluster:
         Raises:
             RunFailed: The model could not be imported.
         """
-        run = self.submit(serving.push_workflow(Path(model), name, alias), model=Path(model)).wait(quiet=True)
+        with serving.with_lock(Path(model), python) as path:
+            run = self.submit(serving.push_workflow(path, name, alias), model=path).wait(quiet=True)
         return f"{run['export.model']['name']}@{run['export.model']['version']}"
 
     def deploy(self, /, model: str | int | Run, name: str = "", **settings: Any) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import re
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -138,6 +139,8 @@ class _LocalRun:
         try:
             if not self._condition_holds(step):
                 return None
+            if "python" in step.options:
+                warnings.warn(f"step {step.name}: a local run ignores 'python'; submit the workflow to use that environment", stacklevel=1)
             return self._call(step) if step.inner is None else self._loop(step, step.inner)
         except Skipped:
             return None

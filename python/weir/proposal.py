@@ -24,6 +24,7 @@ SETTINGS = {
     "rate": "train.optimizer.rate",
     "optimizer": "train.optimizer",
     "workers": "train.workers",
+    "python": "train.python",
     "validation": "split.validation",
     "categories": "split.categories",
 }

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
+import shutil
 import sys
+import tempfile
 import time
 import warnings
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import aliases
-from weir.errors import Conflict
+from weir import aliases, requirements
+from weir.errors import Conflict, Invalid
 from weir.run import Run, fetch
 from weir.transport import API
 
@@ -25,6 +29,7 @@ steps:
   file: {{operator: command, with: {{command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
   export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{alias}}}}}
 """
+LOCK_FILE = "weir-python.lock"  # model.LockFile in Go
 POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
@@ -32,6 +37,34 @@ GATEWAY_TIMEOUT = 10
 def push_workflow(model: Path, name: str, alias: str) -> str:
     """Return the workflow that imports a model file into the registry."""
     return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
+
+
+@contextlib.contextmanager
+def with_lock(model: Path, python: Mapping[str, Any] | None) -> Iterator[Path]:
+    """Yield a copy of a model that includes the lock of a Python environment, or the model itself without one."""
+    if python is None:
+        yield model
+        return
+    if "requirements" not in python or python.keys() - {"requirements", "version", "preinstalled"}:
+        raise TypeError(f"python: expected 'requirements', and optionally 'version' and 'preinstalled', got {list(python)}")
+    environment = {**python, "version": str(python.get("version", ""))}
+    if isinstance(python["requirements"], (str, os.PathLike)):
+        environment["file"] = python["requirements"]
+    try:
+        lock, problems = requirements.resolve(environment, Path())
+    except requirements.RequirementsError as error:
+        raise Invalid(400, f"python: {error}") from None
+    for problem in problems:
+        warnings.warn(problem, stacklevel=4)
+    with tempfile.TemporaryDirectory(prefix="weir-push-") as temporary:
+        copy = Path(temporary, "model")
+        if model.is_dir():
+            shutil.copytree(model, copy)
+        else:
+            copy.mkdir()
+            shutil.copy(model, copy)
+        (copy / LOCK_FILE).write_text(lock, "utf-8")
+        yield copy
 
 
 def _await_change(cluster: API, change: int) -> None:

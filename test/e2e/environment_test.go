@@ -23,10 +23,14 @@ func newWheelCluster(t *testing.T, interpreter string) (c *cluster, wheels strin
 	return c, wheels
 }
 
-// mustPrint runs a CLI command, and fails the test unless its output contains all the wanted strings.
+// mustPrint runs a CLI command, and fails the test unless its output contains all the wanted strings. Without
+// any, the command must succeed.
 func (c *cluster) mustPrint(t *testing.T, command string, wanted ...string) {
 	t.Helper()
 	r := c.weir(t, strings.Fields(command)...)
+	if len(wanted) == 0 && r.code != 0 {
+		t.Errorf("weir %s: exit code %d\n%s%s", command, r.code, r.stdout, r.stderr)
+	}
 	for _, want := range wanted {
 		if !strings.Contains(r.stdout+r.stderr, want) {
 			t.Errorf("weir %s: want %q in\n%s%s", command, want, r.stdout, r.stderr)
@@ -49,8 +53,7 @@ json.dump({"version": tool.VERSION}, open(os.environ["WEIR_OUTPUTS"], "w"))
 steps:
   new: {operator: command, cache: true, with: {command: [python3, report.py]}}
   job: {operator: command, with: {command: [job.sh], sbatch: true}}
-  loop: {each: [1], operator: command, python: {requirements: ["tool==${each}"]}, with: {command: [sh, -c, python report.py]}}
-  old: {operator: command, python: {requirements: [tool==1]}, with: {command: [sh, -c, 'echo "$0" | grep 1.0 && python report.py', "${steps.loop.version}"]}}
+  old: {operator: command, python: {requirements: [tool==1]}, with: {command: [sh, -c, python report.py]}}
 `)
 	first := c.mustSucceed(t, spec)
 	for step, want := range map[string]string{"new": `"2.0"`, "job": `"2.0"`, "old": `"1.0"`} {
@@ -63,12 +66,17 @@ steps:
 	// A new release changes the lock of a new run, and so its cache key, but not the lock of an earlier run.
 	python.Wheel(t, wheels, "tool", "3.0")
 	c.mustPrint(t, "submit --watch "+spec, "succeeded")
-	c.mustPrint(t, "run compare 1 3", "package tool", "3.0")
+	c.mustPrint(t, "run compare 1 2", "package tool", "3.0")
 	c.mustPrint(t, "run reproduce 1")
-	c.mustPrint(t, "run show 5", "succeeded", "tool 2.0")
-	if log := c.weir(t, "run", "logs", "5").stdout; strings.Contains(log, "building") {
+	c.mustPrint(t, "run show 3", "succeeded", "tool 2.0")
+	if log := c.weir(t, "run", "logs", "3").stdout; strings.Contains(log, "building") {
 		t.Errorf("an environment was built again:\n%s", log)
 	}
+
+	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "loop.yaml"), workflowHead+`steps:
+  loop: {each: [1], operator: command, python: {requirements: ["tool==${each}"]}, with: {command: [python, report.py]}}
+`))
+	c.mustPrint(t, "run show 5", "tool 1.0")
 
 	c.mustPrint(t, "submit "+spec+" --set new.python.requirements=other.txt", "other.txt has no lock")
 	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool==1\ntool==2\n")
@@ -83,14 +91,60 @@ def version() -> str:
 
 @weir.workflow
 def flow():
-    return {"version": version()}
+    version()
 
 if __name__ == "__main__":
-    print(flow.submit().wait().outputs)
+    print(flow.submit().wait()["version.value"])
 `)
-	if got := c.runPython(t, interpreter, dir, "flow.py"); !strings.Contains(got, "'1.0'") {
+	if got := c.runPython(t, interpreter, dir, "flow.py"); !strings.HasSuffix(strings.TrimSpace(got), "1.0") {
 		t.Errorf("the Python client's step had %s, want tool 1.0", got)
 	}
+}
+
+// lockedModule imports a package that the node lacks. It has no ONNX graph, because it mixes the records of a batch.
+const lockedModule = `import tool, torch
+
+class Net(torch.nn.Module):
+    def __init__(self, inputs=1, outputs=1):
+        super().__init__()
+        self.layer = torch.nn.Linear(inputs, outputs)
+
+    def forward(self, x):
+        return self.layer(x - x.mean(0) / 100) * float(tool.VERSION)
+`
+
+func TestPythonModelsKeepTheirEnvironments(t *testing.T) {
+	onlyInSoak(t)
+	interpreter := python.With(t, "uv", "torch", "safetensors")
+	c, wheels := newWheelCluster(t, interpreter)
+	python.Wheel(t, wheels, "tool", "7.0", "torch")
+	dir := t.TempDir()
+	writeTestFile(t, filepath.Join(dir, "net.py"), lockedModule)
+	writeTestFile(t, filepath.Join(dir, "data.csv"), "x,y\n"+strings.Repeat("1,a\n2,b\n3,b\n", 40))
+	requirements := writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool\n")
+	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "w.yaml"), workflowHead+`inputs: {data: {type: file, default: data.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  train:
+    operator: train
+    python: {requirements: requirements.txt, preinstalled: [torch]}
+    with: {data: "${steps.split.train}", model: {class: "net:Net"}, optimizer: {name: sgd, rate: 0.01}, workers: 1, epochs: 1, batch: 4}
+  evaluate: {operator: evaluate, resources: {memory: 1GiB}, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}
+  deploy: {operator: deploy, resources: {memory: 2GiB}, with: {model: "${steps.train.model}", name: trained}}
+`))
+	c.mustPrint(t, "run show 1 --packages", "not locked: torch", "tool 7.0", " torch ")
+	c.mustPrint(t, "run show 1 -o json", "threads 1 lock ")
+	c.mustPrint(t, "predict trained 3", "probabilit")
+
+	imported := filepath.Join(dir, "imported")
+	writeTestFile(t, filepath.Join(imported, "net.py"), lockedModule)
+	writeTestFile(t, filepath.Join(imported, "torch.json"), `{"class": "net:Net", "inputs": [{"name": "x", "datatype": "FP32", "shape": [1]}], "outputs": ["y"]}`)
+	c.runPython(t, interpreter, imported, "-c", `import numpy, safetensors.numpy, weir
+safetensors.numpy.save_file({"layer.weight": numpy.zeros((1, 1), "f"), "layer.bias": numpy.full(1, 11, "f")}, "model.safetensors")
+weir.push(".", "client", python={"requirements": ["tool"], "preinstalled": ["torch"]})`)
+	c.mustPrint(t, "model push imported "+imported+" --preinstalled torch --requirements "+requirements, "outputs")
+	c.mustPrint(t, "deploy imported --memory 2GiB")
+	c.mustPrint(t, "predict imported 3", "77")
 }
 
 // TestPythonConflictingNumPyVersions downloads NumPy. It also logs what a cached environment adds to a step.

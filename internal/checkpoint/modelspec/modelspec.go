@@ -52,7 +52,7 @@ func Key(taskID string, purpose any) (string, error) {
 // KeyOf returns the Key for a train step. With a warm start, config must already be adapted to the base model.
 func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) {
 	program := *config.Model.Program
-	program.Code, program.Layout = spec.GetFolder().GetCode().GetDigest(), nil
+	program.Code, program.Lock, program.Layout = spec.GetFolder().GetCode().GetDigest(), "", nil
 	purpose := []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()}
 	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
 	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {

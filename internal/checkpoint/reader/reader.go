@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 )
@@ -135,13 +136,18 @@ func MemoryBytes(manifest *checkpoint.Manifest, m *model.Model) int64 {
 
 // Network loads the ONNX graph of a program's model and opens it with the bundle's parameters. It reads from dir, the
 // directory of an exported version, or from the content-addressed store if dir is empty. If the model has no graph,
-// Network loads the program's code into the bundle instead. It also loads the model's base. It does nothing for
-// built-in models.
+// Network loads the program's code and lock into the bundle instead. It also loads the model's base. It does nothing
+// for built-in models.
 func Network(ctx context.Context, store blob.Store, dir string, b *model.Bundle, m *model.Model) (err error) {
 	p := b.Spec.Program
 	if base := p.Base(); base.Digest != "" {
 		if b.Frozen, err = cas.New(store).Get(ctx, base.Digest, model.MaxBaseBytes); err != nil {
 			return fmt.Errorf("read the model's frozen weights: %w", err)
+		}
+	}
+	if p != nil && p.Layout.Network == "" && p.Lock != "" {
+		if b.Lock, err = readFile(ctx, store, dir, model.LockFile, p.Lock, pyenv.MaxLockBytes); err != nil {
+			return err
 		}
 	}
 	switch {

@@ -22,9 +22,11 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/model/onnx"
@@ -252,17 +254,55 @@ The model is first tested on synthetic records, and is rejected if it cannot be 
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.runtime, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
+	cmd.Flags().StringVar(&opts.python.File, "requirements", "", "requirements file or lock file with the Python packages of the runtime (default: the node's own)")
+	cmd.Flags().StringVar(&opts.python.Version, "python-version", "", "Python version for --requirements, such as 3.12 (default: this machine's)")
+	cmd.Flags().StringSliceVar(&opts.python.Preinstalled, "preinstalled", nil, "packages that --requirements takes from the node's interpreter, such as torch")
 	return cmd
 }
 
-type modelPushOptions struct{ runtime string }
+type modelPushOptions struct {
+	runtime string
+	python  weirv1.PythonEnvironment
+}
+
+// writeLock resolves --requirements into a file in dir, and returns its path. It returns "" without that flag.
+func (opts *modelPushOptions) writeLock(cmd *cobra.Command, dir string) (string, error) {
+	if opts.python.File == "" {
+		if opts.python.Version != "" || opts.python.Preinstalled != nil {
+			return "", errors.New("--python-version and --preinstalled apply only to --requirements; add that flag")
+		}
+		return "", nil
+	}
+	lock, warnings, err := pyenv.Resolve(cmd.Context(), plugin.Interpreter(), ".", &opts.python)
+	if err != nil {
+		return "", fmt.Errorf("--requirements: %w", err)
+	}
+	for _, warning := range warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
+	path := filepath.Join(dir, model.LockFile)
+	return path, os.WriteFile(path, lock, 0o600)
+}
 
 func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
-	found, err := runtime.Inspect(cmd.Context(), args[1], opts.runtime)
+	dir, err := os.MkdirTemp("", "weir-push-*")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // best effort
+	lock, err := opts.writeLock(cmd, dir)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	if found.Fallback != nil {
+	found, err := runtime.InspectLocked(cmd.Context(), args[1], opts.runtime, lock)
+	if err != nil {
+		return exitcode.Wrap(exitcode.Usage, err)
+	}
+	isLocked := found.Paths[model.LockFile] != ""
+	if lock != "" && !isLocked {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note: the built-in runtime serves this model without Python, so --requirements has no effect")
+	}
+	if found.Fallback != nil && !isLocked {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)
 	}
 	if found.Coupled {

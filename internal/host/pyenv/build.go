@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // downloads is the entry with uv's cache. Builds share it only if they all run as the same user.
@@ -40,12 +41,12 @@ func (c Cache) build(ctx context.Context, entry string, e Environment, r Request
 	command.Env = r.User.Environment(slices.DeleteFunc(slices.Clone(c.Variables), func(v string) bool { return !isBuildVariable(v) }))
 	command.Env = append(command.Env, "TMPDIR="+scratch)
 	if r.User != nil { // Everything that the environment links to must be sealed with it.
-		if err := r.User.Do(func() error { _, err := os.Stat(entry); return err }); errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("runs on this node use separate user ids, which cannot access %s; run 'chmod o+x' on the directories above it", c.Dir)
+		if err := c.admit(r.User, entry); err != nil {
+			return err
 		}
 		command.Env = append(command.Env, "UV_CACHE_DIR="+scratch+"/uv", "UV_LINK_MODE=hardlink", "UV_PYTHON_INSTALL_DIR="+files+"/python")
 	} else {
-		use, err := useEntry(filepath.Join(c.Dir, downloads), false)
+		use, err := useEntry(filepath.Join(c.Dir, downloads))
 		if err != nil {
 			return err
 		}
@@ -68,6 +69,19 @@ func (c Cache) build(ctx context.Context, entry string, e Environment, r Request
 		return err
 	}
 	return errors.Join(os.WriteFile(ready, nil, 0o600), unix.Flock(int(lock.Fd()), unix.LOCK_UN))
+}
+
+// admit lets other users traverse, but not list, an entry, the cache, and the agent's directory that contains it.
+func (c Cache) admit(user *uid.User, entry string) error {
+	for _, dir := range []string{entry, c.Dir, filepath.Dir(c.Dir)} {
+		if info, err := os.Stat(dir); err == nil && info.Mode()&0o001 == 0 {
+			_ = os.Chmod(dir, info.Mode()|0o001) // checked below
+		}
+	}
+	if err := user.In(nil).Do(func() error { _, err := os.Stat(entry + "/."); return err }); err != nil {
+		return fmt.Errorf("runs on this node use separate user ids, which cannot access %s; start the agent with another --cache, or run 'chmod o+x' on the directories above it", c.Dir)
+	}
+	return nil
 }
 
 // isBuildVariable reports whether a build receives a variable of the machine. Packages can run code in it, so it must

@@ -81,7 +81,7 @@ func (c Cache) Open(ctx context.Context, r Request) (e Environment, err error) {
 		return e, err
 	}
 	entry := filepath.Join(c.Dir, c.key(r))
-	if e.use, err = useEntry(entry, r.User != nil); err == nil {
+	if e.use, err = useEntry(entry); err == nil {
 		e.Venv = Venv(filepath.Join(entry, "files", "venv"))
 		if !markUsed(entry, e.Venv) {
 			err = c.buildOnce(ctx, entry, e, r)
@@ -109,7 +109,7 @@ func (c Cache) key(r Request) string {
 }
 
 // useEntry creates an entry if necessary, and returns the lock that prevents its eviction.
-func useEntry(entry string, forOtherUsers bool) (*os.File, error) {
+func useEntry(entry string) (*os.File, error) {
 	for {
 		if err := os.MkdirAll(entry, 0o700); err != nil {
 			return nil, err
@@ -117,11 +117,6 @@ func useEntry(entry string, forOtherUsers bool) (*os.File, error) {
 		use, err := lockFile(filepath.Join(entry, "use"), unix.LOCK_SH)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // just evicted
-		}
-		if err == nil && forOtherUsers { // They can traverse the cache, but cannot list it.
-			if err = errors.Join(os.Chmod(filepath.Dir(entry), 0o711), os.Chmod(entry, 0o711)); err != nil { //nolint:gosec // see above
-				_ = use.Close() // nothing was written
-			}
 		}
 		return use, err
 	}

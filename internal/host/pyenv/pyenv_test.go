@@ -248,7 +248,7 @@ func TestPythonUserCannotChangeAnEnvironment(t *testing.T) {
 func TestEvictKeepsRecentAndOpenEnvironments(t *testing.T) {
 	c, now := Cache{Dir: t.TempDir()}, time.Now()
 	add := func(name string, idle time.Duration) *os.File {
-		use, err := useEntry(filepath.Join(c.Dir, name), false)
+		use, err := useEntry(filepath.Join(c.Dir, name))
 		if ready := filepath.Join(c.Dir, name, "ready"); idle > 0 {
 			err = errors.Join(err, os.WriteFile(ready, nil, 0o600), os.Chtimes(ready, now, now.Add(-idle)))
 		}

@@ -94,6 +94,9 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	}
 	desc.Base = p.base
 	spec := p.cfg.Program
+	if spec.Lock != "" { // Any package can change a result, not only PyTorch.
+		desc.Layout.Numerics = strings.TrimSpace(fmt.Sprintf("%s lock %.12s", desc.Layout.Numerics, spec.Lock))
+	}
 	spec.Layout = &desc.Layout
 	m, err := model.New(model.Spec{Program: &spec}, *schema)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/transport/shm"
@@ -48,6 +49,8 @@ type Config struct {
 	Output io.Writer
 	// Python is the interpreter for classes; default: $WEIR_PYTHON, or else python3.
 	Python string
+	// Venv is the environment of Program.Lock; default: that of the worker's step.
+	Venv pyenv.Venv
 	// Timeout bounds one request, after which the program is killed; default 15 minutes.
 	Timeout time.Duration
 	// Parent is the address of a fork server (plugin.ForkServer) that has imported PyTorch; default: $WEIR_PARENT.
@@ -93,7 +96,7 @@ func (p *Program) start() (err error) {
 		return fmt.Errorf("memory for %s: %w", p.cfg.Program.Title(), err)
 	}
 	capability := capabilityOf(p.cfg.Numerics)
-	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Dir, Output: p.cfg.Output, Memory: p.memory.File()}
+	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Dir, Output: p.cfg.Output, Memory: p.memory.File(), Venv: p.cfg.Venv}
 	path := ""
 	if p.cfg.Program.Class != "" {
 		if p.source, err = plugin.PythonPackage(); err != nil {

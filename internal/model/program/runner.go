@@ -2,6 +2,7 @@ package program
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
 )
@@ -20,13 +22,14 @@ type Runner struct {
 	bundle *model.Bundle
 	cfg    Config
 	lock   io.Closer // lock on the code directory
+	python pyenv.Environment
 
 	mu      sync.Mutex // guards program and serializes requests
 	program *Program   // nil after the process exits
 }
 
-// NewRunner unpacks b.Code, if any, and starts the model's program, whose output goes to output. The caller must close
-// the Runner.
+// NewRunner unpacks b.Code and builds the environment of b.Lock, if any, and starts the model's program, whose output
+// goes to output. The caller must close the Runner.
 func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner, error) {
 	dir, lock, err := plugin.NewTempDir("", "weir-model-*")
 	if err != nil {
@@ -35,6 +38,10 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	r := &Runner{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Dir: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
+	}
+	if err == nil { // A checkpoint is named after its workflow, which teams may share; its training job is unique.
+		r.python, err = plugin.OpenEnvironment(ctx, b.Lock, cmp.Or(b.Training, b.Name))
+		r.cfg.Venv = r.python.Venv
 	}
 	if err == nil {
 		r.program, err = r.start(ctx)
@@ -100,5 +107,5 @@ func (r *Runner) Close() (err error) {
 		err = r.program.Close()
 		r.program = nil
 	}
-	return errors.Join(err, os.RemoveAll(r.cfg.Dir), r.lock.Close())
+	return errors.Join(err, os.RemoveAll(r.cfg.Dir), r.lock.Close(), r.python.Close())
 }

@@ -49,8 +49,17 @@ const CoupledNote = "the model's outputs depend on other entries along the first
 // Inspect validates the model at path, a file or directory, and infers its signature. runtime is one of
 // foreign.Runtimes, or empty to choose automatically. All errors are user errors.
 func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
+	return InspectLocked(ctx, path, runtime, "")
+}
+
+// InspectLocked is like Inspect for a model that runs in the Python environment of the lock file at the path lock. By
+// default, that is the model.LockFile in the model's directory, if there is one. The built-in runtime needs none.
+func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, error) {
+	if info, err := os.Lstat(filepath.Join(path, model.LockFile)); err == nil && info.Mode().IsRegular() && lock == "" {
+		lock = filepath.Join(path, model.LockFile)
+	}
 	if info, err := os.Stat(filepath.Join(path, TorchFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Torch) {
-		return inspectTorch(ctx, path)
+		return inspectTorch(ctx, path, lock)
 	}
 	file, err := findModel(path)
 	if err != nil {
@@ -88,6 +97,9 @@ func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 		if runtime != "" {
 			return nil, fmt.Errorf("%s: %w; push the model without --runtime, so that Weir can fall back to onnxruntime", file, found.Fallback)
 		}
+	}
+	if lock != "" {
+		found.Paths[model.LockFile] = lock
 	}
 	switch err := found.tryONNXRuntime(ctx, relaxed); {
 	case err == nil:
@@ -137,7 +149,7 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 			return err
 		}
 	}
-	p, err := startWithFiles(paths, foreign.ONNXRuntime)
+	p, err := startWithFiles(ctx, paths, foreign.ONNXRuntime)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) { // The runtime itself reports a missing package.
 		return fmt.Errorf("%w; install numpy and onnxruntime for %s, or set WEIR_PYTHON to a Python that has them", err, plugin.Interpreter())
 	}
@@ -155,13 +167,16 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 // TorchFile is the manifest of a PyTorch model directory; see docs/guides/plugins.md.
 const TorchFile = "torch.json"
 
-func inspectTorch(ctx context.Context, dir string) (*Found, error) {
+func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
 	paths, err := listFiles(dir)
 	if err != nil {
 		return nil, err
 	}
+	if lock != "" {
+		paths[model.LockFile] = lock
+	}
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
-	p, err := startWithFiles(paths, foreign.Torch)
+	p, err := startWithFiles(ctx, paths, foreign.Torch)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
@@ -208,8 +223,8 @@ func readExamples(dir string) (map[string][]byte, error) {
 
 // startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
 // serving.
-func startWithFiles(paths map[string]string, runtime string) (*program, error) {
-	return startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, runtime, nil, func(dir string) error {
+func startWithFiles(ctx context.Context, paths map[string]string, runtime string) (*program, error) {
+	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, nil, func(dir string) error {
 		for name, path := range paths {
 			to := filepath.Join(dir, filepath.FromSlash(name))
 			if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {

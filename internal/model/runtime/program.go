@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/wait"
@@ -26,6 +28,7 @@ type program struct {
 	module   string // Python module to run
 	dir      string // holds the model and the Python package; removed by Close
 	lock     *os.File
+	python   pyenv.Environment
 	settings map[string]string
 	logger   *slog.Logger
 
@@ -50,8 +53,9 @@ const (
 	sourceDir  = "python"
 )
 
-// startProgram starts a runtime process and loads a model into it. fetch must write the model's files to dir.
-func startProgram(cfg Config, runtime string, settings map[string]string, fetch func(dir string) error) (*program, error) {
+// startProgram starts a runtime process and loads a model into it. fetch must write the model's files to dir. name
+// identifies the model for plugin.OpenEnvironment.
+func startProgram(ctx context.Context, cfg Config, name, runtime string, settings map[string]string, fetch func(dir string) error) (*program, error) {
 	module := map[string]string{foreign.ONNXRuntime: "weir.runtime.onnx", foreign.Torch: "weir.runtime.torch"}[runtime]
 	if module == "" {
 		return nil, fmt.Errorf("unknown runtime %q", runtime)
@@ -64,7 +68,12 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	p.closing, p.close = context.WithCancel(context.Background())
 	if err = os.Mkdir(filepath.Join(dir, modelDir), 0o755); err == nil {
 		err = errors.Join(fetch(filepath.Join(dir, modelDir)), os.CopyFS(filepath.Join(dir, sourceDir), python.Weir))
-		err = errors.Join(err, uid.FromEnv().Chown(dir))
+	}
+	if err == nil { // before the user can replace the lock
+		err = p.openEnvironment(ctx, name)
+	}
+	if err == nil {
+		err = uid.FromEnv().Chown(dir)
 	}
 	var resp *response
 	if err == nil {
@@ -72,7 +81,7 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	}
 	if err != nil {
 		p.close()
-		return nil, errors.Join(err, os.RemoveAll(dir), lock.Close())
+		return nil, errors.Join(err, os.RemoveAll(dir), lock.Close(), p.python.Close())
 	}
 	p.signature = &model.Signature{Inputs: resp.Inputs, Classes: resp.Classes}
 	p.declared, p.records = p.signature, resp.Records
@@ -86,6 +95,18 @@ func startProgram(cfg Config, runtime string, settings map[string]string, fetch 
 	return p, nil
 }
 
+// openEnvironment builds the model's Python environment, if it has one.
+func (p *program) openEnvironment(ctx context.Context, name string) error {
+	lock, err := os.ReadFile(filepath.Join(p.dir, modelDir, model.LockFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		p.python, err = plugin.OpenEnvironment(ctx, lock, name)
+	}
+	return err
+}
+
 // start starts a process and loads the model.
 func (p *program) start() (*response, error) {
 	// The process lives as long as the model, so it is not tied to any request's context.
@@ -95,6 +116,7 @@ func (p *program) start() (*response, error) {
 	}
 	started, err := plugin.Start(plugin.Config{
 		Command:     []string{plugin.Interpreter(), "-m", p.module},
+		Venv:        p.python.Venv,
 		Environment: append(plugin.ModelEnvironment(os.Environ()), "PYTHONPATH="+paths, "PYTHONDONTWRITEBYTECODE=1"),
 	})
 	if err != nil {
@@ -239,5 +261,5 @@ func (p *program) Close() (err error) {
 		err = p.proc.Stop()
 		p.proc = nil
 	}
-	return errors.Join(err, os.RemoveAll(p.dir), p.lock.Close())
+	return errors.Join(err, os.RemoveAll(p.dir), p.lock.Close(), p.python.Close())
 }

@@ -100,7 +100,7 @@ func floats(records int, values ...float32) protocol.Tensor {
 func startFakeRuntime(t *testing.T) *program {
 	t.Helper()
 	t.Setenv("WEIR_PYTHON", os.Args[0])
-	p, err := startProgram(Config{Logger: slog.New(slog.DiscardHandler)}, foreign.Torch, nil, func(dir string) error {
+	p, err := startProgram(t.Context(), Config{Logger: slog.New(slog.DiscardHandler)}, "", foreign.Torch, nil, func(dir string) error {
 		return os.WriteFile(filepath.Join(dir, "weights"), []byte("w"), 0o600)
 	})
 	if err != nil {

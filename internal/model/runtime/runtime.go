@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -73,7 +74,7 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		n.signature = d.Signature
 		m, declared = n, n.graph.Batch()
 	default:
-		p, err := startProgram(cfg, d.Runtime, d.Settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
+		p, err := startProgram(ctx, cfg, path.Dir(version.GetPrefix()), d.Runtime, d.Settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
 		}

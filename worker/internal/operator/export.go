@@ -57,7 +57,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	}
 	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
-		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Graph: b.Graph, Code: b.Code,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 	})
 	if err != nil {
 		return nil, err
@@ -72,6 +72,9 @@ func modelDir(name string, t model.Trained) string {
 	if p := t.Spec.Program; p != nil {
 		if digest := cmp.Or(p.Layout.Network, p.Code); digest != "" {
 			dir += "-" + digest[:dirDigits]
+		}
+		if len(p.Lock) >= dirDigits {
+			dir += "-" + p.Lock[:dirDigits]
 		}
 	}
 	return dir
@@ -96,7 +99,7 @@ func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bund
 		if err := writeWeights(ctx, store, path.Join(dir, model.WeightsFile), description, weights); err != nil {
 			return "", err
 		}
-		for name, content := range map[string][]byte{model.NetworkFile: b.Graph, model.CodeFile: b.Code} {
+		for name, content := range map[string][]byte{model.NetworkFile: b.Graph, model.CodeFile: b.Code, model.LockFile: b.Lock} {
 			if content == nil {
 				continue
 			}
