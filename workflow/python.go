@@ -117,12 +117,12 @@ func (c *compiler) readPython(n *syntax.Node) *weirv1.PythonEnvironment {
 }
 
 // stringsOf returns the items of a checked list of strings, or nil for another value.
-func stringsOf(list any) (texts []string) {
+func stringsOf(list any) (values []string) {
 	items, _ := list.([]any)
 	for _, item := range items {
-		texts = append(texts, expression.Unescape(item.(string)))
+		values = append(values, expression.Unescape(item.(string)))
 	}
-	return texts
+	return values
 }
 
 // Environments returns the Python environments of the steps, including those of loops and nested workflows, sorted by

@@ -134,7 +134,7 @@ steps:
 `))
 	c.mustPrint(t, "run show 1 --packages", "not locked: torch", "tool 7.0", " torch ")
 	c.mustPrint(t, "run show 1 -o json", "threads 1 lock ")
-	c.mustPrint(t, "predict trained 3", "probabilit")
+	c.mustPrint(t, "predict trained 3", "PROBABILITY")
 
 	imported := filepath.Join(dir, "imported")
 	writeTestFile(t, filepath.Join(imported, "net.py"), lockedModule)
