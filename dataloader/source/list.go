@@ -214,6 +214,9 @@ func (l *lister) addPaths(ctx context.Context, name string, paths []string) erro
 // Skipped returns a subdirectory that would be skipped when reading a directory with these relative file paths, or "".
 func Skipped(paths []string) string {
 	found, _ := directory.Walk(directory.NewPaths(paths), rank) // A table with a log is not walked.
+	if !hasTable(found.Files) && slices.ContainsFunc(paths, dataloader.IsImage) {
+		return "" // See Files.Records.
+	}
 	if i := slices.IndexFunc(found.Skipped, func(path string) bool { return strings.HasSuffix(path, "/") }); i >= 0 {
 		return found.Skipped[i]
 	}

@@ -10,7 +10,7 @@ apiVersion: weir/v1
 kind: Workflow
 name: finetune-images
 seed: 1
-python: {requirements: requirements.txt} # Remove this line to use the packages of the nodes.
+python: {requirements: requirements.txt} # Add preinstalled: [torch] to use the nodes' PyTorch.
 
 inputs:
   images: {type: integer, default: 500, description: Number of images to generate.}

@@ -8,7 +8,7 @@ apiVersion: weir/v1
 kind: Workflow
 name: finetune-text
 seed: 1
-python: {requirements: requirements.txt} # Remove this line to use the packages of the nodes.
+python: {requirements: requirements.txt} # Add preinstalled: [torch] to use the nodes' PyTorch.
 
 inputs:
   tickets: {type: integer, default: 600, description: Number of tickets to generate.}

@@ -3,6 +3,7 @@
 import csv
 import random
 import sys
+from pathlib import Path
 
 PROBLEMS = {
     "billing": ["I was charged twice for {}", "the invoice for {} shows the wrong amount", "I want a refund for {}",
@@ -17,7 +18,7 @@ OPENINGS = ["", "Hello, ", "Good morning, ", "Hi team, ", "Sorry to bother you, 
 CLOSINGS = [".", ". Please help.", ". This is urgent!", ". Thanks in advance.", ", again."]
 
 draw = random.Random(1)
-with open(sys.argv[2], "w", newline="", encoding="utf-8") as file:
+with Path(sys.argv[2]).open("w", newline="", encoding="utf-8") as file:
     table = csv.writer(file)
     table.writerow(["message", "topic"])
     for _ in range(int(sys.argv[1])):

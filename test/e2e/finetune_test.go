@@ -1,11 +1,13 @@
 package e2e
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-ml/weir/test/python"
 )
@@ -42,8 +44,14 @@ func TestPythonExamplesFineTune(t *testing.T) {
 				}
 			}
 			var models []string
+			spec := withNodePackages(t, code)
 			for i, faults := range [][]string{nil, {"--fault", "train/worker/0@7", "--fault", "train/ps/0@15"}} {
-				r := c.mustSucceed(t, withNodePackages(t, code), faults...)
+				// The first run may download the pretrained model.
+				submitted := runWithin(t, 10*time.Minute, c.binary, c.environment, append([]string{"submit", spec, "--fresh", "--watch", "-o", "json"}, faults...)...)
+				var r runRecord
+				if err := json.Unmarshal([]byte(submitted.stdout), &r); err != nil || submitted.code != 0 {
+					t.Fatalf("weir submit: %v\n%s%s", err, submitted.stderr, c.weir(t, "run", "show").stdout)
+				}
 				if tasks := r.step(t, "train").Tasks; i > 0 && slices.ContainsFunc(tasks, func(task struct{ Incarnation int }) bool { return task.Incarnation < 2 }) {
 					t.Errorf("not every task was restarted: %+v", tasks)
 				}

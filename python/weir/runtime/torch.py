@@ -74,7 +74,7 @@ def _argument(array: Array) -> Any:
 def _array(output: Any) -> Array:
     """Return a tensor, an array, or nested lists of numbers or strings as an array."""
     if isinstance(output, torch.Tensor):
-        return (output.float() if output.dtype is torch.bfloat16 else output).numpy()
+        output = (output.float() if output.dtype is torch.bfloat16 else output).numpy()
     array = np.asarray(output)
     return np.array(output, object) if array.dtype.kind in "SU" else array  # Fixed-width strings lose trailing zero bytes.
 

@@ -8,7 +8,6 @@ import sys
 from pathlib import Path
 
 import torch
-
 import weir
 
 sys.path.insert(0, "")

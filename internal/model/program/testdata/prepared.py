@@ -16,7 +16,7 @@ class Counts(torch.nn.Module):
             Path(tokenizer).read_text()
 
     def prepare(self, records, training):
-        numbers = torch.tensor([[len(text), content[0]] for text, content in zip(records["note"], records["file"])], dtype=torch.float32)
+        numbers = torch.tensor([[len(text), file[0]] for text, file in zip(records["note"], records["file"], strict=True)]).float()
         if training:
             numbers += {"seeded": random.random, "unseeded": random.Random().random}[self.noise]()
         return {"numbers": numbers, "features": records["features"]}
