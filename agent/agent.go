@@ -378,7 +378,7 @@ func (a *Agent) reconcile(order *weirv1.NodeOrder) {
 // setStatus records a task's new status and queues it for the leader.
 func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
 	if status.GetState() == weirv1.TaskState_TASK_STATE_PLACED { // see enterEnvironment
-		a.setWaitReason(status.GetTaskId(), "waits for its Python environment to be built")
+		a.setWaitReason(status.GetTaskId(), "the node is building its Python environment")
 		return
 	}
 	a.mu.Lock()
