@@ -27,13 +27,21 @@ if TYPE_CHECKING:
         cpu: float
         """CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
         memory: int | str
-        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module, and to 1GiB per replica in a replicate step. Default: 268435456."""
+        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module, and to 1GiB per replica in a replicate step. In steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
         disk: int | str
         """Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."""
         gpus: int
         """Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."""
         devices: Mapping[str, int]
         """Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."""
+
+    class OptionsPython(TypedDict, total=False):
+        requirements: Any
+        """Packages to install: a list such as [numpy<2, pandas], or the path of a requirements file, pyproject.toml, pylock.toml or uv.lock, relative to the workflow file."""
+        version: str
+        """Python version, such as 3.12. Default: the version on the submitting machine, or the node's own if 'preinstalled' is set."""
+        preinstalled: Sequence[str]
+        """Packages to take from the node's own interpreter, such as [torch]. They are neither locked nor installed, and the node's other packages are visible too."""
 
     class Options(TypedDict, total=False):
         description: str
@@ -44,6 +52,10 @@ if TYPE_CHECKING:
         """Resources for each process of the step."""
         secrets: Any
         """Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key."""
+        python: OptionsPython
+        """Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. See docs/guides/environments.md."""
+        image: str
+        """Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. Default: the image of the engine's pod template."""
         nodes: Mapping[str, str]
         """Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."""
         retries: int
@@ -359,6 +371,7 @@ def split(
     threshold: float | None = None,
     ignore: Sequence[str] | None = None,
     categories: Sequence[str] | None = None,
+    text: Sequence[str] | None = None,
     zone: str | None = None,
     missing: Mapping[str, str] | str | None = None,
     missing_values: Sequence[str] | None = None,
@@ -369,10 +382,10 @@ def split(
 ) -> Split:
     """Read a table and split it into a training set, a test set and, optionally, a validation set.
 
-    data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
+    data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
     header: Column names, for CSV files without a header row. Default: the first line of the file.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
-    label: Target column to predict. All other columns are numeric features, unless they are used in 'categories'.
+    label: Target column to predict. All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories.
     predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class.
     classes: Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data.
     test: Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted.
@@ -383,6 +396,7 @@ def split(
     threshold: Convert a numeric label into two classes: below the threshold, and at or above it.
     ignore: Columns to exclude from the features.
     categories: Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md.
+    text: Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md.
     zone: Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC.
     missing: Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which "*" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail.
     missing_values: Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'.
@@ -428,6 +442,7 @@ def train(
     optimizer_state: bool | None = None,
     again: bool | None = None,
     model: TrainModel | type[Any] | None = None,
+    environment: Mapping[str, str] | None = None,
     optimizer: TrainOptimizer,
     table: TrainTable | None = None,
     replicas: int | None = None,
@@ -463,6 +478,7 @@ def train(
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
     again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
     model: Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label.
+    environment: Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.
     optimizer: Optimizer and its hyperparameters.
     table: Embedding table for categorical features.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
@@ -621,9 +637,11 @@ def command(
     environment: Mapping[str, str] | None = None,
     files: Mapping[str, str] | None = None,
     value_files: Mapping[str, str] | None = None,
+    mlflow: bool | None = None,
     code: str | None = None,
-    processes: int | None = None,
+    processes: int | str | None = None,
     checkpoints: Literal["shared"] | None = None,
+    stall: str | None = None,
     sbatch: bool | None = None,
     **options: Unpack[Options],
 ) -> Command:
@@ -633,9 +651,11 @@ def command(
     environment: Environment variables, in addition to PATH, HOME, LANG and TZ.
     files: Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node.
     value_files: Values that are written to files in the command's work directory before it starts, such as {ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.
+    mlflow: Let the MLflow client log to this run. The command gets MLFLOW_TRACKING_URI, MLFLOW_RUN_ID and a token that is valid only for this run, while the command is running. See docs/guides/mlflow.md.
     code: Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file is excluded, and the limit is 64 MiB. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory.
-    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. See docs/guides/distributed-scripts.md.
+    processes: Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md.
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
+    stall: Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md.
     sbatch: Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md.
     """
     return _add(Command, "command", locals())
