@@ -18,6 +18,11 @@ if not TYPE_CHECKING and "pytorch_lightning" in sys.modules and "lightning.pytor
 else:
     import lightning.pytorch as pl
 
+EXTRA_BATCH_WARNING = (
+    "weir: warning: Lightning has resumed with an extra batch, so the result differs from an uninterrupted run; "
+    "set max_epochs instead of max_steps"
+)
+
 
 class LightningCallback(pl.Callback):
     """Commit each checkpoint of a Lightning `Trainer`, and report the metrics that it logs.
@@ -58,6 +63,8 @@ class LightningCallback(pl.Callback):
     def on_train_batch_start(self, trainer: Any, pl_module: Any, batch: Any, batch_idx: int) -> None:
         if self._resuming and self._folder:
             self._resuming, path = False, _random_state_path(self._folder, trainer)
+            if batch_idx >= trainer.num_training_batches and trainer.is_global_zero:
+                print(EXTRA_BATCH_WARNING, flush=True)
             if path.exists() and (state := saving.read(path))["step"] == trainer.global_step:
                 _set_random_state(state, pl_module.device)
         self._commit(trainer, pl_module)

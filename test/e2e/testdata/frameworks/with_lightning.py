@@ -41,7 +41,7 @@ lightning.seed_everything(0)
 loader = torch.utils.data.DataLoader(torch.randn(3 * 2 * faults.SAVE_EVERY, 5), batch_size=2, shuffle=True)
 module, saver = Module(), ModelCheckpoint(weir.checkpoint().folder, monitor="age", save_top_k=-1, save_last=True)
 trainer = lightning.Trainer(
-    max_steps=faults.STEPS,
+    max_epochs=faults.STEPS // faults.SAVE_EVERY,
     accelerator="cpu",
     devices=int(os.environ["WORLD_SIZE"]),
     strategy="ddp",
