@@ -80,7 +80,7 @@ class Base:
         self._comparisons = 2  # after the check on the sample, and after the first request
         if not self.size:
             return
-        # Copy-on-write mappings take no memory of their own, and a module that writes to a tensor cannot alter the file.
+        # Copy-on-write mappings share the pages of the file, and a module that writes to a tensor cannot alter it.
         self._stored, working = (views(mmap.mmap(descriptor, self.size, mmap.MAP_PRIVATE, offset=region["offset"])) for _ in range(2))
         if problem := difference(self._stored, tensors):
             raise UserError(
