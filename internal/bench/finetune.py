@@ -29,8 +29,8 @@ def copy_example(name: str, directory: Path) -> dict:
     workflow = yaml.safe_load((directory / f"finetune-{name}.yaml").read_text())
     workflow.pop("outputs", None)
     workflow["steps"] = {name: step for name, step in workflow["steps"].items() if step["operator"] in ("command", "split", "train")}
-    for step in workflow["steps"].values():
-        step.pop("python", None)
+    for section in workflow, *workflow["steps"].values():
+        section.pop("python", None)
     return workflow
 
 
