@@ -66,7 +66,7 @@ func listCheckpoints(ctx context.Context, client weirv1.ControlClient, args []st
 	}
 	for _, c := range response.GetCheckpoints() {
 		l.Rows = append(l.Rows, []string{
-			checkpointName(c), strconv.FormatUint(c.GetVersion(), 10), output.ShortDigest(c.GetModelDigest()),
+			checkpointName(c), strconv.FormatUint(stepOf(c), 10), output.ShortDigest(c.GetModelDigest()),
 			humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()), output.Age(c.GetCommittedAt(), time.Now()),
 		})
 	}
@@ -105,6 +105,14 @@ func explainStoreAccess(err error) error {
 		return errAdminsOnly
 	}
 	return err
+}
+
+// stepOf returns the training step of a checkpoint, or the number of the save if a command has not committed a step.
+func stepOf(c *weirv1.Checkpoint) uint64 {
+	if c.CommittedStep != nil {
+		return *c.CommittedStep
+	}
+	return c.Version
 }
 
 // checkpointName returns the name that users see: the manifest's key without the common prefix and suffix.
@@ -151,7 +159,7 @@ func verifyCommandCheckpoint(ctx context.Context, client weirv1.ControlClient, w
 
 func printCommandCheckpoint(w io.Writer, c *weirv1.Checkpoint) error {
 	return output.Printf(w, "job        %s\nstep       %d\nfile       %s\nsha256     %s\nsize       %s, %s stored\ncommitted  %s\n",
-		c.GetTraining(), c.GetVersion(), c.GetFile(), c.GetModelDigest(), humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()),
+		c.GetTraining(), stepOf(c), c.GetFile(), c.GetModelDigest(), humanize.Bytes(c.GetRawBytes()), humanize.Bytes(c.GetStoredBytes()),
 		c.GetCommittedAt().AsTime().Local().Format(time.DateTime))
 }
 
