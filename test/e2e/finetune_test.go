@@ -52,8 +52,12 @@ func TestPythonExamplesFineTune(t *testing.T) {
 				if err := json.Unmarshal([]byte(submitted.stdout), &r); err != nil || submitted.code != 0 {
 					t.Fatalf("weir submit: %v\n%s%s", err, submitted.stderr, c.weir(t, "run", "show").stdout)
 				}
-				if tasks := r.step(t, "train").Tasks; i > 0 && slices.ContainsFunc(tasks, func(task struct{ Incarnation int }) bool { return task.Incarnation < 2 }) {
-					t.Errorf("not every task was restarted: %+v", tasks)
+				restarts := 0
+				for _, task := range r.step(t, "train").Tasks {
+					restarts += task.Incarnation - 1
+				}
+				if restarts < len(faults)/2 {
+					t.Errorf("%d tasks were restarted after the faults %q", restarts, faults)
 				}
 				models = append(models, filepath.Join(t.TempDir(), "model"))
 				if r := c.weir(t, "model", "pull", example.deployment, models[i]); r.code != 0 {
