@@ -1619,6 +1619,8 @@ export interface components {
             best?: boolean;
             /** Format: date-time */
             committed_at?: string;
+            /** @description The training step that all ranks of a command committed; unset without an explicit commit. Since log format 6. */
+            committed_step?: number;
             /** @description Name of the file or directory that a command saved; empty for a training job's checkpoint. If set, version counts the saves and model_digest is the digest of the content. Since log format 3. */
             file?: string;
             /** @description See Assignment.lineage. */
@@ -1628,6 +1630,8 @@ export interface components {
             model_digest?: string;
             /** @description Uncompressed size of the state. */
             raw_bytes?: number;
+            /** @description The checkpoint is the whole shared directory of a command. Since log format 6. */
+            shared?: boolean;
             /** @description Stored size after compression. */
             stored_bytes?: number;
             /** @description The training job, as "<run>/<step>". */
@@ -1724,9 +1728,9 @@ export interface components {
             /** @description NaN, Infinity and -Infinity are strings. */
             probability?: number | string;
         };
-        /** @description CodeFolder is a code directory that is unpacked into the work directory of commands. */
+        /** @description CodeFolder is a code directory that is unpacked into the work directory of commands, or the lock of a Python environment; see PythonEnvironment.name. */
         CodeFolder: {
-            /** @description A tar archive. */
+            /** @description A tar archive, or a lock. */
             content?: components["schemas"]["Content"];
             /** @description The value of the "code" setting; empty for the directory of the workflow file. */
             name?: string;
@@ -1739,6 +1743,19 @@ export interface components {
             round?: number;
             /** @description The checkpoint from which all processes resume; 0 for none. */
             saved?: number;
+        };
+        /** @description CommandProgress decides when a command's restart count is reset, and from which checkpoint it resumes. Since log format 6. */
+        CommandProgress: {
+            /** @description Number of failures that counted as restarts. It is never reset. */
+            failures?: number;
+            /** @description The highest training step that was committed. */
+            furthest_step?: number;
+            /** @description Set if the command has progressed since its last failure: the restart count from which the next failure counts. */
+            reset_to?: number;
+            /** @description The current start has saved a checkpoint. */
+            saved?: boolean;
+            /** @description The version of a checkpoint that may be incomplete, and that the current start skips; 0 for none. */
+            skipped?: number;
         };
         /** @description ComparedMetric is a metric with its value in each run, in the order of the runs; NaN for a run without it. */
         ComparedMetric: {
@@ -2122,7 +2139,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized";
             /** @description Human-readable description. */
             message?: string;
             pid?: number;
@@ -2189,6 +2206,8 @@ export interface components {
             failed_link?: string[];
             /** @description Human-readable message that the task reported before it exited. */
             message?: string;
+            /** @description The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log format 6. */
+            needed_memory_bytes?: number;
             /** @description The task could not start or continue because its node failed a health probe. Since log format 6. */
             node_fault?: boolean;
             out_of_memory?: boolean;
@@ -2303,6 +2322,8 @@ export interface components {
             /** @description Code directories that commands use, relative to the spec's directory; "" is that directory itself. Each becomes a CodeFolder of the submission. */
             code?: string[];
             files?: components["schemas"]["NeededFile"][];
+            /** @description Python environments to resolve. The lock of each becomes a CodeFolder of the submission. */
+            python?: components["schemas"]["PythonEnvironment"][];
             /** @description Referenced workflow files that are missing from the request, by path relative to the spec's directory. Repeat the request with their contents; the other fields are empty until none is missing. */
             workflows?: string[];
         };
@@ -2400,6 +2421,13 @@ export interface components {
             step?: string;
             total?: number;
             unit?: string;
+        };
+        /** @description Idle is set while a process of a command has been without activity for StallCheck.after_ms. */
+        Idle: {
+            /** @description The StackRequest.number to which stacks responds; 0 before a request. */
+            request?: number;
+            /** @description One stack, or one for each worker that a launcher such as torchrun has started. */
+            stacks?: components["schemas"]["RankStack"][];
         };
         InputDrift: {
             /** @description The largest change, for display, such as "missing in 100 % of records, 0 % in training". */
@@ -3417,6 +3445,19 @@ export interface components {
             replaced?: boolean;
             schedule?: components["schemas"]["Schedule"];
         };
+        /** @description PythonEnvironment is the "python" setting of a step: the packages with which it runs. */
+        PythonEnvironment: {
+            /** @description A requirements file or lock file, relative to the spec's directory. */
+            file?: string;
+            /** @description Name of the entry of Run.code that holds the lock. It follows from the other fields and from the path of the workflow file. The client resolves the requirements, and submits the lock under this name. */
+            name?: string;
+            /** @description Packages that come from the node's own interpreter, and are not locked. */
+            preinstalled?: string[];
+            /** @description Requirement specifiers, such as "numpy<2". Empty if file is set. */
+            requirements?: string[];
+            /** @description Python version, such as "3.12"; empty for the submitter's. */
+            version?: string;
+        };
         /** @description QueuedGang is a step or deployment that is waiting for nodes. */
         QueuedGang: {
             /** @description What would make the gang start sooner. Set only if the request specifies a run. */
@@ -3483,6 +3524,19 @@ export interface components {
             teams?: {
                 [key: string]: components["schemas"]["Allowance"];
             };
+        };
+        /** @description RankStack describes where a rank is blocked. */
+        RankStack: {
+            /** @description The main frames of its main thread on one line, innermost first; empty if they are unavailable. */
+            frames?: string;
+            /** @description The process is in a collective operation, and so probably waits for another rank. */
+            in_collective?: boolean;
+            /** @description The rank as the program knows it. */
+            rank?: number;
+            /** @description The program and its state according to the operating system; set if frames is empty. */
+            state?: string;
+            /** @description The process is stopped by a signal or a debugger. */
+            stopped?: boolean;
         };
         ReadAuditResponse: {
             /** @description Where the audit log was truncated or modified; empty if the part that was read is intact. */
@@ -4180,6 +4234,8 @@ export interface components {
             checkpoint_config?: string;
             /** @description The step's child runs; unset for a step that runs processes. */
             children?: components["schemas"]["Children"];
+            /** @description Set for a command that has saved a checkpoint or lost a process. Since log format 6. */
+            command_progress?: components["schemas"]["CommandProgress"];
             /** @description The operator's settings as JSON. References to other steps are resolved when the step is queued. */
             config?: unknown;
             /** Format: date-time */
@@ -4193,6 +4249,8 @@ export interface components {
             grace_ms?: number;
             /** @description The processes that form the step's gang. */
             groups?: components["schemas"]["TaskGroup"][];
+            /** @description The container image of the step's processes; empty for the node's default. Since log format 6. */
+            image?: string;
             /** @description Set for a batch script or an allocation; the step has one process on each of its nodes. Since log format 5. */
             job?: components["schemas"]["JobSpec"];
             /** @description How the training job spent its time. Set only in responses about a single run. */
@@ -4208,6 +4266,8 @@ export interface components {
              * @description The step is not queued again before this time (backoff after a failed attempt).
              */
             not_before?: string;
+            /** @description The latest stalls and size changes of a command, oldest first. They outlast the run's events. */
+            notes?: string[];
             /** @description "split", "train", "evaluate", "export", "deploy" or "command". */
             operator?: string;
             /** @description The condition uses "always" or "failed". The step waits until all steps in needs have finished in any state, and failures of other steps do not cancel it. */
@@ -4222,6 +4282,8 @@ export interface components {
             preemptible?: boolean;
             /** @description Number of times that the step released all its resources and was requeued. This and the following fields require log format 5 or later. */
             preemptions?: number;
+            /** @description The step's Python environment; unset for the node's own interpreter. Since log format 6. */
+            python?: components["schemas"]["PythonEnvironment"];
             /** Format: date-time */
             queued_at?: string;
             /** @description The steps in after whose outputs this step also reads. It reads outputs of all other steps in needs. */
@@ -4240,6 +4302,8 @@ export interface components {
             skipped_incarnations?: number;
             /** @description The interpreter and packages with which the step ran the user's code. Since log format 6. */
             software?: components["schemas"]["Software"];
+            /** @description A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field. */
+            stall_ms?: number;
             /** Format: date-time */
             started_at?: string;
             /** @description The training job was missing processes when it was preempted, so it restarts with the minimum and adds the rest later. */
@@ -4391,6 +4455,8 @@ export interface components {
             guaranteed?: boolean;
             /** @description "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/1/serve/<index>/<incarnation>", or "pool/<name>/1/serve/<index>/<incarnation>". It is also the prefix of the task's log under "logs/". */
             id?: string;
+            /** @description Set while the process of a command is idle. Since log format 6, as is the next field. */
+            idle?: components["schemas"]["Idle"];
             /** @description Sequence number of the process in this slot, starting at 1. */
             incarnation?: number;
             /** @description The task's slot: its zero-based index among the gang's tasks of the same role. */
@@ -4424,6 +4490,8 @@ export interface components {
             resources?: components["schemas"]["Resources"];
             /** @enum {string} */
             role?: "unspecified" | "worker" | "ps" | "serve" | "command";
+            /** @description The number of the open StackRequest; 0 for none. */
+            stack_request?: number;
             /** Format: date-time */
             started_at?: string;
             /** @enum {string} */
@@ -4432,7 +4500,9 @@ export interface components {
         /** @description TaskGroup requests processes of one role. */
         TaskGroup: {
             count?: number;
-            /** @description Maximum number of workers of an elastic training job; count is then the minimum. Since log format 5. */
+            /** @description The step does not specify its memory, so the reservation is raised if the model needs more. Since log format 6. */
+            memory_grows?: boolean;
+            /** @description Maximum size of an elastic training job or command; count is then the minimum. Since log format 5. */
             most?: number;
             /** @description Resources per task. */
             resources?: components["schemas"]["Resources"];
