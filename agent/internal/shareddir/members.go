@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -215,12 +216,12 @@ func (d *Dir) remove(base string) {
 
 // removeAbandoned deletes the directories that crashed agents have left to this user.
 func (d *Dir) removeAbandoned() {
-	var bases []string
-	_ = d.cfg.User.Do(func() (err error) { // best effort
-		bases, err = filepath.Glob(filepath.Join(d.cfg.Root, basePrefix+"*", membersFile))
-		return err
+	var found []string
+	_ = d.cfg.User.Do(func() error { // best effort
+		found = glob.In(d.cfg.Root, filepath.Join(basePrefix+"*", membersFile))
+		return nil
 	})
-	for _, members := range bases {
+	for _, members := range found {
 		if base := filepath.Dir(members); base != d.base {
 			_ = d.removeIfUnused(base) // fails if it is in use or belongs to another user
 		}
