@@ -61,12 +61,14 @@ def check(rank, store):
     assert torch.equal(want, train(lambda ddp: weir.ordered(weir.ordered(ddp)), bucket_cap_mb=0.001, gradient_as_bucket_view=True))
 
     alone = [dist.new_group([r]) for r in range(RANKS)][rank]
+    pair = dist.new_group([0, 1])
     for dtype in (torch.float32, torch.bfloat16, torch.float16, torch.float64):
         each = []
         for r in range(RANKS):
             backward(net := network(dtype), r, dtype)
             each.append(flat(p.grad for p in net.parameters()).to(torch.promote_types(dtype, torch.float32)))
-        for group, expected in ((None, (each[0] + each[1] + each[2]) / 3), (alone, each[rank])):
+        cases = [(None, (each[0] + each[1] + each[2]) / 3), (alone, each[rank]), (pair, (each[0] + each[1]) / 2)]
+        for group, expected in cases[: 3 if rank < 2 else 2]:
             backward(ddp := weir.ordered(DDP(network(dtype), process_group=group)), rank, dtype)
             assert torch.equal(flat(p.grad for p in ddp.parameters()), expected.to(dtype)), dtype
 

@@ -62,7 +62,10 @@ def _average_in_rank_order(group: Any, bucket: dist.GradBucket) -> torch.futures
         done = torch.futures.Future(devices=[gradients.device] if gradients.is_cuda else None)
         done.set_result(gradients)
         return done
-    padded = torch.nn.functional.pad(gradients, (0, -count % size))
+    if size == 2 and gradients.element_size() >= 4:
+        # A sum of two has no order, so an all-reduce gives the same bits, and it overlaps with the backward pass.
+        return dist.all_reduce(gradients, group=group, async_op=True).get_future().then(lambda result: result.value()[0].div_(size))
+    padded = torch.nn.functional.pad(gradients, (0, -count % size)) if count % size else gradients
     slices = torch.empty_like(padded)
     # Both collectives are issued from this thread. From a callback, the second could interleave with those of the next
     # bucket in a different order on each rank.
