@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -59,7 +60,8 @@ func (r *inputReport) checkTables(steps []*weirv1.Step) error {
 // checkColumns verifies that the columns that a workflow names exist in its tables. Tables that cannot be read now are
 // skipped; the step reports a more detailed error.
 func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
-	return w.CheckColumns(func(name string) []string {
+	var tables []string
+	err := w.CheckColumns(func(name string) []string {
 		if len(source.Select(name, files)) == 0 {
 			return nil
 		}
@@ -74,6 +76,15 @@ func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 		if err != nil {
 			return nil
 		}
+		if !slices.Contains(tables, name) {
+			tables = append(tables, name)
+		}
 		return profile.Names()
 	})
+	if err != nil {
+		for _, name := range tables {
+			err = source.New(nil, files).ExplainTable(ctx, name, err)
+		}
+	}
+	return err
 }

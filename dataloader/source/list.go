@@ -21,13 +21,16 @@ type Listing struct {
 	Warnings []string
 	// Unsupported is set if the files cannot be read as a table. A command can still use them.
 	Unsupported error
+
+	hiddenImages string // the warning about images that are skipped in favor of a table, if any
+	image        string // an image in a directory without data files, if any
 }
 
 // lister expands directories on disk, in a bucket or in the blob store.
 type lister struct {
 	Listing
-	open dataloader.Opener
-	tree func(root string) (directory.Tree, error)
+	open  dataloader.Opener
+	tree  func(root string) (directory.Tree, error)
 	which selection
 }
 
@@ -79,7 +82,12 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 	if l.which == allFiles && !hasTable(found.Files) {
 		return directory.Visible(tree, ".")
 	}
-	if len(found.Skipped) > 0 {
+	if len(found.Files) == 0 {
+		l.image = findImage(tree, ".")
+	}
+	if warning := hiddenImages(root, tree, found); warning != "" {
+		l.hiddenImages, l.Warnings = warning, append(l.Warnings, warning)
+	} else if len(found.Skipped) > 0 {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, abbreviate(found.Skipped)))
 	}
 	if len(found.Merged) > 1 {
@@ -186,7 +194,7 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 	}
 	switch {
 	case len(dirs) > 0 && len(l.Paths) == 0:
-		return noDataError(name)
+		return noTableError(name, l.image)
 	case len(files) > 0:
 		if dir, ok := parent(files[0]); ok {
 			l.checkEnclosing(dir, true)

@@ -243,7 +243,7 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 		return Listing{}, &fs.PathError{Op: "open", Path: path.Join(dir, inner), Err: fs.ErrNotExist}
 	}
 	if err = l.addPaths(ctx, name, paths); errors.Is(err, errNoData) || err == nil && len(l.Paths) == 0 {
-		err = noDataError(path.Join(dir, inner))
+		err = noTableError(path.Join(dir, inner), l.image)
 	}
 	return l.Listing, err
 }

@@ -80,5 +80,11 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		t.Notes = []string{fmt.Sprintf("%s: skipped %s; files outside a class's subdirectory, and other files among images, are not records",
 			lastSegment(dirs[0]), abbreviate(skipped))}
 	}
+	if label != "" {
+		records := slices.DeleteFunc(names, func(name string) bool { return hasImages && !dataloader.IsImage(name) })
+		if err := checkNotSplit(lastSegment(dirs[0]), records); err != nil {
+			return Table{}, err
+		}
+	}
 	return t, nil
 }

@@ -32,7 +32,11 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 			return Table{}, err
 		}
 		if len(t.Files) == first && len(Select(name, f.submitted)) > 0 {
-			return Table{}, noDataError(name)
+			paths, image := pathsOf(Select(name, f.submitted)), ""
+			if i := slices.IndexFunc(paths, dataloader.IsImage); i >= 0 {
+				image = lastSegment(paths[i])
+			}
+			return Table{}, noTableError(name, image)
 		}
 		if len(t.Files) == first {
 			return Table{}, fmt.Errorf("%s: no such file", name)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"runtime"
 	"slices"
 	"strconv"
@@ -84,7 +85,8 @@ func predictionFiles(ctx context.Context, step Step, config workflow.PredictConf
 	}
 	files, err := step.resolveRecords(ctx, config.Data, "", preparation)
 	if err == nil && !files[0].IsRecord() {
-		err = errors.New("data: the model was trained on files, but the data is a table; specify a directory of such files")
+		err = fmt.Errorf("data: the model was trained on files, but the data is read as the table %s; specify a directory of such files, "+
+			"and move any table out of it", path.Base(files[0].Path))
 	}
 	return files, err
 }

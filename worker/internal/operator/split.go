@@ -94,7 +94,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		},
 	})
 	if err != nil {
-		return nil, DataError(err)
+		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
 	}
 	train, test, all := parts.Train, parts.Test, parts.Train.Records+parts.Test.Records
 	if parts.Validation != nil {
