@@ -27,7 +27,7 @@ func FuzzInspect(f *testing.F) {
 func TestReadRecordsInfersInOnePass(t *testing.T) {
 	var got, notes []string
 	file := writeFile(t, "a.csv", "Rents\n\ncity;area\nBonn;44,8\n")
-	err := ReadRecordsWithNotes(t.Context(), openFile, file.Path, []string{"area"}, false, func(note string) { notes = append(notes, note) },
+	err := ReadRecordsWithNotes(t.Context(), openFile, file.Path, []string{"area"}, nil, false, func(note string) { notes = append(notes, note) },
 		func(fields []string, _ func(int, error) error) error { got = append(got, fields...); return nil })
 	if err != nil || !slices.Equal(got, []string{"44.8"}) || len(notes) != 2 || strings.Contains(notes[1], "set read") {
 		t.Errorf("got %q with notes %q, error %v", got, notes, err)
@@ -50,5 +50,23 @@ func TestPrepareKeepsIDXLabelDigest(t *testing.T) {
 	}
 	if s, err := NewSource(files, nil, nil); err != nil || s.Files[0].Labels.SHA256 != "aa" {
 		t.Errorf("got %+v, error %v", s.Files, err)
+	}
+}
+
+func TestReadRecordsKeepsVerbatimColumns(t *testing.T) {
+	for name, content := range map[string]string{
+		"points.csv": "note,x\n\"1,234.50\",\"1,000.5\"\n",
+		"commas.csv": "note;x\n1,5;1000,5\n",
+		"a.jsonl":    `{"note": " 1,5 ", "x": " 1000.5"}`,
+	} {
+		want := map[string]string{"points.csv": "1,234.50", "commas.csv": "1,5", "a.jsonl": " 1,5 "}[name]
+		var got []string
+		var notes string
+		err := ReadRecordsWithNotes(t.Context(), openFile, writeFile(t, name, content).Path, []string{"note", "x"}, []string{"note"}, false,
+			func(note string) { notes += note },
+			func(fields []string, _ func(int, error) error) error { got = append(got, fields...); return nil })
+		if err != nil || !slices.Equal(got, []string{want, "1000.5"}) || strings.Contains(notes, "note") {
+			t.Errorf("%s: got %q with notes %q, error %v", name, got, notes, err)
+		}
 	}
 }

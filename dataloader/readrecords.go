@@ -55,15 +55,15 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 // file names none of the columns, the file has no header and exactly these columns. A file name without a known
 // extension means CSV. wrapError prefixes an error with the position of a field.
 func ReadRecords(ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error) error {
-	return ReadRecordsWithNotes(ctx, open, path, columns, bare, func(string) {}, visit)
+	return ReadRecordsWithNotes(ctx, open, path, columns, nil, bare, func(string) {}, visit)
 }
 
 // ReadRecordsWithNotes is like ReadRecords, and passes to note what it infers about the file, as Preparation.Prepare
-// does.
-func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns []string, bare bool, note func(string),
+// does. The values of the columns in verbatim are returned as they are written.
+func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns, verbatim []string, bare bool, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
-	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note}
+	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim}
 	if bare {
 		r.GivenHeader = columns
 	}
@@ -111,7 +111,7 @@ func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, 
 	}
 	defer in.close()
 	if rules.Note != nil && rules.GivenHeader == nil { // The file may be a stream, which cannot be opened twice.
-		in.sample = &fileSample{name: baseName(f.Path), log: new(noteLog)}
+		in.sample = &fileSample{Preparation: Preparation{Verbatim: rules.Verbatim}, name: baseName(f.Path), log: new(noteLog)}
 	}
 	r, err := in.newReader()
 	if r == nil {

@@ -253,6 +253,11 @@ func (l *Layout) noteString(column int) {
 	l.HasStrings[column] = true
 }
 
+// IsExact reports whether ReadStrings returns a column's values as they are written.
+func (l *Layout) IsExact(column int) bool {
+	return l.Exact || len(l.Verbatim) > 0 && slices.Contains(l.Verbatim, l.Header[column])
+}
+
 // AbsentText returns the string for a column that a record omits.
 func (l *Layout) AbsentText() string {
 	if l.Sparse {

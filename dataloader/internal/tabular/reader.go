@@ -77,6 +77,8 @@ type Rules struct {
 	Note func(string)
 	// Exact preserves values as they are written; see dataloader.Source.
 	Exact bool
+	// Verbatim names columns that are read as with Exact, and whose numbers are never rewritten.
+	Verbatim []string
 }
 
 // MissingMarkers returns the strings that denote a missing value under these rules.

@@ -174,7 +174,7 @@ func (r *RowReader) ReadStrings() ([]string, error) {
 		if f.Kind >= List {
 			r.NoteShape(column, f.Kind)
 		}
-		if r.Exact {
+		if r.IsExact(column) {
 			r.strings = append(r.strings, f.exactText())
 			if f.Kind == String {
 				r.noteString(column)

@@ -160,6 +160,10 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		}
 		return nil
 	}
+	if dataloader.IsImage(s.file) {
+		return fmt.Errorf("%s is an image, but --file expects a table; pass the image as an argument: weir predict %s %s",
+			s.file, p.deployment, shell.Quote(s.file))
+	}
 	path, open := s.file, s.open
 	if s.values != nil && s.file == "" {
 		path, open = "values", func(context.Context, string) (dataloader.Input, error) {
@@ -167,7 +171,7 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		}
 	}
 	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", note) }
-	return dataloader.ReadRecordsWithNotes(ctx, open, path, p.columns(), s.file == "", warn, visit)
+	return dataloader.ReadRecordsWithNotes(ctx, open, path, p.columns(), p.rawColumns(), s.file == "", warn, visit)
 }
 
 // open opens the input file. It shows read progress unless the predictions already go to a terminal.

@@ -21,6 +21,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/model"
 )
 
 // newAdder returns a predictor for a fake model with the numbers a and b and the string c, which predicts a + b +
@@ -215,5 +216,23 @@ func TestPredictReportsUnseenCategories(t *testing.T) {
 	}
 	if !strings.Contains(out.String(), "\n20 % of the categorical values were not seen in training and carry no information; affected columns: city, store\n") {
 		t.Errorf("got\n%s", out.String())
+	}
+}
+
+func TestPredictRefusesAnImageAsATable(t *testing.T) {
+	if _, err := predictFile(t, "a.JPG", "\xff\xd8\xff\x00"); err == nil || !strings.Contains(err.Error(), "pass the image as an argument") {
+		t.Errorf("got %q", err)
+	}
+	if _, err := readRecordFile("RIFF\x00\x01"); err == nil || strings.Contains(err.Error(), "RIFF") {
+		t.Errorf("got %q", err)
+	}
+}
+
+func TestPredictFileKeepsRawText(t *testing.T) {
+	p, out := newAdder(t), new(strings.Builder)
+	p.inputs[1].Parameters.Kind = model.KindRawText
+	source := recordSource{file: "-", stdin: strings.NewReader("a,b,c\n0,0,\"1,234.50\"\n"), out: out, progress: transfer.ReadProgress{Out: out}}
+	if err := source.predictAll(t.Context(), p, &predictionWriter{out: out}); err != nil || !strings.HasPrefix(out.String(), "PREDICTION\n8\n") {
+		t.Errorf("got %q, %v; want the length of the text as it is written, and no warning", out, err)
 	}
 }

@@ -140,6 +140,16 @@ func (p *predictor) columns() []string {
 	return names
 }
 
+// rawColumns returns the names of the inputs whose values must be read as they are written.
+func (p *predictor) rawColumns() (names []string) {
+	for _, input := range p.inputs {
+		if input.isRaw() {
+			names = append(names, input.Name)
+		}
+	}
+	return names
+}
+
 // batch holds the records of one request as binary tensors.
 type batch struct {
 	inputs  []modelTensor
@@ -204,6 +214,9 @@ const maxFileBytes = 12<<20 - 64<<10
 
 // readRecordFile returns the content of a local file that is the value of an input.
 func readRecordFile(path string) (string, error) {
+	if strings.ContainsRune(path, 0) { // Binary content, which must not be printed.
+		return "", errors.New("the value is not a path; --file expects a table of paths, so pass a single file as an argument")
+	}
 	file, err := os.Open(path)
 	if err != nil {
 		return "", err

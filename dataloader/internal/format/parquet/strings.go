@@ -94,7 +94,7 @@ func (c *columnReader) decodeAsStrings() {
 	c.isFeature = false
 	c.convert = func(v *parquet.Value, words []uint64) error {
 		words[0] = uint64(len(c.strings))
-		if c.layout != nil && c.layout.Exact {
+		if c.layout != nil && c.layout.IsExact(c.index) {
 			c.strings = append(c.strings, c.exactText(v))
 			return nil
 		}
