@@ -140,3 +140,28 @@ func TestDigestCoversProcessing(t *testing.T) {
 		seen[digest] = true
 	}
 }
+
+func TestPythonLineEndingsOfRawTextAreUniform(t *testing.T) {
+	cfg, b := rawConfig("Counts", "")
+	p, _ := start(t, cfg)
+	b.Raw[0], b.Raw[2], b.Raw[4] = "a\r\nb", "a\r\r\nb", "a\r\rb"
+	out := make([]float32, 6)
+	if err := p.Outputs([]float32{0, 0, 0.5, 0, 0, 0, 0, 0}, b.Arrays, out); err != nil || !slices.Equal(out, []float32{3, 0, 3, 0, 4, 0}) {
+		t.Errorf("got the lengths %v, %v", out, err)
+	}
+}
+
+func TestPythonForgottenTextColumnIsExplained(t *testing.T) {
+	s := schema(1, 2)
+	s.Edition = edition.Newest
+	cfg := program.Config{Program: model.Program{Class: "prepared:Counts"}, Schema: s, Output: io.Discard, Python: python.With(t, "torch"), Dir: "testdata"}
+	cfg.Parent = openParent(t, cfg.Python)
+	p, err := program.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	if _, err := p.Describe(t.Context()); err == nil || !strings.Contains(err.Error(), "records['note'], but the records have only ['features']; if it is a text") {
+		t.Errorf("got %v", err)
+	}
+}

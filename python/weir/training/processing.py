@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+import re
 import struct
 import weakref
 from collections.abc import Mapping, Sequence
@@ -106,7 +107,28 @@ class Records:
         records: dict[str, Any] = {name: list(values) for name, values in self.raw.items()}
         if self.features.shape[1]:
             records[FEATURES] = self.features.clone()  # The worker's memory must not be modified.
-        return module.prepare(records, module.training)
+        try:
+            return module.prepare(_Inputs(records), module.training)
+        except _NoInput as error:
+            raise UserError(_describe_missing(error.args[0], list(records))) from error
+
+
+class _NoInput(KeyError):
+    """A lookup in the records has failed, as opposed to one in a dictionary of the user."""
+
+
+class _Inputs(dict[str, Any]):
+    def __missing__(self, key: str) -> Any:
+        raise _NoInput(key)
+
+
+def _describe_missing(key: object, available: list[str]) -> str:
+    fix = "if it is a text column, list it under 'text' in the split step, or in the setting 'split.text' of weir.train"
+    if key == FEATURES:
+        fix = "the data has no numeric columns"
+    elif {"image", "file"} & {key, *available}:
+        fix = "a directory of images provides 'image', and one of other files provides 'file'"
+    return f"prepare reads records[{key!r}], but the records have only {available}; {fix}"
 
 
 def doubled(part: Any) -> Any:
@@ -139,6 +161,8 @@ def is_equal(a: Any, b: Any) -> bool:
 
 def _text(value: bytes, column: str, record: int) -> str:
     try:
-        return value.decode()
+        text = value.decode()
     except UnicodeDecodeError:
         raise RecordError(f"the value of {column} is not valid UTF-8; convert the text to UTF-8", record) from None
+    # A CSV reader has already replaced some line endings. Replacing all of them makes every format and request agree.
+    return re.sub(r"\r+\n?", lambda end: "\n" if end[0].endswith("\n") else "\n" * len(end[0]), text)
