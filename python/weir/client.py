@@ -5,11 +5,13 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import os
 import re
 import reprlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -18,6 +20,7 @@ from weir.errors import NoOutput
 from weir.transport import ServerPool
 
 LOCAL_GATEWAY = "http://localhost:8000"
+ANY_INPUT = "input"  # A model with a single input accepts any name.
 MAX_DISPLAY_ROWS = 20  # records of a response that a notebook displays
 MAX_DISPLAY_CLASSES = 10  # With more classes, a notebook displays only the highest probability.
 
@@ -120,7 +123,7 @@ class Client:
             model: A deployment name, or a model version such as `"flats@2"`.
             records: A data frame, a list of dictionaries, a dictionary of columns, or a single record. A model with
                 only numeric inputs also accepts a NumPy array with the training columns in order, without the label.
-                A model with a single text or file input also accepts a list of strings or of `bytes`, or one of them.
+                A model with a single text or file input also accepts strings, `bytes` or `Path`s, alone or in a list.
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
 
         Returns:
@@ -133,7 +136,8 @@ class Client:
         name, _, version = model.partition("@")
         if hasattr(records, "ndim") and not hasattr(records, "keys"):
             records = {self._input_for(model, records): records if records.ndim > 1 else records.reshape(1, -1)}
-        inputs = [_tensor(column, self._with_seconds(model, column, values)) for column, values in _columns(records).items()]
+        columns = {column: self._with_seconds(model, column, values) for column, values in _columns(records).items()}
+        inputs = [_tensor(column, self._with_contents(model, column, values)) for column, values in columns.items()]
         header, response = self._request(_path(name, version, "infer"), {"inputs": inputs}, {"Weir-Key": key} if key else {})
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
         parameters = response.get("parameters", {})
@@ -190,12 +194,26 @@ class Client:
             return values
         return [value.total_seconds() if isinstance(value, timedelta) else value for value in values]
 
-    def _input_for(self, model: str, matrix: Any) -> str:
-        """Return the name of the model input that accepts an array without column names."""
+    def _with_contents(self, model: str, name: str, values: list[Any]) -> list[Any]:
+        """Replace paths by the contents of their files, if the model expects files. Elsewhere, a path is a string."""
+        if not any(isinstance(value, os.PathLike) for value in values):
+            return values
+        inputs = self._inputs_of(model)
+        if any(spec.get("parameters", {}).get("kind") == "file" and (spec["name"] == name or len(inputs) == 1) for spec in inputs):
+            return [Path(value).read_bytes() if isinstance(value, os.PathLike) else value for value in values]
+        if name == ANY_INPUT and all(spec["name"] != name for spec in inputs):
+            raise TypeError(f"{model}: got paths, but the model's input is not a single file; read the files and pass their records")
+        return values
+
+    def _inputs_of(self, model: str) -> list[dict[str, Any]]:
         if model not in self._inputs:
             name, _, version = model.partition("@")
             self._inputs[model] = self._request(_path(name, version, ""), None, {})[1]["inputs"]
-        first, *others = self._inputs[model]
+        return self._inputs[model]
+
+    def _input_for(self, model: str, matrix: Any) -> str:
+        """Return the name of the model input that accepts an array without column names."""
+        first, *others = self._inputs_of(model)
         if others or len(first["shape"]) < 2:
             accepted = ", ".join(spec["name"] for spec in (first, *others))
             raise ValueError(
@@ -241,7 +259,7 @@ def _path(model: str, version: str, action: str) -> str:
 
 def _columns(records: Any) -> dict[str, Iterable[Any]]:
     """Return the values of each column."""
-    if isinstance(records, (str, bytes)):
+    if isinstance(records, (str, bytes, os.PathLike)):
         records = [records]
     if frames.is_polars(records) or hasattr(records, "columns"):  # a data frame
         records = frames.normalize(records)
@@ -251,8 +269,8 @@ def _columns(records: Any) -> dict[str, Iterable[Any]]:
         is_record = any(isinstance(value, (str, bytes)) or not hasattr(value, "__iter__") for value in columns.values())
         return {name: [value] for name, value in columns.items()} if is_record else columns
     rows = list(records)
-    if rows and all(isinstance(row, (str, bytes)) for row in rows):
-        return {"input": rows}  # A model with a single input accepts any name.
+    if rows and all(isinstance(row, (str, bytes, os.PathLike)) for row in rows):
+        return {ANY_INPUT: rows}
     if not all(hasattr(row, "keys") for row in rows):
         raise TypeError(
             f"records: expected a data frame or dictionaries, got {type(records).__name__} without column names; pass "
