@@ -18,6 +18,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// rejectedRecord matches the error for a record on which a module's prepare fails, and captures the file or the record.
+var rejectedRecord = regexp.MustCompile(`^(.+?): .+?: prepare failed: `)
+
 // adviseFailed suggests next actions for a failed run, the most promising first.
 func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	var list []*weirv1.Advice
@@ -56,6 +59,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			if c.Kind == kindData { // The error may just as well be in a setting or a formula.
 				subject += " or the workflow,"
 			}
+		}
+		if found := rejectedRecord.FindStringSubmatch(c.Message); found != nil {
+			subject = "or remove " + found[1] + ", or handle it in prepare,"
 		}
 		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
 			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + subject + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})

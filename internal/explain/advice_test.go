@@ -36,3 +36,17 @@ func TestLeakIsDiagnosed(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedRecordIsBlamedBeforeTheCode(t *testing.T) {
+	for message, want := range map[string]string{
+		"/d/chat noir/1.jpg: inet:Net: prepare failed: OSError: truncated": "Fix or remove /d/chat noir/1.jpg, or handle it in prepare, and resubmit",
+		"t.csv, record 7: inet:Net: prepare failed: ValueError: too long":  "Fix or remove t.csv, record 7, or handle it in prepare, and resubmit",
+		"inet:Net: ValueError: wrong shape":                                "Fix inet.py and resubmit",
+	} {
+		run := new(weirv1.Run)
+		advice := Facts{Run: run, Failed: run}.adviseFailed(&weirv1.Cause{Kind: kindExit, Message: message, Place: "inet.py:10"})
+		if advice[0].Text != want {
+			t.Errorf("%s: got %q", message, advice[0].Text)
+		}
+	}
+}
