@@ -325,7 +325,7 @@ type Heir struct {
 func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, error) {
 	h := &Heir{model: m, source: earlier}
 	if m.isProgram() || earlier.isProgram() {
-		return h, h.checkProgram()
+		return h, h.checkProgram(schema.Classes[min(len(from.Classes), len(schema.Classes)):])
 	}
 	if m.loss.link != earlier.loss.link {
 		return nil, fmt.Errorf("the earlier model uses the %s loss, whose outputs have a different meaning than those of %s; set model.loss to match, or train a new model", earlier.loss.Name, m.loss.Name)
@@ -375,12 +375,16 @@ func isIdentity(indices []int, n int) bool {
 }
 
 // checkProgram is check for models of which at least one is a program. Its parameters are opaque, so the layouts must
-// be equal.
-func (h *Heir) checkProgram() error {
+// be equal. newClasses are those that the earlier model lacks.
+func (h *Heir) checkProgram(newClasses []string) error {
 	if !h.model.isProgram() || !h.source.isProgram() {
 		return errors.New("one model is built in and the other is defined by custom code, so their parameters are incompatible; train a new model")
 	}
 	if difference := h.source.layout().Difference(h.model.layout()); difference != "" {
+		if len(newClasses) > 0 {
+			return fmt.Errorf("the data has the new class %q (%d new in total), but a module's outputs cannot grow: %s; remove the records of new classes, "+
+				"or train a new model, with any future classes listed under 'classes' in the split step", newClasses[0], len(newClasses), difference)
+		}
 		return fmt.Errorf("the model code builds a different model than the earlier one: %s; use the same arguments and columns, or train a new model", difference)
 	}
 	return nil

@@ -121,3 +121,20 @@ func TestVocabulariesAreJoined(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestWarmStartOfAProgramNamesANewClass(t *testing.T) {
+	build := func(classes ...string) (*Model, Schema) {
+		schema := Schema{Label: "y", Classes: classes, Features: []Feature{{Name: "x", Scale: 1}}}
+		layout := &Layout{Tensors: []TensorShape{{Name: "bias", Shape: []int{len(classes)}}}}
+		m, err := New(Spec{Program: &Program{Class: "net:Net", Layout: layout}}, schema)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m, schema
+	}
+	earlier, from := build("cat", "dog", "fox")
+	m, schema := build("cat", "dog", "fox", "bird")
+	if _, err := m.Inherit(schema, earlier, from); err == nil || !strings.Contains(err.Error(), `new class "bird"`) {
+		t.Errorf("got %v", err)
+	}
+}

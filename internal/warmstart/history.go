@@ -104,8 +104,12 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 			return errAlreadyTrained(seen)
 		}
 		config.SetData(rest)
-		w.notef("from: the model was already trained on %d of the %d files (%s); this job uses only the %d new records",
-			len(seen), len(data.Files), listNames(seen), rest.Records)
+		use := "trained"
+		if data.Files[0].IsRecord() { // The history includes held-out records, which here are whole files.
+			use = "trained or tested"
+		}
+		w.notef("from: the model was already %s on %d of the %d files (%s); this job uses only the %d new records",
+			use, len(seen), len(data.Files), listNames(seen), rest.Records)
 		if data.HoldsOutAtRandom() {
 			w.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +
 				"before others, it includes records that the model was trained on; to avoid this, set 'test' in the split step")
