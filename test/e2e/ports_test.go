@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -26,12 +27,15 @@ func reservePorts(t *testing.T) int {
 			continue
 		}
 		portLocks.Store(first, lock)
+		// A child that another test forked now would keep a probed port bound until it calls exec.
+		syscall.ForkLock.RLock()
 		for port := first + 1; port < first+portBlockSize && err == nil; port++ {
 			var listener net.Listener
 			if listener, err = net.Listen("tcp", loopback(port)); err == nil {
 				listener.Close()
 			}
 		}
+		syscall.ForkLock.RUnlock()
 		if err == nil {
 			return first + 1
 		}
