@@ -32,6 +32,10 @@ type entry struct {
 	name string
 }
 
+// ReservedPrefix starts the names that Weir creates for a run in a private directory. The host's entries with such names
+// are never exposed, because any user of the host could otherwise put their own files in place of the run's.
+const ReservedPrefix = "weir-run-"
+
 // maxLinks is the kernel's limit on symbolic links in one path.
 const maxLinks = 40
 
@@ -51,7 +55,7 @@ func entriesOn(dirs, paths []string) []entry {
 				continue
 			}
 			info, err := os.Lstat(next)
-			if err != nil {
+			if err != nil || slices.Contains(dirs, dir) && strings.HasPrefix(name, ReservedPrefix) {
 				break
 			}
 			if e := (entry{slices.Index(dirs, dir), name}); e.dir >= 0 && !seen[e] {

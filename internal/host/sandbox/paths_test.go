@@ -51,3 +51,17 @@ func TestEntriesOnPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestReservedNamesAreNotExposed(t *testing.T) {
+	tmp, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(tmp, ReservedPrefix+"r-train", "checkpoints")
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if got := entriesOn([]string{tmp}, []string{path}); len(got) > 0 {
+		t.Errorf("%v would be exposed", got)
+	}
+}
