@@ -32,6 +32,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/gateway"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/shareddir"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -260,6 +261,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	defer remove()
 	a.cfg.Directory = directory
+	shareddir.RemoveAbandoned(shareddir.Root)
 	a.cfg.Faults.At(fault.AgentStarted, fault.LatestVersion)
 	a.openWorkdirs(cmp.Or(a.cfg.Cache, directory))
 

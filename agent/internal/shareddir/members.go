@@ -18,6 +18,8 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -31,7 +33,7 @@ const (
 )
 
 const (
-	basePrefix = "weir-run-"
+	basePrefix = sandbox.ReservedPrefix
 	// predecessorTimeout is how long a rank waits for the processes of an earlier start to leave the directory. They are
 	// still there only if their agent has lost contact with the leader.
 	predecessorTimeout = time.Minute
@@ -111,8 +113,12 @@ func (d *Dir) lock(base string) (guard, members *os.File, err error) {
 		if err != nil {
 			return err
 		}
-		if !info.IsDir() || info.Sys().(*syscall.Stat_t).Uid != owner { // Anyone can create names in the root.
-			return fmt.Errorf("%s belongs to another user; if several agents with --user-ids run on this machine, enable their sandboxes", base)
+		// Anyone can create names in the root, or move a directory there that they may write to.
+		if ownerOf(info) != owner {
+			return fmt.Errorf("%s belongs to another user; delete it or, if several agents with --user-ids run on this machine, enable their sandboxes", base)
+		}
+		if !info.IsDir() || info.Mode().Perm()&0o022 != 0 {
+			return fmt.Errorf("%s is not a private directory; delete it", base)
 		}
 		if guard, err = os.OpenFile(base, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0); err != nil {
 			return err
@@ -131,6 +137,8 @@ func (d *Dir) lock(base string) (guard, members *os.File, err error) {
 	}
 	return guard, members, err
 }
+
+func ownerOf(info fs.FileInfo) uint32 { return info.Sys().(*syscall.Stat_t).Uid }
 
 func statOf(file *os.File) fs.FileInfo {
 	info, _ := file.Stat() // nil is the same as no file
@@ -207,24 +215,26 @@ func (d *Dir) removeIfUnused(base string) error {
 	return nil
 }
 
+// remove deletes a base directory. Its membersFile outlasts the checkpoint, so that RemoveAbandoned can finish the job.
 func (d *Dir) remove(base string) {
-	_ = d.cfg.User.Do(func() error { // removeAbandoned deletes any leftovers
+	_ = d.cfg.User.Do(func() error {
 		workdir.MakeDeletable(base)
+		if err := os.RemoveAll(filepath.Join(base, checkpointsDir)); err != nil {
+			return err
+		}
 		return os.RemoveAll(base)
 	})
 }
 
-// removeAbandoned deletes the directories that crashed agents have left to this user.
-func (d *Dir) removeAbandoned() {
-	var found []string
-	_ = d.cfg.User.Do(func() error { // best effort
-		found = glob.In(d.cfg.Root, filepath.Join(basePrefix+"*", membersFile))
-		return nil
-	})
-	for _, members := range found {
-		if base := filepath.Dir(members); base != d.base {
-			_ = d.removeIfUnused(base) // fails if it is in use or belongs to another user
+// RemoveAbandoned deletes the directories that crashed agents have left below root, with the permissions of their
+// owners. It considers those of this process's user and, as root, those of per-run users: a restarted run has a new id.
+func RemoveAbandoned(root string) {
+	for _, members := range glob.In(root, filepath.Join(basePrefix+"*", membersFile)) {
+		base, d := filepath.Dir(members), new(Dir)
+		if info, err := os.Lstat(base); err == nil && uid.CanSwitch() && uid.IsRunUser(ownerOf(info)) {
+			d.cfg.User = &uid.User{ID: ownerOf(info)}
 		}
+		_ = d.removeIfUnused(base) // fails if it belongs to another user
 	}
 }
 
@@ -242,7 +252,7 @@ func (d *Dir) writeJSON(path string, value any) error {
 		return err
 	}
 	return d.cfg.User.Do(func() error {
-		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NONBLOCK, 0o600) // never waits for a named pipe
+		file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0o600) // never waits for a named pipe
 		if err != nil {
 			return err
 		}

@@ -26,13 +26,20 @@ type merger struct {
 	note     string
 }
 
+// newMerger returns the merger of a start. It is called before rank 0 joins the rendezvous, so no rank has published yet.
 func newMerger(ctx context.Context, d *Dir) (m *merger, err error) {
+	// A cluster that was restored from a backup may repeat the number of a start, whose receipt would release commits.
+	if err := blob.DeleteAll(ctx, d.cfg.Store, d.key("")); err != nil {
+		return nil, fmt.Errorf("prepare the blob store for checkpoints: %w", err)
+	}
 	m = &merger{dir: d, location: d.cfg.Location, parts: make(map[uint32]part), receipt: receipt{Completed: make(map[uint32]uint64)}}
 	if d.restored != nil {
-		m.tree, err = command.ReadTree(ctx, d.cfg.Store, d.restored.GetManifest())
+		if m.tree, err = command.ReadTree(ctx, d.cfg.Store, d.restored.GetManifest()); err != nil {
+			return nil, fmt.Errorf("read checkpoint %d: %w", d.restored.GetVersion(), err)
+		}
 	}
 	m.tree.Try, m.tree.Started, m.tree.Merged = m.location.Try, m.location.Started, nil
-	return m, err
+	return m, nil
 }
 
 // run merges until ctx is canceled. Once the command commits explicitly, the store is polled only while a rank on this

@@ -100,8 +100,8 @@ func (p *publisher) poll(ctx context.Context) (err error) {
 	return err
 }
 
-// serveCommit publishes the directory once its ranks wait in a commit, and releases them when rank 0 has acknowledged it. The
-// ranks write nothing meanwhile, so the checkpoint cannot be torn.
+// serveCommit publishes the directory once its ranks wait in a commit, and releases them when rank 0 has acknowledged
+// it. The ranks write nothing meanwhile, so the checkpoint cannot be torn.
 func (p *publisher) serveCommit(ctx context.Context, waiting map[uint32]request) error {
 	if !p.Part.Explicit {
 		if err := p.publish(ctx, part{Explicit: true}); err != nil {

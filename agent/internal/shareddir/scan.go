@@ -44,6 +44,8 @@ func (d *Dir) scan() (stamps, error) {
 			switch {
 			case errors.Is(err, fs.ErrNotExist):
 				return nil
+			case err == nil && path == root && !entry.IsDir():
+				return errors.New("it is no longer a directory; do not replace it with a link or a file")
 			case err != nil || path == root || entry.Type()&^(fs.ModeDir|fs.ModeSymlink) != 0:
 				return err
 			case !utf8.ValidString(path):

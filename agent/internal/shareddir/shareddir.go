@@ -76,7 +76,7 @@ type Dir struct {
 // Close.
 func Open(ctx context.Context, cfg Config) (*Dir, error) {
 	d := &Dir{cfg: cfg, base: basePath(cfg.Root, cfg.Location.Step), warned: make(map[string]bool)}
-	d.removeAbandoned()
+	RemoveAbandoned(cfg.Root)
 	if err := d.join(ctx); err != nil {
 		return nil, fmt.Errorf("shared checkpoint directory: %w", err)
 	}
@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config) (*Dir, error) {
 	var err error
 	if d.merger, err = newMerger(ctx, d); err != nil {
 		d.Close()
-		return nil, fmt.Errorf("read checkpoint %d: %w", d.restored.GetVersion(), err)
+		return nil, err
 	}
 	return d, nil
 }

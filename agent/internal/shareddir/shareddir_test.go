@@ -1,6 +1,7 @@
 package shareddir
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -13,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // gang is one start of a gang whose ranks are played by the test.
@@ -292,5 +294,66 @@ func TestDirectoriesOfCrashedAgentsAreRemoved(t *testing.T) {
 	defer d.Close()
 	if bases, files := must(os.ReadDir(cfg.Root)), describe(t, d.path(checkpointsDir)); len(bases) != 1 || files != "" {
 		t.Errorf("found %v with %q", bases, files)
+	}
+}
+
+func TestDirectoryOfAnEarlierUserOfTheRunIsRemoved(t *testing.T) {
+	t.Parallel()
+	if !uid.CanSwitch() {
+		t.Skip("per-run users need root")
+	}
+	root := t.TempDir()
+	check(t, errors.Join(os.Chmod(filepath.Dir(root), 0o755), os.Chmod(root, fs.ModeSticky|0o777)))
+	cfg := Config{Root: root, Store: newStore(t), Location: command.Location{Step: "r/train"}, Size: 1, User: &uid.User{ID: uid.DefaultRange.First}}
+	if cfg.User.Do(func() error { _, err := os.Stat(root); return err }) != nil {
+		t.Skip("other users cannot reach the temporary directory")
+	}
+	crashed := must(Open(t.Context(), cfg))
+	cfg.User = &uid.User{ID: cfg.User.ID + 1}
+	if _, err := Open(t.Context(), cfg); err == nil {
+		t.Fatal("a directory that another user is using was taken over")
+	}
+	unlock(crashed.members)
+	d, err := Open(t.Context(), cfg)
+	check(t, err)
+	d.Close()
+}
+
+func TestDirectoryThatOthersCanChangeIsRefused(t *testing.T) {
+	t.Parallel()
+	for name, create := range map[string]func(base string) error{
+		"writable": func(base string) error { return errors.Join(os.Mkdir(base, 0o700), os.Chmod(base, 0o777)) },
+		"link":     func(base string) error { return os.Symlink(t.TempDir(), base) },
+	} {
+		cfg := Config{Root: t.TempDir(), Store: newStore(t), Location: command.Location{Step: "r/train"}, Size: 1}
+		check(t, create(basePath(cfg.Root, cfg.Location.Step)))
+		if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "not a private directory") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRepeatedStartIgnoresTheCommitsOfTheFirst(t *testing.T) {
+	t.Parallel()
+	lost := startGang(t, newStore(t), 1, nil, 0)
+	lost.write(0, "state", "lost")
+	lost.commit(1)
+	lost.exit(0, Succeeded)
+
+	g := startGang(t, lost.store, 1, nil, 0)
+	g.write(0, "state", "new")
+	g.want(g.commit(1), "state=new")
+}
+
+func TestCommitOfAReplacedDirectoryFails(t *testing.T) {
+	t.Parallel()
+	g := startGang(t, newStore(t), 1, nil, 0)
+	g.commit(1)
+	check(t, errors.Join(os.Remove(g.path(0, "")), os.Symlink(t.TempDir(), g.path(0, ""))))
+	g.write(0, "state", "elsewhere")
+	g.request(0, 2)
+	g.awaitRelease()
+	if got, _ := os.ReadFile(g.ranks[0].requestPath(0) + ".error"); !strings.Contains(string(got), "no longer a directory") {
+		t.Errorf("the commit returned %q", got)
 	}
 }
