@@ -44,9 +44,9 @@ func (a *Agent) queueFault(f *weirv1.CommandFault) {
 	}
 }
 
-// injectFaults injects the faults that arrive for a command, until stop is called. checkpoints is its checkpoint
-// directory. Each fault is logged before it fires.
-func (r *runner) injectFaults(ctx context.Context, spec *weirv1.TaskSpec, tree processTree, checkpoints string, log io.Writer) (stop func()) {
+// injectFaults injects the faults that arrive for a command, until stop is called. checkpoints returns the stamp of
+// its checkpoint directory. Each fault is logged before it fires.
+func (r *runner) injectFaults(ctx context.Context, spec *weirv1.TaskSpec, tree processTree, checkpoints func() stall.Stamp, log io.Writer) (stop func()) {
 	if r.leader == nil || spec.GetRole() != weirv1.Role_ROLE_COMMAND {
 		return func() {}
 	}
@@ -69,7 +69,7 @@ func (r *runner) injectFaults(ctx context.Context, spec *weirv1.TaskSpec, tree p
 	return func() { cancel(); wg.Wait() }
 }
 
-func injectFault(ctx context.Context, f fault.Fault, tree processTree, checkpoints string, log io.Writer) {
+func injectFault(ctx context.Context, f fault.Fault, tree processTree, checkpoints func() stall.Stamp, log io.Writer) {
 	if f.Point == fault.Saving && !awaitWrite(ctx, checkpoints) {
 		return
 	}
@@ -83,10 +83,10 @@ func injectFault(ctx context.Context, f fault.Fault, tree processTree, checkpoin
 	tree.signal(syscall.SIGCONT)
 }
 
-// awaitWrite waits until a file below dir is written, and reports whether that happened before ctx was canceled.
-func awaitWrite(ctx context.Context, dir string) bool {
-	for before := stall.StampOf(dir); wait.Sleep(ctx, savePollInterval); {
-		if stall.StampOf(dir).Newest > before.Newest {
+// awaitWrite waits until a stamp shows a write, and reports whether that happened before ctx was canceled.
+func awaitWrite(ctx context.Context, stamp func() stall.Stamp) bool {
+	for before := stamp(); wait.Sleep(ctx, savePollInterval); {
+		if stamp().Newest > before.Newest {
 			return true
 		}
 	}

@@ -179,7 +179,9 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
-	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"), stdout)
+	stopFaults := r.injectFaults(ctx, spec, r.treeOf(proc), func() stall.Stamp {
+		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
+	}, stdout)
 	exit := process.Await(ctx, proc, taskspec.Grace(spec))
 	stopWatch()
 	stopFaults()

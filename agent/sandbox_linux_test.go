@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/security/enroll"
 )
@@ -254,5 +255,19 @@ func TestSharedDirectoriesKeepTheirPermissions(t *testing.T) {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s: %v, %v; want mode %v", path, info.Mode(), err, want)
 		}
+	}
+}
+
+func TestSavesAreObservedInASandbox(t *testing.T) {
+	t.Parallel()
+	s, _ := startSandboxed(t, process.Local{}, nil)
+	spec := commandTask("a/save/1/command/0/1", "sh", "-c", `while sleep 0.05; do echo >>"$WEIR_CHECKPOINTS/state"; done`)
+	spec.Config = `{"checkpoints": "shared"}`
+	s.sendOrder(t, nil, spec)
+	s.awaitRunning(t, spec.TaskId)
+	planned := fault.Fault{Kind: fault.Kill, Point: fault.Saving}
+	s.orders <- &weirv1.NodeOrder{Fault: &weirv1.CommandFault{TaskId: spec.TaskId, Fault: planned.String()}}
+	if exit := s.exit(t, spec.TaskId).GetExit(); exit.GetSignal() == "" {
+		t.Errorf("the command was not killed during a save: %v", exit)
 	}
 }

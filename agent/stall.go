@@ -43,6 +43,7 @@ func (r *runner) prepareStallWatch(launch *process.Launch, w *workdir.Dir, busy 
 	s := &stallWatch{reader: stall.StackReader{File: file, Rank: spec.GetGang().GetRank(), Log: launch.Stdout, Redact: redact}}
 	d := &s.watchdog
 	d.Check, d.Busy, d.Connected, d.Request = spec.GetStallCheck(), busy, func() bool { return true }, r.storedStackRequests(spec.GetTaskId())
+	d.User = w.User
 	d.Paths = []string{taskenv.Lookup(launch.Environment, "WEIR_METRICS"), taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS")}
 	if r.leader != nil {
 		d.Connected = r.leader.isConnected

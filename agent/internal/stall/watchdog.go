@@ -14,6 +14,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -33,8 +34,9 @@ const (
 // Watchdog watches one process of a command. Its fields are set before Run is called.
 type Watchdog struct {
 	Check *weirv1.StallCheck
-	// Paths are the files and directories in which a change is activity.
+	// Paths are the files and directories in which a change is activity, as User sees them.
 	Paths []string
+	User  *uid.User
 	// Busy reports whether the agent is doing work that the command may be waiting for.
 	Busy func() bool
 	// Connected reports whether the agent has a leader. The time without one does not count.
@@ -75,7 +77,7 @@ func (d *Watchdog) Run(ctx context.Context) (stalled bool) {
 		due        time.Duration // the value of idleFor at which to respond to it
 		answeredAt time.Time
 		writes     uint64
-		files      = StampOf(d.Paths...)
+		files      = StampOf(d.User, d.Paths...)
 	)
 	for last := time.Now(); wait.Sleep(ctx, min(maxInterval, limit/10)); last = time.Now() {
 		gap := time.Since(last)
@@ -83,7 +85,7 @@ func (d *Watchdog) Run(ctx context.Context) (stalled bool) {
 			continue
 		}
 		writesBefore, filesBefore := writes, files
-		writes, files = d.writesDone.Load(), StampOf(d.Paths...)
+		writes, files = d.writesDone.Load(), StampOf(d.User, d.Paths...)
 		if d.writesBegun.Load() != writesBefore || files != filesBefore || d.Busy() || gap > maxGap {
 			if idleFor, request = 0, 0; reported != nil {
 				reported = nil
@@ -121,22 +123,28 @@ type Stamp struct {
 	entries, bytes int64
 }
 
-// StampOf returns the stamp of files and directory trees. It follows no links and ignores what it cannot read.
-func StampOf(paths ...string) (s Stamp) {
-	for _, path := range paths {
-		_ = filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error { // The callback returns no error.
-			if s.entries == maxEntries {
-				return fs.SkipAll
-			}
-			if err != nil {
-				return nil
-			}
-			s.entries++
-			if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
-				s.Newest, s.bytes = max(s.Newest, info.ModTime().UnixNano()), s.bytes+info.Size()
-			}
-			return nil
-		})
-	}
+// StampOf returns the stamp of files and directory trees as a user sees them, which may be in a sandbox. It follows no
+// links and ignores what it cannot read.
+func StampOf(user *uid.User, paths ...string) (s Stamp) {
+	_ = user.Do(func() error { // fails only if the sandbox has ended, and with it the command
+		for _, path := range paths {
+			_ = filepath.WalkDir(path, s.add) // add returns no error.
+		}
+		return nil
+	})
 	return s
+}
+
+func (s *Stamp) add(_ string, entry fs.DirEntry, err error) error {
+	if s.entries == maxEntries {
+		return fs.SkipAll
+	}
+	if err != nil {
+		return nil
+	}
+	s.entries++
+	if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
+		s.Newest, s.bytes = max(s.Newest, info.ModTime().UnixNano()), s.bytes+info.Size()
+	}
+	return nil
 }
