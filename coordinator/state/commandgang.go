@@ -24,8 +24,8 @@ func roundOf(step *weirv1.Step) uint32 {
 	return max(step.Gang.Round, 1)
 }
 
-// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a process of an
-// earlier round or attempt is alive.
+// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
+// process of an earlier round or attempt is alive.
 func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	for _, task := range step.Tasks {
 		if id, err := ParseTaskID(task.Id); err == nil && (isLive(task) || isCurrentSlot(step, id)) {

@@ -136,6 +136,9 @@ func (job *commandJob) isDue() bool {
 		return false
 	}
 	saved, next := len(job.observed.Checkpoints), job.pending[0]
+	if isRank := next.Role == fault.Command || next.Host; isRank && next.Index >= len(job.step.GetTasks()) {
+		return false // The plan has made the gang elastic, and it has shrunk.
+	}
 	if job.recoveredAt < 0 {
 		job.recoveredAt = saved
 	}
