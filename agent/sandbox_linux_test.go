@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/security/enroll"
@@ -260,7 +261,11 @@ func TestSharedDirectoriesKeepTheirPermissions(t *testing.T) {
 
 func TestSavesAreObservedInASandbox(t *testing.T) {
 	t.Parallel()
-	s, _ := startSandboxed(t, process.Local{}, nil)
+	s, store := startSandboxed(t, process.Local{}, nil)
+	var err error
+	if store.Store, err = blob.Open(t.Context(), "mem://"); err != nil { // for the methods that the fake lacks
+		t.Fatal(err)
+	}
 	spec := commandTask("a/save/1/command/0/1", "sh", "-c", `while sleep 0.05; do echo >>"$WEIR_CHECKPOINTS/state"; done`)
 	spec.Config = `{"checkpoints": "shared"}`
 	s.sendOrder(t, nil, spec)
