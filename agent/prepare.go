@@ -177,7 +177,7 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []str
 			environment = append(environment, variable)
 		}
 	}
-	environment = w.User.Environment(environment)
+	environment = append(w.User.Environment(environment), downloadVariables(r.cfg.Environment, spec, w.User != nil)...)
 	for name, value := range spec.GetEnvironment() {
 		environment = append(environment, name+"="+value)
 	}

@@ -9,16 +9,37 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/workflow"
 )
+
+// downloadVariables returns the variables of a node that direct a command to its hub mirror, model caches and CA
+// certificates. It omits those that would break a command that works without them.
+func downloadVariables(node []string, spec *weirv1.TaskSpec, hasOwnUser bool) []string {
+	isOffline := slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(taskenv.Lookup(node, "HF_HUB_OFFLINE")))
+	return slices.DeleteFunc(slices.Clone(node), func(variable string) bool {
+		switch name, value, _ := strings.Cut(variable, "="); {
+		case name == "HF_HUB_CACHE" && spec.GetEnvironment()["HF_HOME"] != "": // It would override the step's choice.
+			return true
+		case slices.Contains(plugin.ModelCacheVariables, name): // A run's user cannot download into the agent's cache.
+			return hasOwnUser && !isOffline
+		case slices.Contains(plugin.CertificateVariables, name):
+			return hasOwnUser && !uid.IsPublic(value)
+		default:
+			return !slices.Contains(plugin.HubVariables, name)
+		}
+	})
+}
 
 // modelVariables returns the variables through which a worker passes the "environment" of a train step to the model's
 // program. They use the prefix of secrets, so that they cannot reconfigure the worker itself.

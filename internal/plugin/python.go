@@ -41,14 +41,18 @@ const (
 // PackagePath returns the path from which programs import the package returned by PythonPackage.
 func PackagePath(source *shm.Memory) string { return cmp.Or(os.Getenv(PackageVariable), source.Path()) }
 
-// inheritedVars lists the variables that user programs inherit. It excludes addresses, tokens and credentials.
-var inheritedVars = []string{
-	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "HF_HOME", "TORCH_HOME", "XDG_CACHE_HOME",
+// The variables of a node that specify where pretrained models come from. Commands inherit them too.
+var (
+	HubVariables         = []string{"HF_ENDPOINT", "HF_HUB_OFFLINE", "HF_HUB_DISABLE_XET", "HF_HUB_DOWNLOAD_TIMEOUT", "HF_HUB_ETAG_TIMEOUT"}
+	ModelCacheVariables  = []string{"HF_HOME", "HF_HUB_CACHE", "TORCH_HOME"}
+	CertificateVariables = []string{"SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE"}
+)
+
+// inheritedVars lists the variables that user programs inherit. It excludes the cluster's addresses and all credentials.
+var inheritedVars = slices.Concat(HubVariables, ModelCacheVariables, CertificateVariables, []string{
+	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "XDG_CACHE_HOME",
 	"CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES",
-	// A module may load a pretrained model from a mirror of the Hugging Face Hub, or only from the cache.
-	"HF_ENDPOINT", "HF_HUB_CACHE", "HF_HUB_OFFLINE", "HF_HUB_DISABLE_XET", "HF_HUB_DOWNLOAD_TIMEOUT", "HF_HUB_ETAG_TIMEOUT",
-	"SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE",
-}
+})
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
 // ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys.
