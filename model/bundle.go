@@ -35,7 +35,7 @@ const (
 )
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
-// because they ignore the edition, programs, the base or Processing. Version 3 is that of imported models.
+// because they ignore the edition, programs, the base, Processing or the lock. Version 3 is that of imported models.
 const (
 	formatFirst    = 1
 	formatEditions = 2
@@ -44,7 +44,7 @@ const (
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
-	if p := b.Spec.Program; p.Base().Digest != "" || p != nil && p.Layout != nil && p.Layout.Processing != nil {
+	if p := b.Spec.Program; p.Base().Digest != "" || p != nil && (p.Lock != "" || p.Layout != nil && p.Layout.Processing != nil) {
 		return formatBase
 	}
 	if b.Schema.Edition > edition.First || b.Spec.Program != nil {

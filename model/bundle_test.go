@@ -176,3 +176,11 @@ func TestDigestAndFormatCoverTheBase(t *testing.T) {
 		t.Errorf("three bases yield the digests %v", digests)
 	}
 }
+
+// An older release would ignore the lock, and run the program with the node's packages.
+func TestLockRaisesTheFormat(t *testing.T) {
+	b := Bundle{Spec: Spec{Program: &Program{Class: "net:Net", Lock: "aa", Layout: new(Layout)}}}
+	if got := b.format(); got != formatBase {
+		t.Errorf("format %d, want %d", got, formatBase)
+	}
+}

@@ -36,7 +36,7 @@ func TestSettingsMatchConfigTypes(t *testing.T) {
 }
 
 // internalSettings are filled in by coordinators and tasks, and cannot be written in a spec.
-var internalSettings = []string{"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout"}
+var internalSettings = []string{"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock"}
 
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 	fields := make(map[string]reflect.Type)
