@@ -23,15 +23,15 @@ FORMAT = 1
 OLDEST_PYTHON = (3, 10)  # that can import weir
 MAX_FILE_BYTES = 8 << 20
 
-# The user name of an SSH address, as in git+ssh://git@host, is not a secret.
-CREDENTIALS = re.compile(r"(?<=://)(?!git@)[^/\s\"']+@")
+# The user name of an SSH address, as in git+ssh://git@host, is not a secret. An @ in a query does not end credentials.
+CREDENTIALS = re.compile(r"(?<=://)(?!(?<=ssh://)[\w.-]+@)[^/?#\s\"]+@")
 OPTION = re.compile(r"(--[a-z-]+|-[a-z])[=\s]*(.*)")
 LONG_NAMES = {"-r": "--requirement", "-c": "--constraint", "-e": "--editable", "-f": "--find-links", "-i": "--index-url"}
 INCLUDES = ("--requirement", "--constraint")
 # The options of a requirements file that nodes need in order to find the same files.
 INDEX_OPTIONS = ("--index-url", "--extra-index-url", "--find-links", "--no-index", "--no-binary", "--only-binary")
 LOCAL_REQUIREMENT = re.compile(r"(-e|--editable)\b|([\w.\[\],-]+\s*@\s*)?(file:|[./~])")
-LOCAL_IN_PYLOCK = re.compile(r"\bpath = \"[^\"]*\"")
+LOCAL_IN_PYLOCK = re.compile(r"\bpath *= *(\"[^\"]*\"|'[^']*')")
 # Variables that would make uv install other packages than those of the lock, or install them elsewhere.
 OVERRIDING = ("UV_PYTHON", "UV_SYSTEM_PYTHON", "UV_CONSTRAINT", "UV_OVERRIDE", "UV_EXCLUDE", "UV_TORCH_BACKEND", "VIRTUAL_ENV")
 
@@ -59,7 +59,8 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
         scratch = Path(temporary)
         path = directory / environment["file"] if environment.get("file") else scratch / "requirements.txt"
         if not environment.get("file"):
-            path.write_text("".join(_absolute(line, directory) + "\n" for line in environment.get("requirements") or []), "utf-8")
+            base = directory / Path(environment.get("name") or "").parent  # of the workflow file that has the list
+            path.write_text("".join(_absolute(line, base) + "\n" for line in environment.get("requirements") or []), "utf-8")
         text = _read(path)
         (scratch / "excludes.txt").write_text("\n".join(provided), "utf-8")
         compile_command = ["pip", "compile", str(path), "--universal", "--no-header", "--excludes", "excludes.txt"]
@@ -98,6 +99,8 @@ def _read(path: Path) -> str:
             content = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
         raise RequirementsError(f"{path}: {error.strerror}; the path is relative to the file that names it") from None
+    except ValueError:
+        raise RequirementsError(f"{str(path)!r}: not a valid path; check the encoding of the file that names it") from None
     if len(content) > MAX_FILE_BYTES:
         raise RequirementsError(f"{path}: larger than {MAX_FILE_BYTES >> 20} MiB; check that it is a requirements file")
     return content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace")
@@ -122,11 +125,13 @@ def _index_options(path: Path, seen: set[Path]) -> Iterator[str]:
 
     uv could print them, but would add the mirror of this machine, which the nodes may be unable to reach.
     """
+    text = _read(path)
     if path.resolve() in seen:
         return
     seen.add(path.resolve())
-    for written in re.sub(r"\\\r?\n", " ", _read(path)).splitlines():
-        line = re.sub(r"(^|\s)#.*", "", written).strip()
+    # As in uv, only CR and LF end a line, and a backslash does not continue a comment.
+    text = re.sub(r"(?<!\S)#.*", "", re.sub(r"\r\n?", "\n", text))
+    for line in map(str.strip, text.replace("\\\n", " ").split("\n")):
         _reject_local(line)
         name, value = _split_option(_absolute(line, path.parent))
         if name in INCLUDES and "://" not in value:
@@ -204,7 +209,7 @@ def _variables(options: Sequence[str]) -> dict[str, str]:
         ("UV_INDEX_URL", variables.get("PIP_INDEX_URL")),
         ("UV_EXTRA_INDEX_URL", variables.get("PIP_EXTRA_INDEX_URL")),
         ("UV_FIND_LINKS", ",".join(links)),
-        ("SSL_CERT_FILE", variables.get("PIP_CERT")),
+        ("SSL_CERT_FILE", variables.get("PIP_CERT") or variables.get("REQUESTS_CA_BUNDLE")),
     ):
         if value:
             variables.setdefault(name, value)

@@ -91,7 +91,7 @@ func isBuildVariable(variable string) bool {
 	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
 	return slices.ContainsFunc([]string{"UV_", "PIP_", "SSL_", "GIT_SSL_", "XDG_", "LC_", "PYENV_"}, hasPrefix) ||
 		slices.Contains([]string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"}, strings.ToUpper(name)) ||
-		slices.Contains([]string{"PATH", "HOME", "LANG", "NETRC", "LD_LIBRARY_PATH", "CC", "CXX", "CUDA_HOME"}, name)
+		slices.Contains([]string{"PATH", "HOME", "LANG", "NETRC", "REQUESTS_CA_BUNDLE", "LD_LIBRARY_PATH", "CC", "CXX", "CUDA_HOME"}, name)
 }
 
 // seal transfers a tree from the user that built it to this process, and makes it read-only for all others. The user may

@@ -130,6 +130,17 @@ func TestPythonEverySourceGivesItsPackages(t *testing.T) {
 	}
 }
 
+func TestPythonListIsRelativeToItsWorkflowFile(t *testing.T) {
+	p := newProject(t)
+	check(t, os.Mkdir(filepath.Join(p.dir, "nested"), 0o755))
+	p.write(t, "base.txt", "low==2.0\n")
+	p.write(t, "nested/base.txt", "low==1.0\n")
+	lock, _ := p.request(t, &weirv1.PythonEnvironment{Name: "nested/.python-lock-0", Requirements: []string{"-r base.txt"}}).Fetch()
+	if !strings.Contains(string(lock), "low==1.0") {
+		t.Errorf("want the version of nested/base.txt:\n%s", lock)
+	}
+}
+
 func TestPythonResolveExplainsMistakes(t *testing.T) {
 	p := newProject(t)
 	p.write(t, "editable.txt", "-e .\n")

@@ -1,0 +1,29 @@
+package python_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// The scanner is in Python, so each input is the seed of many random files.
+func FuzzRequirementsScanner(f *testing.F) {
+	interpreter, err := exec.LookPath("python3")
+	if err != nil {
+		f.Skip("python3 is not installed")
+	}
+	packageDir, err := os.Getwd()
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(int64(1))
+	f.Fuzz(func(t *testing.T, seed int64) {
+		command := exec.CommandContext(t.Context(), interpreter, "-B", filepath.Join(packageDir, "testdata", "requirements.py"), fmt.Sprint(seed))
+		command.Dir, command.Env = t.TempDir(), append(os.Environ(), "PYTHONPATH="+packageDir)
+		if output, err := command.CombinedOutput(); err != nil {
+			t.Errorf("%v\n%s", err, output)
+		}
+	})
+}
