@@ -282,8 +282,9 @@ func runFakeCommand(ctx context.Context, launch agent.Launch) error {
 		}
 	}
 	if command[0] == "getenv" {
-		for _, variable := range launch.Environment {
-			if value, ok := strings.CutPrefix(variable, command[1]+"="); ok {
+		prefix := command[1] + "="
+		for _, variable := range launch.Environment { // The last definition wins, as in a real process.
+			if value, ok := strings.CutPrefix(variable, prefix); ok {
 				command = []string{"output", fmt.Sprintf(`{"value": %q, "length": %d}`, value, len(value))}
 			}
 		}

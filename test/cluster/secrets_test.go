@@ -42,3 +42,24 @@ func TestSecretsAreVisibleOnlyToSteps(t *testing.T) {
 		}
 	})
 }
+
+func TestUsersTokenReplacesTheMLflowToken(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.startNode("n1")
+		if _, err := c.client(secret).Control().SetSecret(t.Context(), &weirv1.SetSecretRequest{Name: "MINE", Value: []byte("of_a_user")}); err != nil {
+			t.Fatal(err)
+		}
+		run := c.submit(c.client(secret), `
+apiVersion: weir/v1
+kind: Workflow
+name: mlflow
+steps:
+  read: {operator: command, secrets: {MLFLOW_TRACKING_TOKEN: MINE}, with: {command: [getenv, MLFLOW_TRACKING_TOKEN], mlflow: true}}
+`, nil)
+		if run = c.watch(c.client(secret), run.Id, nil); run.Steps[0].Outputs["length"] != "9" {
+			t.Errorf("the step outputs %v\n%s", run.Steps[0].Outputs, describe(run))
+		}
+	})
+}

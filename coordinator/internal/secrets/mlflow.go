@@ -2,6 +2,7 @@ package secrets
 
 import (
 	"encoding/json"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/keyring"
@@ -10,13 +11,14 @@ import (
 )
 
 // AddMLflowToken gives a command that sets "mlflow" a token for its own run. As a secret, the token is masked in logs.
+// The step's own secrets follow it, so a user's token replaces it.
 func AddMLflowToken(t *leader.Term, spec *weirv1.TaskSpec) {
 	var config struct{ MLflow bool }
 	if spec.Role != weirv1.Role_ROLE_COMMAND || json.Unmarshal([]byte(spec.Config), &config) != nil || !config.MLflow {
 		return
 	}
 	secret := &weirv1.TaskSecret{Variable: "MLFLOW_TRACKING_TOKEN"}
-	spec.Secrets = append(spec.Secrets, secret)
+	spec.Secrets = slices.Insert(spec.Secrets, 0, secret)
 	key, err := EnsureJobsKey(t.Context(), t) // Unlike the cluster secret, it survives a rotation.
 	var authority *pki.Authority
 	if err == nil {
