@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -101,7 +102,7 @@ func (c *child) runOnce(ctx context.Context) error {
 	defer log.Close()
 	command := exec.CommandContext(ctx, executable, c.args...)
 	command.Stdout, command.Stderr = log, log
-	command.Env = append(os.Environ(), c.environment...)
+	command.Env = pyenv.WithUserDownloads(append(os.Environ(), c.environment...))
 	command.SysProcAttr = childAttributes()
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.WaitDelay = stopTimeout

@@ -28,7 +28,7 @@ func OpenEnvironment(ctx context.Context, lock []byte, owner string) (pyenv.Envi
 		if err != nil {
 			return pyenv.Environment{}, fmt.Errorf("find a directory for Python environments: %w", err)
 		}
-		cache.Dir = filepath.Join(dir, "weir", "environments")
+		cache.Dir, cache.Variables = filepath.Join(dir, "weir", "environments"), pyenv.WithUserDownloads(cache.Variables)
 	}
 	box, err := sandbox.ForProgram()
 	if err != nil {

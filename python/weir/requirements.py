@@ -54,7 +54,8 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
         lock["python"] = version
     if preinstalled:
         lock["preinstalled"] = preinstalled
-    # In an empty directory, uv reads no project configuration, which the nodes would not have.
+    warnings = []
+    # In a directory of its own, uv reads no project configuration, which the nodes would not have.
     with tempfile.TemporaryDirectory(prefix="weir-lock-") as temporary:
         scratch = Path(temporary)
         path = directory / environment["file"] if environment.get("file") else scratch / "requirements.txt"
@@ -65,6 +66,9 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
         (scratch / "excludes.txt").write_text("\n".join(provided), "utf-8")
         compile_command = ["pip", "compile", str(path), "--universal", "--no-header", "--excludes", "excludes.txt"]
         compile_command += ["--python", sys.executable, "--python-version", version]
+        if "python" in lock:  # By itself, --universal also covers all later versions, which may need other packages.
+            marker = "python_version == '{}.{}'".format(*version.split("."))
+            (scratch / "pyproject.toml").write_text(f'[tool.uv]\nenvironments = ["{marker}"]\n', "utf-8")
         if re.fullmatch(r"pylock(\.[^.]+)?\.toml", path.name):
             if preinstalled:
                 raise RequirementsError(f"{path.name}: 'preinstalled' cannot remove packages from this file; name a requirements file")
@@ -73,24 +77,43 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
             command = ["export", "--project", str(path.parent), "--frozen", "--no-header", "--no-default-groups", "--no-emit-project"]
             command += ["--format", "pylock.toml", *(f"--prune={name}" for name in provided)]
             key, text = "pylock", _capture(command, scratch, programs, [])
+            warnings += _check_current(path, scratch, programs)
         elif path.name == "pyproject.toml":  # Only this format records which package comes from which index.
             key, text = "pylock", _capture([*compile_command, "--format", "pylock.toml"], scratch, programs, [])
         else:
             options = list(dict.fromkeys(_index_options(path, set())))
-            pins = _capture([*compile_command, "--generate-hashes", "--no-annotate"], scratch, programs, options)
+            try:
+                pins = _capture([*compile_command, "--generate-hashes", "--no-annotate"], scratch, programs, options)
+            except RequirementsError as error:
+                raise error if environment.get("file") else RequirementsError(_blame_list(str(error), path)) from None
             key, text = "requirements", "".join(option + "\n" for option in options) + pins
             for line in pins.splitlines():
                 _reject_local(line)
     if key == "pylock" and (local := LOCAL_IN_PYLOCK.search(text)):
         raise _local_error(local.group())
     lock[key] = CREDENTIALS.sub("", text)
-    warnings = []
     if any("${" not in found for found in CREDENTIALS.findall(text)):
         warnings.append(
             f"{path.name}: the credentials in its URLs are left out of the lock, but the file itself is uploaded if it is in a code "
             "directory; move them to ~/.netrc or UV_INDEX, on this machine and on the nodes"
         )
     return json.dumps(lock, indent=1, sort_keys=True) + "\n", warnings
+
+
+def _check_current(path: Path, scratch: Path, programs: Sequence[str]) -> list[str]:
+    """Return a warning unless a uv.lock matches its project. It is not an error, because a mirror also fails the check."""
+    try:
+        _capture(["lock", "--check", "--no-python-downloads", "--project", str(path.parent)], scratch, programs, [])
+    except RequirementsError as error:
+        cause = " ".join(str(error).partition("hint:")[0].rpartition("cause:")[2].split())
+        return [f"{path.name}: it may not match pyproject.toml, but is used as it is ({cause}); run 'uv lock' in {path.parent}"]
+    return []
+
+
+def _blame_list(message: str, path: Path) -> str:
+    """Replace the temporary file of an inline list in an error, but not a file of the same name that the list includes."""
+    names = "|".join(re.escape(str(name)) for name in (path, path.resolve(), path.name))
+    return re.sub(rf"`(?:{names})`(?: at position \d+)?|(?<= )(?:{names}):\d+:\d+", "the list", message)
 
 
 def _read(path: Path) -> str:

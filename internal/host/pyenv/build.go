@@ -21,6 +21,25 @@ import (
 // downloads is the entry with uv's cache. Builds share it only if they all run as the same user.
 const downloads = "downloads"
 
+// WithUserDownloads returns variables with which builds download into uv's cache for the user, which outlives a Cache.
+// It is for a user's own machine: a node keeps its downloads in its Cache, where eviction bounds them.
+func WithUserDownloads(variables []string) []string {
+	values := make(map[string]string)
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		values[name] = value
+	}
+	dir := values["XDG_CACHE_HOME"]
+	if !filepath.IsAbs(dir) {
+		dir = filepath.Join(values["HOME"], ".cache") // uv uses it on macOS too.
+	}
+	dir = filepath.Join(dir, "uv")
+	if values["UV_CACHE_DIR"] != "" || !filepath.IsAbs(dir) || os.MkdirAll(dir, 0o755) != nil || unix.Access(dir, unix.W_OK) != nil {
+		return variables
+	}
+	return append(slices.Clip(variables), "UV_CACHE_DIR="+dir)
+}
+
 // build creates the files of an entry, and marks it as ready. The caller holds lock.
 func (c Cache) build(ctx context.Context, entry string, e Environment, r Request, lock *os.File) error {
 	content, err := r.Fetch()

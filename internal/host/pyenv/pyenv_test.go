@@ -146,12 +146,59 @@ func TestPythonResolveExplainsMistakes(t *testing.T) {
 	p.write(t, "editable.txt", "-e .\n")
 	for want, e := range map[string]*weirv1.PythonEnvironment{
 		"your requirements are unsatisfiable":          listOf("high==1.0", "low>=2"),
+		"requirement in the list":                      listOf("low=1.0"),
 		"-e .: local and editable packages":            {File: "editable.txt"},
 		"missing.txt: No such file or directory; the ": {File: "missing.txt"},
 	} {
 		if _, _, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, e); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: error %v, want %q", e, err, want)
 		}
+	}
+}
+
+func TestPythonLockCoversOnlyItsVersion(t *testing.T) {
+	p := newProject(t)
+	t.Setenv("UV_NO_CONFIG", "0")
+	t.Setenv("XDG_CONFIG_HOME", p.dir)
+	python.Wheel(t, filepath.Join(p.dir, "high"), "high", "2.0", "low>=2; python_version >= '3.12'")
+	p.write(t, "pyproject.toml", "[project]\nname = 'own'\nversion = '1'\ndependencies = ['high==2.0', 'low==1.0']\n")
+	for _, e := range []*weirv1.PythonEnvironment{listOf("high==2.0", "low==1.0"), {File: "pyproject.toml"}} {
+		for version, isValid := range map[string]bool{"3.11": true, "3.11.4": true, "3.12": false} {
+			e.Version = version
+			if _, _, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, e); (err == nil) != isValid {
+				t.Errorf("%v: error %v", e, err)
+			}
+		}
+	}
+}
+
+func TestPythonStaleLockIsReported(t *testing.T) {
+	p := newProject(t)
+	const project = "[project]\nname = 'own'\nversion = '1'\nrequires-python = '>=3.10'\ndependencies = ['low==%s']\n"
+	t.Setenv("PATH", filepath.Dir(p.cache.Interpreter)+":"+os.Getenv("PATH"))
+	p.write(t, "pyproject.toml", fmt.Sprintf(project, "1.0"))
+	command := exec.Command(p.cache.Interpreter, "-m", "uv", "lock", "--index-url", p.index)
+	command.Dir = p.dir
+	check(t, command.Run())
+	for version, want := range map[string]int{"1.0": 0, "2.0": 1} {
+		p.write(t, "pyproject.toml", fmt.Sprintf(project, version))
+		_, warnings, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, &weirv1.PythonEnvironment{File: "uv.lock"})
+		if err != nil || len(warnings) != want {
+			t.Errorf("low==%s: warnings %q and error %v, want %d warnings", version, warnings, err, want)
+		}
+	}
+}
+
+func TestPythonCachesOfOneUserShareDownloads(t *testing.T) {
+	p := newProject(t)
+	r := p.request(t, listOf("low"))
+	p.cache.Variables = WithUserDownloads(append(p.cache.Variables, "UV_NO_CACHE=0", "XDG_CACHE_HOME="+p.dir))
+	p.evaluate(t, r, printLow)
+	if wheels, _ := filepath.Glob(filepath.Join(p.dir, "uv", "wheels-*")); len(wheels) == 0 {
+		t.Error("the build did not use the user's cache")
+	}
+	if own := []string{"HOME=" + p.dir, "UV_CACHE_DIR=/own"}; !slices.Equal(WithUserDownloads(own), own) {
+		t.Error("the user's own setting was replaced")
 	}
 }
 
