@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -87,6 +88,7 @@ func RecreateStep(ctx context.Context, spec *weirv1.TaskSpec, dir string, from S
 		return nil, err
 	}
 	s.checkSecrets(spec.Secrets, machine)
+	s.checkMLflow(spec)
 	if spec.Role == weirv1.Role_ROLE_WORKER && len(spec.Command) > 0 {
 		s.notef("the script runs as a single replica, without parameter servers")
 	}
@@ -116,7 +118,7 @@ func (s *LocalStep) activate(ctx context.Context, lock *weirv1.Content, dir stri
 	if lock.GetDigest() == "" {
 		return
 	}
-	cache := (&Config{Cache: from.Cache, Environment: machine}).environments()
+	cache := (&Config{Cache: from.Cache, Environment: pyenv.WithUserDownloads(machine)}).environments()
 	var err error
 	s.python, err = cache.Open(ctx, pyenv.Request{Digest: lock.Digest, Output: from.Output, Fetch: func() ([]byte, error) {
 		path := filepath.Join(dir, "lock.json")
@@ -132,6 +134,37 @@ func (s *LocalStep) activate(ctx context.Context, lock *weirv1.Content, dir stri
 	s.notef("the step's Python environment is active: %s", s.python.Venv)
 	if s.Environment = s.python.Activate(s.Environment); len(s.Command) > 0 {
 		s.Command = s.python.Command(s.Command, cache.Interpreter)
+	}
+	if err := s.hidePip(filepath.Join(dir, "guards")); err != nil {
+		s.notef("'pip' may belong to another environment; use 'uv pip' (%v)", err)
+	}
+}
+
+// pipGuard stands in for pip, which an environment has only if its lock lists it.
+const pipGuard = `#!/bin/sh
+echo "pip: not part of the step's Python environment; use 'uv pip', whose changes stay for later debug shells of this lock" >&2
+exit 1
+`
+
+// hidePip keeps the shell from finding the pip of another environment, which it would modify unnoticed.
+func (s *LocalStep) hidePip(dir string) error {
+	err := os.Mkdir(dir, 0o700)
+	for _, name := range []string{"pip", "pip3"} {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(pipGuard), 0o700))
+	}
+	for i, variable := range s.Environment {
+		if own, others, ok := strings.Cut(variable, ":"); ok && strings.HasPrefix(variable, "PATH=") {
+			s.Environment[i] = own + ":" + dir + ":" + others
+		}
+	}
+	return err
+}
+
+// checkMLflow notes that a step that sets "mlflow" cannot log to its run.
+func (s *LocalStep) checkMLflow(spec *weirv1.TaskSpec) {
+	var config struct{ MLflow bool }
+	if json.Unmarshal([]byte(spec.Config), &config) == nil && config.MLflow {
+		s.notef("the variables of 'mlflow: true' are not set, so MLflow logs to your own MLFLOW_TRACKING_URI or to local files")
 	}
 }
 
