@@ -17,6 +17,8 @@ import (
 const (
 	minBackoff = time.Second
 	maxBackoff = time.Minute
+	// Up to resizeBackoff, a lack of memory is routine: the coordinators learn a model's size from it, and add memory.
+	resizeBackoff = 8 * time.Second
 )
 
 // errStopped is returned when the coordinators order the task to stop.
@@ -221,7 +223,11 @@ func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 	if w.err != nil {
 		err := wrapLoading(w.version, w.err)
 		r.process.index.setNotReadyReason(err.Error())
-		logger.Warn("cannot load the model", "error", err, "retry", w.backoff)
+		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && w.backoff <= resizeBackoff {
+			logger.Info("asking for more memory to load the model", "needed_mib", ceilMiB(memErr.bytes))
+		} else {
+			logger.Warn("cannot load the model", "error", err, "retry", w.backoff)
+		}
 		time.AfterFunc(w.backoff, func() {
 			select {
 			case r.retries <- w:

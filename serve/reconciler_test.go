@@ -109,3 +109,21 @@ func writeModel(t *testing.T, store blob.Store, prefix string) {
 	t.Helper()
 	writeBundle(t, store, prefix, newBundleOf(t, model.Spec{}, 1, 0))
 }
+
+// A lack of memory becomes a warning only if the coordinators do not add any.
+func TestLackOfMemoryIsRoutineAtFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		p := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		defer p.Close()
+		rec := newReconciler(p)
+		for backoff, want := range map[time.Duration]string{minBackoff: "INFO msg=\"asking for more memory", maxBackoff: "increase --memory"} {
+			log.Reset()
+			desired := &desiredVersion{version: &weirv1.ServedVersion{Model: "m"}, backoff: backoff}
+			rec.finishLoad(t.Context(), loadResult{desired: desired, err: &memoryError{bytes: 2 << 20, capacity: 1 << 20}})
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("backoff %v: logged %q, want %q", backoff, &log, want)
+			}
+		}
+	})
+}

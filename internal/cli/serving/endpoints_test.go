@@ -1,12 +1,17 @@
 package serving
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 func TestHedgedGetSkipsFailedReplicas(t *testing.T) {
@@ -37,5 +42,28 @@ func TestHedgedGetSkipsFailedReplicas(t *testing.T) {
 	}
 	if _, _, err := new(httpClient).hedgedGet(t.Context(), nil, "/"); err == nil {
 		t.Error("got no error without addresses")
+	}
+}
+
+// loadingDeployment is a cluster whose only deployment is loading a version, and serves the given one meanwhile.
+type loadingDeployment struct {
+	weirv1.ControlClient
+	serving uint64
+}
+
+func (c loadingDeployment) ListDeployments(context.Context, *weirv1.ListDeploymentsRequest, ...grpc.CallOption) (*weirv1.ListDeploymentsResponse, error) {
+	return &weirv1.ListDeploymentsResponse{Deployments: []*weirv1.Deployment{{Version: c.serving, Next: new(weirv1.Exchange)}}}, nil
+}
+
+func (loadingDeployment) ListNodes(context.Context, *weirv1.ListNodesRequest, ...grpc.CallOption) (*weirv1.ListNodesResponse, error) {
+	return new(weirv1.ListNodesResponse), nil
+}
+
+func TestFirstVersionIsReportedAsLoading(t *testing.T) {
+	if _, err := findEndpoints(t.Context(), loadingDeployment{}, "m"); err == nil || !strings.Contains(err.Error(), "still loading") {
+		t.Errorf("first version: error %v", err)
+	}
+	if _, err := findEndpoints(t.Context(), loadingDeployment{serving: 1}, "m"); err != nil {
+		t.Errorf("second version: error %v", err)
 	}
 }
