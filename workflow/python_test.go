@@ -29,7 +29,8 @@ steps:
 	var got []string
 	var code []*weirv1.CodeFolder
 	for _, e := range w.Environments() {
-		if err := w.CheckLocks(code); err == nil || !strings.Contains(err.Error(), DescribePython(e)+" has no lock") {
+		if err := w.CheckLocks(code); err == nil || !strings.Contains(err.Error(), DescribePython(e)+" has no lock") ||
+			!strings.Contains(err.Error(), "pass the workflow file") {
 			t.Errorf("without a lock for %v: error %v", e, err)
 		}
 		got, code = append(got, DescribePython(e)+e.Version), append(code, &weirv1.CodeFolder{Name: e.Name, Content: new(weirv1.Content)})

@@ -81,7 +81,8 @@ func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	section := func(name string, n int, row func(i int) (string, []string)) {
 		for i := range n {
 			if i == 0 {
-				rows = append(rows, []string{name})
+				// A row with fewer cells would end the columns, so that those below it get other widths.
+				rows = append(rows, append([]string{name}, make([]string, len(c.GetRuns()))...))
 			}
 			name, values := row(i)
 			cells := []string{"  " + output.OneLine(name)}

@@ -24,3 +24,20 @@ func TestComparisonReportsOmittedRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestComparisonAlignsValuesWithTheirRuns(t *testing.T) {
+	var out strings.Builder
+	if err := printComparison(&out, &weirv1.CompareRunsResponse{
+		Runs:     []*weirv1.RunSummary{{Number: 1}, {Number: 2}},
+		Settings: []*weirv1.ComparedSetting{{Label: "package numpy", Values: []string{"1.26.4", "2.2.6"}}},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	column := func(text string) int {
+		before, _, _ := strings.Cut(out.String(), text)
+		return len(before) - strings.LastIndexByte(before, '\n')
+	}
+	if column("run 1") != column("1.26.4") || column("run 2") != column("2.2.6") {
+		t.Errorf("misaligned columns:\n%s", &out)
+	}
+}
