@@ -3,6 +3,7 @@ package workflows
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -164,18 +165,22 @@ func (c *call) storedData(ctx context.Context, name string) (data string, file c
 	return fmt.Sprintf("%s@%d", use.Name, use.Version), file, nil
 }
 
-// profileOf returns the profile of a table, from the cache if possible.
-func (c *call) profileOf(ctx context.Context, file cas.File) (*tableProfile, error) {
-	key := profilesPrefix + file.Digest + "/" + fileFormat(file.Name) + ".json"
+// profileOf returns the profile of a table, from the cache if possible. The columns in text are not read as numbers.
+func (c *call) profileOf(ctx context.Context, file cas.File, text ...string) (*tableProfile, error) {
+	key := profilesPrefix + file.Digest + "/" + fileFormat(file.Name)
+	if len(text) > 0 {
+		key += fmt.Sprintf("-%x", sha256.Sum256(fmt.Appendf(nil, "%q", text)))
+	}
+	key += ".json"
 	if known, err := c.cachedProfile(ctx, key); known != nil || err != nil {
 		return known, err
 	}
-	return c.inspector.profile(ctx, key, file)
+	return c.inspector.profile(ctx, key, file, text...)
 }
 
 // inspect profiles a table and caches the result.
 func (c *call) inspect(ctx context.Context, job *inspection) (*tableProfile, error) {
-	profile, err := readProfile(ctx, c.Blobs(), job.file)
+	profile, err := readProfile(ctx, c.Blobs(), job.file, job.text...)
 	if err != nil {
 		return nil, err
 	}
@@ -224,9 +229,9 @@ func (c *call) cachedProfile(ctx context.Context, key string) (*tableProfile, er
 }
 
 // readProfile profiles a table, reading at most maxProfiledValues values.
-func readProfile(ctx context.Context, store blob.Store, file cas.File) (*tableProfile, error) {
+func readProfile(ctx context.Context, store blob.Store, file cas.File, text ...string) (*tableProfile, error) {
 	files := source.New(store, nil).Within(source.Access{StoredOnly: true})
-	table, err := files.Table(ctx, edition.Newest, dataloader.Preparation{}, source.PathOf(file))
+	table, err := files.Table(ctx, edition.Newest, dataloader.Preparation{Verbatim: text}, source.PathOf(file))
 	if err != nil {
 		return nil, err
 	}
@@ -361,6 +366,7 @@ type inspector struct {
 type inspection struct {
 	key  string
 	file cas.File
+	text []string // raw text columns
 	// done is closed when profile and err are set.
 	done    chan struct{}
 	profile *tableProfile
@@ -375,11 +381,11 @@ func newInspector() *inspector {
 }
 
 // profile waits for the profile of a file.
-func (i *inspector) profile(ctx context.Context, key string, file cas.File) (*tableProfile, error) {
+func (i *inspector) profile(ctx context.Context, key string, file cas.File, text ...string) (*tableProfile, error) {
 	i.mu.Lock()
 	job := i.byKey[key]
 	if job == nil {
-		job = &inspection{key: key, file: file, done: make(chan struct{})}
+		job = &inspection{key: key, file: file, text: text, done: make(chan struct{})}
 		select {
 		case i.queue <- job:
 			i.byKey[key] = job

@@ -74,3 +74,21 @@ func TestRetryJoinsInspectionInProgress(t *testing.T) {
 		}
 	})
 }
+
+func TestProfileDoesNotReadTextAsNumbers(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	ref, err := cas.New(store).Put(t.Context(), []byte("message,topic\n\"1,234.50\",a\n\"2,000.00\",b\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for column, notes := range map[string]int{"topic": 1, "message": 0} {
+		profile, err := readProfile(t.Context(), store, cas.File{Name: "a.csv", Digest: ref.Digest, Bytes: ref.Bytes}, column)
+		if err != nil || len(profile.Notes) != notes {
+			t.Errorf("with the text column %s: %+v, %v", column, profile, err)
+		}
+	}
+}
