@@ -10,7 +10,7 @@ import (
 
 func TestHeldOutFilesAreNotReportedAsTrainedOn(t *testing.T) {
 	var config workflow.TrainConfig
-	config.Batch = 1
+	config.Batch, config.Replicas = 1, 1
 	for _, name := range []string{"a", "b"} {
 		config.Data.Files = append(config.Data.Files, dataloader.File{Path: name, SHA256: name, Records: 1, Options: dataloader.AsRecord(true, "y", "cat")})
 	}

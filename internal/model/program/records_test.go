@@ -152,9 +152,9 @@ func TestPythonLineEndingsOfRawTextAreUniform(t *testing.T) {
 }
 
 func TestPythonForgottenTextColumnIsExplained(t *testing.T) {
-	s := schema(1, 2)
-	s.Edition = edition.Newest
-	cfg := program.Config{Program: model.Program{Class: "prepared:Counts"}, Schema: s, Output: io.Discard, Python: python.With(t, "torch"), Dir: "testdata"}
+	cfg, _ := rawConfig("Counts", "")
+	cfg.Schema.Raw, cfg.Sample.Raw = nil, nil
+	cfg.Python, cfg.Dir = python.With(t, "torch"), "testdata"
 	cfg.Parent = openParent(t, cfg.Python)
 	p, err := program.Start(t.Context(), cfg)
 	if err != nil {
