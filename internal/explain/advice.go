@@ -32,6 +32,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	if f.Run.GetStartError() != "" {
 		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: "weir schedule trigger " + f.Run.GetSchedule()}}
 	}
+	if isStall(c.Task) {
+		return f.adviseStalled(c, retry)
+	}
 	switch c.Kind {
 	case kindMemory:
 		if size := nextMemoryLimit(c.LimitBytes); size > 0 {

@@ -86,6 +86,9 @@ func findErrorLine(lines []Line, exitMessage string, limit int) Excerpt {
 		}
 	}
 	for _, stream := range [][]int{stderr, all} {
+		if e, found := rankError(lines, stream, limit); found {
+			return e
+		}
 		if e, found := lastError(lines, stream, limit); found {
 			return e
 		}
@@ -222,8 +225,8 @@ func abridgeTraceback(lines []string, begin, limit int) []int {
 	return selected
 }
 
-// weirPackage matches the path from which programs import Weir's Python package on a node.
-var weirPackage = regexp.MustCompile(`^/proc/\d+/fd/\d+/weir/`)
+// weirPackage matches the paths from which programs import Weir's Python package on a node.
+var weirPackage = regexp.MustCompile(`^/proc/\d+/fd/\d+/weir/|/python/weir/`)
 
 // isUserFile reports whether a file belongs to the user's program rather than to a runtime or library.
 func isUserFile(path string) bool {

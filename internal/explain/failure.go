@@ -150,6 +150,9 @@ func (f Facts) cause() *weirv1.Cause {
 	c.Task, c.Process, c.Message = task, ProcessName(task.GetRole(), task.GetIndex()), f.exitMessage(step, task)
 	c.Time = cmp.Or(task.GetEndedAt(), c.Time)
 	c.Kind = kindOf(exit, c.Message)
+	if isStall(task) {
+		diagnoseStall(c, step)
+	}
 	if c.Kind == kindMemory {
 		c.UsedBytes, c.LimitBytes = exit.GetPeakMemoryBytes(), task.GetResources().GetMemoryBytes()
 	}
@@ -160,7 +163,7 @@ func (f Facts) cause() *weirv1.Cause {
 func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
 	message := task.GetExit().GetMessage()
 	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() && !task.GetExit().GetWithNode() && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
-		message = strings.TrimSpace(f.Lines[f.ErrorLine].GetText())
+		message = describeErrorLine(f.Lines[f.ErrorLine].GetText())
 	}
 	return strings.TrimPrefix(message, step.GetOperator()+": ")
 }
@@ -197,6 +200,15 @@ func attemptSuffix(attempt uint32) string {
 		return ", " + ordinals[attempt] + " attempt"
 	}
 	return fmt.Sprintf(", attempt %d", attempt)
+}
+
+// restartsSuffix says that the failed step has used all its restarts, or returns "" if more would not have helped.
+func (f Facts) restartsSuffix(c *weirv1.Cause) string {
+	step := stepNamed(f.Failed, c.Step)
+	if c.Task == nil || c.Task.GetExit().GetPermanent() || step.GetMaxRestarts() == 0 || step.GetRestarts() < step.GetMaxRestarts() {
+		return ""
+	}
+	return fmt.Sprintf("; no restarts are left (restarts: %d)", step.GetMaxRestarts())
 }
 
 // describeFailure returns the step that failed and a sentence that explains why.

@@ -44,7 +44,7 @@ type lineWriter struct {
 	shipper *Shipper
 	stream  string
 	rest    []byte // an unterminated line
-	last    string // the last line that is not blank
+	reason  reason
 }
 
 func (s *Shipper) newLineWriter(name string) *lineWriter {
@@ -75,9 +75,7 @@ func (l *lineWriter) Write(p []byte) (int, error) {
 func (l *lineWriter) flush() {
 	text := string(bytes.TrimSuffix(l.rest, []byte{'\r'}))
 	l.shipper.add(l.stream, text)
-	if strings.TrimSpace(text) != "" {
-		l.last = text
-	}
+	l.reason.add(text)
 	l.rest = l.rest[:0]
 }
 
@@ -91,9 +89,10 @@ func (l *lineWriter) finish() {
 // maxReasonRunes bounds the excerpt in a failure message. The log has the full line.
 const maxReasonRunes = 200
 
-// LastLine returns the last nonblank line, truncated. For a failed command, that is usually its error message.
+// LastLine returns the last nonblank line, truncated. For a failed command, that is usually its error message. The
+// report of a launcher such as torchrun is replaced by the error of the rank.
 func (l *lineWriter) LastLine() string {
-	text := []rune(strings.ToValidUTF8(strings.TrimSpace(l.last), "\uFFFD"))
+	text := []rune(strings.ToValidUTF8(strings.TrimSpace(l.reason.last), "\uFFFD"))
 	if len(text) > maxReasonRunes {
 		return string(text[:maxReasonRunes-1]) + "…"
 	}

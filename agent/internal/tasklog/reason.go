@@ -1,0 +1,61 @@
+package tasklog
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+)
+
+// launcherError starts the report with which torchrun ends after a rank has failed. The report has a summary between two
+// rules, whose last entry is the root cause.
+const launcherError = "torch.distributed.elastic.multiprocessing.errors.ChildFailedError:"
+
+// exceptionLine matches the last line of a Python traceback, and captures the prefix of a rank in a process group.
+var exceptionLine = regexp.MustCompile(`^(\[rank\d+\]: )?[\w.]*(?:Error|Exception)(?:: |$)`)
+
+// reason follows a stream to find the line that best explains a failure. That is the last nonblank line, unless the
+// stream ends with the report of a launcher.
+type reason struct {
+	last string
+	// exception is the latest exception of the first rank that raised one, whose prefix is rank. Those of other ranks
+	// usually follow from it.
+	exception, rank string
+	inReport        bool
+	// rules counts the rules of the report so far, and exit is the latest exit code in it.
+	rules int
+	exit  string
+}
+
+func (r *reason) add(line string) {
+	switch {
+	case strings.TrimSpace(line) == "":
+	case strings.HasPrefix(line, launcherError):
+		r.last, r.inReport, r.rules, r.exit = line, true, 0, ""
+	case r.inReport:
+		r.addReportLine(line)
+	default:
+		r.last = line
+		if !strings.Contains(line, "Error") && !strings.Contains(line, "Exception") {
+			return // Most lines need no regular expression.
+		}
+		if found := exceptionLine.FindStringSubmatch(line); found != nil && (r.rank == "" || r.rank == found[1]) {
+			r.exception, r.rank = line, found[1]
+		}
+	}
+}
+
+func (r *reason) addReportLine(line string) {
+	if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(name) == "exitcode" {
+		r.exit = strings.Join(strings.Fields(value), " ")
+	}
+	if !strings.HasPrefix(line, "=====") {
+		return
+	}
+	if r.rules++; r.rules < 2 {
+		return
+	}
+	if strings.HasPrefix(r.exit, "-") { // A signal killed the rank, and the exceptions are those of its peers.
+		r.exception = ""
+	}
+	*r = reason{last: cmp.Or(r.exception, "a rank exited with code "+r.exit)}
+}

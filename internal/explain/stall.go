@@ -1,0 +1,45 @@
+package explain
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// stalledRank matches the rank that the diagnosis of a stall singles out.
+var stalledRank = regexp.MustCompile(`^[^;]*; (rank \d+) on \S+ (differs|is stopped)`)
+
+// isStall reports whether Weir ended a task because its command had stalled.
+func isStall(task *weirv1.Task) bool {
+	return task.GetExit().GetCode() == 0 && strings.HasPrefix(task.GetExit().GetMessage(), "stalled: ")
+}
+
+// diagnoseStall completes the cause of a stall with the place of each rank, which the step's notes have. No log line is
+// at fault, and the blamed task may be a launcher of several ranks.
+func diagnoseStall(c *weirv1.Cause, step *weirv1.Step) {
+	c.Guilty, c.Place, c.Process = -1, "", "the command"
+	for _, note := range slices.Backward(step.GetNotes()) {
+		if strings.HasPrefix(note, c.Message) {
+			c.Message = note
+			break
+		}
+	}
+	if found := stalledRank.FindStringSubmatch(c.Message); found != nil {
+		c.Process = found[1]
+	}
+}
+
+// adviseStalled is adviseFailed for a command that has stalled.
+func (f Facts) adviseStalled(c *weirv1.Cause, retry *weirv1.Advice) []*weirv1.Advice {
+	number, step := f.Run.GetNumber(), f.Run.GetFailure().GetStep()
+	list := []*weirv1.Advice{{Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s", number, step), Step: step}}
+	if f.Run.GetParent() == "" {
+		list = append(list, &weirv1.Advice{
+			Kind: "submit", Text: "Fix what blocks " + c.Process + ", or raise 'stall', and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", number),
+		})
+	}
+	return append(list, retry)
+}
