@@ -168,7 +168,7 @@ func JudgeCommand(run, baseline CommandRun, repeat func() (CommandRun, error)) (
 	}
 	advice := "save and restore all state: the optimizer, the scheduler, the position in the data, and the random state of every rank"
 	if run.Processes > 2 { // A sum of two terms has no order.
-		advice = "if the script uses DistributedDataParallel, call weir.ordered(ddp), because a restart changes the order in which gradients are summed; otherwise, " + advice
+		advice += "; if the script uses DistributedDataParallel, also call weir.ordered(ddp), because a restart changes the order in which gradients are summed"
 	}
 	return fmt.Sprintf("faults change the result: %s; %s", changed, advice), nil
 }

@@ -26,7 +26,8 @@ func TestCommandVerdictSaysWhatToFix(t *testing.T) {
 		{commandRun(3, "a"), CommandRun{}, ""},
 		{CommandRun{Failure: "KeyError"}, CommandRun{}, "the command did not recover: KeyError"},
 		{commandRun(3, "b"), commandRun(3, "c"), "the command is nondeterministic without any fault: in a second undisturbed run, weights is c instead of a;"},
-		{commandRun(3, "b"), commandRun(3, "a"), "faults change the result: weights is b instead of a; if the script uses DistributedDataParallel, call weir.ordered"},
+		{commandRun(3, "b"), commandRun(3, "a"), "faults change the result: weights is b instead of a; save and restore all state: the optimizer, the scheduler, " +
+			"the position in the data, and the random state of every rank; if the script uses DistributedDataParallel, also call weir.ordered"},
 		{commandRun(2, "b"), commandRun(2, "a"), "faults change the result: weights is b instead of a; save and restore all state"},
 	} {
 		got, err := JudgeCommand(c.run, commandRun(3, "a"), func() (CommandRun, error) { return c.second, nil })

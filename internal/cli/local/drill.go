@@ -85,9 +85,10 @@ training job. Later workflow steps do not run, so nothing is exported or deploye
 Without a cluster, or with --local, it starts a temporary cluster on this machine. There
 it can also inject faults into agents and coordinators.
 
-If a guarantee is violated, the drill searches for the smallest set of faults that
-reproduces the violation, and exits with code 1. Exit code 2 means that nothing was tested:
-either the plan is invalid, or none of its faults occurred.`,
+If a guarantee is violated, the drill exits with code 1. For a training job, but not for a
+command, it first searches for the smallest set of faults that reproduces the violation.
+Exit code 2 means that nothing was tested: either the plan is invalid, or none of its
+faults occurred.`,
 		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/drills/ddp.yaml --local",
 		Args:    cobra.ExactArgs(1),
 		RunE:    opts.run,
@@ -96,7 +97,7 @@ either the plan is invalid, or none of its faults occurred.`,
 	flags.Uint64Var(&opts.config.Seed, "seed", 1, "seed for random faults; the same seed produces the same faults")
 	flags.BoolVar(&opts.config.Local, "local", false, "run on a temporary local cluster, even if a cluster is configured")
 	flags.DurationVar(&opts.config.Duration, "time", 0, "repeat the drill with new random faults for this long")
-	flags.IntVar(&opts.config.MaxShrinkAttempts, "shrink", 8, "maximum number of reruns used to find the smallest set of faults that reproduces a violation")
+	flags.IntVar(&opts.config.MaxShrinkAttempts, "shrink", 8, "maximum number of reruns used to find the smallest set of faults that reproduces a violation in a training job")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
