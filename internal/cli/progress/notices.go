@@ -3,6 +3,8 @@ package progress
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -86,21 +88,31 @@ type stepHistory struct {
 	checkpoint, restoredStep uint64
 }
 
-type task struct{ attempt, role, index string }
+type task struct {
+	attempt, role, index string
+	incarnation          uint64
+}
 
 func parseTask(id string) task {
 	parts := strings.Split(id, "/") // run, step, attempt, role, index, incarnation
 	if len(parts) != 6 {
 		return task{}
 	}
-	return task{parts[2], parts[3], parts[4]}
+	incarnation, _ := strconv.ParseUint(parts[5], 10, 64) // The coordinator writes only numbers.
+	return task{parts[2], parts[3], parts[4], incarnation}
 }
 
 // onStarted reports a recovery if a task replaces a lost one. A training job recovers with its next assignment instead.
 func (h *stepHistory) onStarted(event *weirv1.Event) (text string, recovered bool) {
 	started := parseTask(event.GetTaskId())
+	if h.step.GetGang() != nil { // A gang restarts as a whole, in a new incarnation, and possibly without the lost rank.
+		before := len(h.lost)
+		h.lost = slices.DeleteFunc(h.lost, func(lost task) bool { return lost.attempt == started.attempt && lost.incarnation < started.incarnation })
+		return "recovered: restarted all processes", len(h.lost) < before
+	}
 	for i, lost := range h.lost {
-		if lost == started && !workflow.TraitsOf(h.step.GetOperator()).Trains {
+		sameSlot := lost.attempt == started.attempt && lost.role == started.role && lost.index == started.index
+		if sameSlot && !workflow.TraitsOf(h.step.GetOperator()).Trains {
 			h.lost = append(h.lost[:i], h.lost[i+1:]...)
 			return fmt.Sprintf("recovered: restarted %s %s", lost.role, lost.index), true
 		}

@@ -136,6 +136,17 @@ func TestNotices(t *testing.T) {
 	}
 }
 
+func TestGangRecoversAsWhole(t *testing.T) {
+	run := &weirv1.Run{Steps: []*weirv1.Step{{Name: "s", Operator: "command", Gang: new(weirv1.CommandGang)}}}
+	run.Events = []*weirv1.Event{{Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, Step: "s", TaskId: "run/s/1/command/2/1"}}
+	for _, task := range []string{"1/1", "0/2", "1/2", "2/2"} {
+		run.Events = append(run.Events, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: "s", TaskId: "run/s/1/command/" + task})
+	}
+	if got := Notices(run); len(got) != 2 || got[1].Text != "recovered: restarted all processes" || got[1].Event != run.Events[2] {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestResult(t *testing.T) {
 	outputs := map[string]string{
 		"versions": "144", "best": "90", "loss": "0.123456", "accuracy": "0.981424", "auc": "[1]", "model": `{"name":"digits","version":2}`, "endpoint": `"http://a"`,

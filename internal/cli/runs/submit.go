@@ -270,7 +270,7 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	parts = parts[len(parts)-3:]
 	role := weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[1])])
 	if role != weirv1.Role_ROLE_PS && role != weirv1.Role_ROLE_WORKER {
-		return nil, exitcode.Usagef("--fault %s: the role must be 'ps' or 'worker'", text)
+		return nil, exitcode.Usagef("--fault %s: the role must be 'ps' or 'worker'; to inject faults into a command, an agent or a coordinator, use 'weir drill run'", text)
 	}
 	index, err := strconv.ParseUint(parts[2], 10, 32)
 	if err != nil {

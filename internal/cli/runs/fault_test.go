@@ -1,0 +1,14 @@
+package runs
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestFaultInCommandPointsToDrills(t *testing.T) {
+	for _, text := range []string{"train/command/1@2", "train/agent/0@2"} {
+		if _, err := parseFault(text); err == nil || !strings.Contains(err.Error(), "weir drill run") {
+			t.Errorf("%s: got %v", text, err)
+		}
+	}
+}
