@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -233,7 +234,7 @@ func (c *compiler) compileConfig(op *Operator, f syntax.Field) (map[string]any, 
 		c.Report(with.At, "'with' must be %s, got %s", op.Settings.Expectation(), with)
 		return nil, false
 	}
-	value, ok := c.checker.Check(op.Settings, with, operator.Location{At: at})
+	value, ok := c.checker.Check(withStepHints(op.Settings), with, operator.Location{At: at})
 	if !ok {
 		return nil, false
 	}
@@ -246,6 +247,19 @@ func (c *compiler) compileConfig(op *Operator, f syntax.Field) (map[string]any, 
 		}
 	}
 	return config, true
+}
+
+// withStepHints returns an operator's settings with a hint for each field that belongs to the step instead.
+func withStepHints(settings Type) Type {
+	hints := make(map[string]string)
+	for _, name := range stepType.Names() {
+		if name != "with" && name != "steps" { // Under 'with', "steps" means training steps.
+			hints[name] = "; it is a field of the step, so move it up one level, next to 'with'"
+		}
+	}
+	maps.Copy(hints, settings.Hints)
+	settings.Hints = hints
+	return settings
 }
 
 // compileCondition type-checks the "when" of a step. isHandler reports whether it uses the keyword always or failed.
