@@ -23,7 +23,7 @@ import (
 )
 
 // Versions of the description format. Releases that support only native models reject format, and those that would
-// ignore a model.LockFile reject formatLock.
+// ignore a model.LockFile or the MethodsSetting reject formatLock.
 const (
 	format     = 3
 	formatLock = 5
@@ -45,6 +45,10 @@ var Runtimes = []string{ONNX, ONNXRuntime, Torch}
 
 // ONNXFile is the name of the main file of an ONNX model. Weights may be in other files.
 const ONNXFile = "model.onnx"
+
+// MethodsSetting lists which of the methods prepare and finish the Torch runtime calls. They are detected at
+// registration, so a model from an earlier release has none, whatever methods its module defines.
+const MethodsSetting = "methods"
 
 // Description defines an imported model. Equal descriptions denote the same model.
 type Description struct {
@@ -117,7 +121,7 @@ func parse(content []byte) (*Description, error) {
 // Marshal returns the canonical JSON encoding of the description.
 func (d *Description) Marshal() ([]byte, error) {
 	d.Format = format
-	if _, isLocked := d.Files[model.LockFile]; isLocked {
+	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
 	}
 	return json.MarshalIndent(d, "", "  ")

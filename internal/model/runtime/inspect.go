@@ -176,30 +176,38 @@ func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
 		paths[model.LockFile] = lock
 	}
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
+	if found.examples, err = readExamples(paths); err != nil {
+		return nil, err
+	}
 	p, err := startWithFiles(ctx, paths, foreign.Torch)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	defer p.Close() // A close error does not affect the result.
 	found.Description.Settings = p.settings
-	if found.examples, err = readExamples(dir); err != nil {
-		return nil, err
-	}
 	if err := found.runProbes(ctx, p, 0); err != nil {
 		return nil, fmt.Errorf("%s: the model fails on synthetic records: %w", dir, err)
 	}
 	return found, nil
 }
 
-// readExamples returns the content of the example that TorchFile names for each input of kind file.
-func readExamples(dir string) (map[string][]byte, error) {
+// readExamples returns the content of the example that TorchFile names for each input of kind file. It reads only
+// the model's own files, whose local paths are given by name, because the manifest is not trusted.
+func readExamples(paths map[string]string) (map[string][]byte, error) {
 	var manifest struct {
 		Inputs []struct {
 			model.Port
 			Example string
 		}
 	}
-	content, err := os.ReadFile(filepath.Join(dir, TorchFile))
+	read := func(name string) ([]byte, error) {
+		path, found := paths[filepath.ToSlash(filepath.Clean(name))]
+		if !found {
+			return nil, fmt.Errorf("%s is not a regular file in the model's directory; copy it there", name)
+		}
+		return os.ReadFile(path)
+	}
+	content, err := read(TorchFile)
 	if err == nil {
 		err = json.Unmarshal(content, &manifest)
 	}
@@ -214,7 +222,7 @@ func readExamples(dir string) (map[string][]byte, error) {
 		if input.Example == "" || input.Datatype != model.DatatypeText || len(input.Shape) > 0 {
 			return nil, fmt.Errorf(`%s: input %q is a file; give it the datatype BYTES, no shape, and a file to test it with, as in "example": "cat.jpg"`, TorchFile, input.Name)
 		}
-		if examples[input.Name], err = os.ReadFile(filepath.Join(dir, input.Example)); err != nil {
+		if examples[input.Name], err = read(input.Example); err != nil {
 			return nil, fmt.Errorf("%s: example of input %q: %w", TorchFile, input.Name, err)
 		}
 	}

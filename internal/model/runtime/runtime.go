@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -74,7 +75,12 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		n.signature = d.Signature
 		m, declared = n, n.graph.Batch()
 	default:
-		p, err := startProgram(ctx, cfg, path.Dir(version.GetPrefix()), d.Runtime, d.Settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
+		settings := make(map[string]string)
+		if d.Runtime == foreign.Torch {
+			settings[foreign.MethodsSetting] = "" // Without it, the runtime detects them as at registration.
+		}
+		maps.Copy(settings, d.Settings)
+		p, err := startProgram(ctx, cfg, path.Dir(version.GetPrefix()), d.Runtime, settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
 		}

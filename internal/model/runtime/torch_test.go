@@ -83,4 +83,33 @@ func TestPythonTorchModelPreparesFilesAndReturnsStrings(t *testing.T) {
 	if _, err := run("text"); !errors.As(err, new(*protocol.StatusError)) || !strings.Contains(err.Error(), "not an image") {
 		t.Errorf("a file that prepare rejects: got %v, want a client error", err)
 	}
+
+	if found.Description.Format == 3 {
+		t.Error("an earlier release would serve the model without prepare and finish")
+	}
+	found.Description.Settings = nil // as an earlier release registers it
+	if m, err = Load(t.Context(), Config{Store: store}, register(t, store, found)); err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	if _, err := run("text"); err == nil || strings.Contains(err.Error(), "not an image") {
+		t.Errorf("a model that was registered without prepare: got %v, want an error from forward", err)
+	}
+}
+
+func TestExampleMustBeAFileOfTheModel(t *testing.T) {
+	outside := filepath.Join(t.TempDir(), "outside.jpg")
+	directory := filepath.Join(filepath.Dir(outside), "model")
+	if err := errors.Join(os.WriteFile(outside, nil, 0o600), os.Mkdir(directory, 0o700), os.Symlink(outside, filepath.Join(directory, "link.jpg"))); err != nil {
+		t.Fatal(err)
+	}
+	for _, example := range []string{"../outside.jpg", "link.jpg"} {
+		manifest := `{"inputs": [{"name": "image", "datatype": "BYTES", "kind": "file", "example": "` + example + `"}]}`
+		if err := os.WriteFile(filepath.Join(directory, TorchFile), []byte(manifest), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Inspect(t.Context(), directory, ""); err == nil || !strings.Contains(err.Error(), "not a regular file in the model's directory") {
+			t.Errorf("%s: got %v", example, err)
+		}
+	}
 }

@@ -6,6 +6,7 @@ The model directory contains the code, the weights as model.safetensors, and a t
 from __future__ import annotations
 
 import importlib
+import itertools
 import json
 import os
 import sys
@@ -22,10 +23,12 @@ from weir.training import processing
 from weir.training.errors import brief
 from weir.training.provenance import Provenance
 
+METHODS = "methods"  # foreign.MethodsSetting in Go; all other settings are digests of files
+
 
 class Module:
     def __init__(self, directory: Path, settings: dict[str, str]) -> None:
-        """Load a model. `settings` has the digests of the pretrained files that it used when it was registered."""
+        """Load a model. `settings` is what `describe` returned when it was registered, and is empty at registration."""
         torch.set_num_threads(int(os.environ.get("WEIR_THREADS", "1")))
         self.description = json.loads((directory / "torch.json").read_text())
         self.outputs: list[str] = self.description.get("outputs", ["output"])
@@ -36,21 +39,23 @@ class Module:
         self.module = kind(**self.description.get("arguments", {}))
         self.files = provenance.seal(self.module)
         provenance.stop()
-        if changed := [name for name, digest in settings.items() if self.files.get(name) != digest]:
+        if changed := [name for name, digest in settings.items() if name != METHODS and self.files.get(name) != digest]:
             raise ValueError(f"{changed[0]} has changed since the model was registered; pin its revision, and push the model again")
         load_model(self.module, directory / "model.safetensors")  # This also restores tied weights, which the file stores only once.
         self.module.eval()
-        self.prepares, self.finishes = processing.methods_of(self.module)
+        detected = itertools.compress(("prepare", "finish"), processing.methods_of(self.module))
+        self.methods = settings[METHODS].split() if METHODS in settings else list(detected)
 
     def describe(self) -> dict[str, Any]:
         outputs = [{"name": name, "datatype": ""} for name in self.outputs]
-        return {"inputs": self.description["inputs"], "outputs": outputs, "settings": self.files}
+        settings = self.files | ({METHODS: " ".join(self.methods)} if self.methods else {})
+        return {"inputs": self.description["inputs"], "outputs": outputs, "settings": settings}
 
     def run(self, inputs: list[Array]) -> list[Array]:
         arguments = [_argument(array) for array in inputs]
         with torch.inference_mode():
-            outputs = processing.forward(self.module, self._prepare(arguments)) if self.prepares else self.module(*arguments)
-            if self.finishes:
+            outputs = processing.forward(self.module, self._prepare(arguments)) if "prepare" in self.methods else self.module(*arguments)
+            if "finish" in self.methods:
                 outputs = self.module.finish(outputs)
         if isinstance(outputs, Mapping):
             if missing := [name for name in self.outputs if name not in outputs]:
