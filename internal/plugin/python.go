@@ -51,7 +51,7 @@ var (
 // inheritedVars lists the variables that user programs inherit. It excludes the cluster's addresses and all credentials.
 var inheritedVars = slices.Concat(HubVariables, ModelCacheVariables, CertificateVariables, []string{
 	"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LD_LIBRARY_PATH", "VIRTUAL_ENV", "CONDA_PREFIX", "XDG_CACHE_HOME",
-	"CUDA_VISIBLE_DEVICES", "NVIDIA_VISIBLE_DEVICES",
+	"CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "NVIDIA_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES",
 })
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
