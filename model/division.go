@@ -167,7 +167,6 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 			hashValues(h, buffer[:], block)
 		}
 	}
-	d.unsharded.base.hashTo(h)
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 

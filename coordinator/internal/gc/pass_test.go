@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"encoding/json"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/model"
 )
 
 func TestCheckpointOfExpiredRunIsDeletedWithItsLastModel(t *testing.T) {
@@ -38,4 +41,29 @@ func TestCheckpointOfExpiredRunIsDeletedWithItsLastModel(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestFrozenWeightsStayWhileAJobOrAModelNamesThem(t *testing.T) {
+	for _, key := range []string{"checkpoints/" + runID(1) + "/train/programs/0/layout.json", "models/m/1/" + model.DescriptionFile} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newFakeCluster(t, "mem://")
+			c.state.Models = []*weirv1.ModelVersion{{Model: "m", Version: 1, Prefix: "models/m/1"}}
+			digest := c.put(1, cas.ChunkBytes+1)
+			base := map[string]string{"the base in " + key: digest}
+			description, err := json.Marshal(model.Program{Layout: &model.Layout{Base: model.Base{Digest: digest}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.write(key, string(description))
+			time.Sleep(2 * testRetention)
+			c.run(Prune)
+			c.checkKept(true, base)
+
+			if err := c.store.Delete(t.Context(), key); err != nil {
+				t.Fatal(err)
+			}
+			c.run(Prune)
+			c.checkKept(false, base)
+		})
+	}
 }

@@ -44,3 +44,19 @@ func TestPythonDeviceMatchesSharedMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestPythonPreparedTensorsAreMovedToTheDevice(t *testing.T) {
+	compute := func(device, arguments string) []float32 {
+		cfg, b := rawConfig("Copied", arguments)
+		cfg.Device = device
+		p, d := start(t, cfg)
+		outputs := make([]float32, b.Rows*2)
+		if err := p.Outputs(d.Start, b.Arrays, outputs); err != nil {
+			t.Fatal(err)
+		}
+		return append(outputs, mustGradient(t, p, d.Start, b)...)
+	}
+	if got, want := compute("cpu", `{"copies": true}`), compute("", `{"copies": false}`); !slices.Equal(got, want) {
+		t.Errorf("the device computes %v, want %v", got, want)
+	}
+}

@@ -38,6 +38,24 @@ class Late(Counts):
         return super().prepare(records, training)
 
 
+class Copied(Counts):
+    """It checks whether forward receives the tensors that prepare returned, or copies of them."""
+
+    def __init__(self, outputs, copies):
+        super().__init__(outputs)
+        self.copies = copies
+
+    def prepare(self, records, training):
+        prepared = super().prepare(records, training)
+        self.originals = list(prepared.values())
+        return [prepared["numbers"]], {"features": prepared["features"]}
+
+    def forward(self, numbers, others):
+        for tensor, original in zip([*numbers, others["features"]], self.originals, strict=True):
+            assert (tensor.data_ptr() != original.data_ptr()) == self.copies
+        return super().forward(others["features"], *numbers)
+
+
 class Unrelated(torch.nn.Linear):
     """Its methods have the same names for another purpose."""
 
