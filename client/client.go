@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -240,7 +241,7 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 	if _, isRegistryName := workflow.ParseName(name); isRegistryName {
 		return value, nil, nil // The cluster resolves registry names.
 	}
-	absPath, files, listing, err := listFiles(ctx, dir, name)
+	absPath, files, listing, err := listFiles(ctx, dir, name, checkListSize)
 	if bucket.IsAccessError(err) {
 		found.hasUnreadable = true
 		found.warnings = append(found.warnings, name+": not readable with your own credentials, so the steps read it with the team's or "+
@@ -266,11 +267,14 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 // Files resolves a path, directory, glob or URL relative to dir. It returns the absolute name and the matching files
 // with their digests.
 func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.InputFile, err error) {
-	full, files, _, err = listFiles(ctx, dir, name)
+	full, files, _, err = listFiles(ctx, dir, name, nil)
 	return full, files, err
 }
 
-func listFiles(ctx context.Context, dir, name string) (full string, files []*weirv1.InputFile, listing source.Listing, err error) {
+// listFiles implements Files. check, if not nil, can refuse the paths before they are hashed.
+func listFiles(ctx context.Context, dir, name string, check func(name string, paths []string) error) (
+	full string, files []*weirv1.InputFile, listing source.Listing, err error,
+) {
 	full = name
 	if !bucket.IsURL(name) {
 		if !filepath.IsAbs(name) {
@@ -289,6 +293,11 @@ func listFiles(ctx context.Context, dir, name string) (full string, files []*wei
 	if len(listing.Paths) == 0 {
 		return "", nil, listing, fmt.Errorf("%s: no such file", full)
 	}
+	if check != nil {
+		if err := check(full, listing.Paths); err != nil {
+			return "", nil, listing, err
+		}
+	}
 	for _, path := range listing.Paths {
 		file, err := hashFile(ctx, path)
 		if err != nil {
@@ -297,6 +306,18 @@ func listFiles(ctx context.Context, dir, name string) (full string, files []*wei
 		files = append(files, file)
 	}
 	return full, files, listing, nil
+}
+
+// checkListSize refuses files that cannot be listed in one request.
+func checkListSize(name string, paths []string) error {
+	const entryBytes = 76 // the least that an InputFile needs besides its path
+	size := 0
+	for i, path := range paths {
+		if size += len(path) + entryBytes; size > control.MaxMessageBytes {
+			return fmt.Errorf("%s has %d files, but one request can list only about %d; use a subset, or register them as a dataset", name, len(paths), i)
+		}
+	}
+	return nil
 }
 
 func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {

@@ -35,7 +35,7 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 		if bucket.IsURL(name) {
 			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; declare the URL as a workflow input of type 'file'", name)
 		}
-		absPath, found, listing, err := listFiles(ctx, ".", name)
+		absPath, found, listing, err := listFiles(ctx, ".", name, nil)
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
 			return nil, nil, err
 		}

@@ -188,3 +188,13 @@ func TestCodeSizeLimit(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestFilesThatExceedARequestAreRefused(t *testing.T) {
+	paths := slices.Repeat([]string{"/data/photos/cat/000001.jpg"}, 1_000_000)
+	if err := checkListSize("photos", paths[:100_000]); err != nil {
+		t.Error(err)
+	}
+	if err := checkListSize("photos", paths); err == nil || !strings.Contains(err.Error(), "photos has 1000000 files") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -5,9 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/edition"
@@ -142,10 +144,10 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 		listed, records int
 		problem         string
 	}{
-		"a table wins over images":  {files: []string{"labels.csv", "cat/1.jpg"}, listed: 1},
-		"text files are a table":    {files: []string{"a/1.txt", "a/_SUCCESS"}, listed: 2},
-		"images win over metadata":  {files: []string{"info.json", "a/1.jpg", ".git/x"}, listed: 2, records: 1},
-		"other files are records":   {files: []string{"yes/1.wav", "no/1.wav"}, listed: 2, records: 2},
+		"a table wins over images": {files: []string{"labels.csv", "cat/1.jpg"}, listed: 1},
+		"text files are a table":   {files: []string{"a/1.txt", "a/_SUCCESS"}, listed: 2},
+		"images win over metadata": {files: []string{"info.json", "a/1.jpg", ".git/x"}, listed: 2, records: 1},
+		"other files are records":  {files: []string{"yes/1.wav", "no/1.wav"}, listed: 2, records: 2},
 		"classes need directories": {files: []string{"1.jpg"}, listed: 1, problem: "each class must have a subdirectory, as in cat/1.jpg"},
 	} {
 		files := make(map[string]string)
@@ -160,5 +162,22 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 		if len(found.Files) != c.records || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%s: got %d records, %v", name, len(found.Files), err)
 		}
+	}
+}
+
+func TestSubsetsThatAreReadAsClassesAreReported(t *testing.T) {
+	dir := writeTree(t, map[string]string{"train/cat/1.jpg": "x", "Val/cat/2.jpg": "x"})
+	if found, err := source.New(nil, nil).Records(t.Context(), dir, "label"); err != nil || !strings.Contains(strings.Join(found.Notes, ""), "train is read as a class") {
+		t.Errorf("notes %q, error %v", found.Notes, err)
+	}
+}
+
+func TestTooManyLabeledFilesAreRefused(t *testing.T) {
+	files := make([]*weirv1.InputFile, source.MaxLabeledFiles+1)
+	for i := range files {
+		files[i] = &weirv1.InputFile{Path: "/p/a/" + strconv.Itoa(i) + ".jpg"}
+	}
+	if _, err := source.New(nil, files).Records(t.Context(), "/p", "label"); err == nil || !strings.Contains(err.Error(), "more than 100000 files") {
+		t.Errorf("got %v", err)
 	}
 }

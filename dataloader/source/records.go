@@ -13,6 +13,10 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
+// MaxLabeledFiles limits a directory of files for training. A dataloader.Dataset lists every file, and each task of a
+// job holds that list in memory.
+const MaxLabeledFiles = 100_000
+
 // ListAll is like List, but a directory without a table contributes all its files that are not hidden.
 func ListAll(ctx context.Context, name string) (Listing, error) {
 	return Access{}.list(ctx, name, allFiles)
@@ -64,21 +68,32 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		return t, nil // Table reports the error.
 	}
 	var skipped []string
+	classes := make(map[string]bool)
 	for _, name := range names {
 		class, _, inClass := strings.Cut(name, "/")
 		if hasImages && !dataloader.IsImage(name) || label != "" && !inClass {
 			skipped = append(skipped, name)
 			continue
 		}
+		if label != "" && len(t.Files) == MaxLabeledFiles {
+			return Table{}, fmt.Errorf("%s has more than %d files, the limit for one dataset; use a subset, or train in a command step",
+				lastSegment(dirs[0]), MaxLabeledFiles)
+		}
 		t.Files = append(t.Files, f.describe(members[name], dataloader.AsRecord(hasImages, label, class)))
+		classes[strings.ToLower(class)] = true
+	}
+	isSubset := func(name string) bool { return classes[name] }
+	if label != "" && classes["train"] && slices.ContainsFunc([]string{"test", "val", "valid", "validation"}, isSubset) {
+		t.Notes = append(t.Notes, fmt.Sprintf("%s: the subdirectory train is read as a class; if it holds the training set, "+
+			"pass it as 'data', and the test set's directory as 'test'", lastSegment(dirs[0])))
 	}
 	switch {
 	case len(skipped) == 0:
 	case len(t.Files) == 0:
 		return t, fmt.Errorf("%w, or each class must have a subdirectory, as in cat/%s", noDataError(lastSegment(dirs[0])), path.Base(skipped[0]))
 	default:
-		t.Notes = []string{fmt.Sprintf("%s: skipped %s; files outside a class's subdirectory, and other files among images, are not records",
-			lastSegment(dirs[0]), abbreviate(skipped))}
+		t.Notes = append(t.Notes, fmt.Sprintf("%s: skipped %s; files outside a class's subdirectory, and other files among images, are not records",
+			lastSegment(dirs[0]), abbreviate(skipped)))
 	}
 	if label != "" {
 		records := slices.DeleteFunc(names, func(name string) bool { return hasImages && !dataloader.IsImage(name) })

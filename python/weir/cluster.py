@@ -141,7 +141,8 @@ class Cluster:
 
         Args:
             model: A `torch.nn.Module` subclass. Omit it and pass the table first to let Weir choose a model.
-            data: A file path, a data frame, or a dataset such as `"clicks@3"`.
+            data: A file path, a data frame, or a dataset such as `"clicks@3"`. A module with a `prepare` method also
+                accepts a directory of images.
             label: The column to predict. Inferred if omitted.
             deploy: The name to deploy the trained model under. By default the model is not deployed.
             name: The name of the workflow and the model.

@@ -20,6 +20,7 @@ FORMATS = {
 }
 DATA = re.compile(r"(\.(csv|tsv|jsonl|ndjson|libsvm|svm|tfrecords?|np[yz]|parquet)(-\d{5}-of-\d{5})?|-ubyte)(\.gz|\.zst)?$", re.IGNORECASE)
 FALLBACK = re.compile(r"\.(txt|json|xlsx|zip)(\.gz|\.zst)?$", re.IGNORECASE)
+IMAGE = re.compile(r"\.(jpe?g|png|bmp|gif|webp|tiff?|p[pg]m)$", re.IGNORECASE)
 
 
 def table_format(directory: Path) -> str:
@@ -33,6 +34,16 @@ def all_files(directory: Path) -> list[Path]:
     if table_format(directory) or any(DATA.search(path.name) for path in files):
         return files
     return _visible(directory, ())
+
+
+def record_files(path: Path) -> list[Path]:
+    """Return the files of a directory with a subdirectory for each class and a file for each record, or else nothing."""
+    files = _visible(path, ()) if path.is_dir() and not table_format(path) else []
+    in_classes = [file for file in files if file.parent != path]
+    if not in_classes or any(DATA.search(file.name) for file in files):
+        return []
+    is_table = any(FALLBACK.search(file.name) for file in files) and not any(IMAGE.search(file.name) for file in in_classes)
+    return [] if is_table else files
 
 
 def _visible(directory: Path, ancestors: tuple[Path, ...]) -> list[Path]:

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
-from weir import dtypes, frames, source, submission
+from weir import directories, dtypes, frames, source, submission
 from weir.errors import Invalid
 from weir.spec import Spec
 from weir.transport import API
@@ -106,7 +106,15 @@ def write(
 def _propose(cluster: API, data: Any, request: dict[str, Any]) -> tuple[str, dict[str, Any]]:
     """Return a workflow for a table, and its inputs."""
     inputs: dict[str, Any] = {}
-    if frames.is_frame(data) or _is_file(data):
+    if isinstance(data, (str, os.PathLike)) and (records := directories.record_files(Path(data))):
+        if not request["class"]:
+            raise TypeError(
+                f"{data}: only a PyTorch module can decode files; pass a class with a prepare method, as in train(Net, 'photos')"
+            )
+        inputs["data"] = data
+        request["data"] = submission.upload_names(cluster, Path(data), records)  # The workflow depends only on the classes.
+        request.setdefault("path", os.fspath(data))
+    elif frames.is_frame(data) or _is_file(data):
         inputs["data"] = data
         request["data"] = submission.upload_sample(cluster, data)
         request.setdefault("path", "table.csv" if frames.is_frame(data) else os.fspath(data))
@@ -132,7 +140,7 @@ def _propose(cluster: API, data: Any, request: dict[str, Any]) -> tuple[str, dic
 
 
 def _is_file(data: Any) -> bool:
-    return isinstance(data, (str, os.PathLike)) and bool(submission.find(Path(data)))
+    return isinstance(data, (str, os.PathLike)) and bool(submission.find(Path(data)) or directories.record_files(Path(data)))
 
 
 def _class_name(code: source.Source | None) -> str:

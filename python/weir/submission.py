@@ -22,6 +22,8 @@ from weir.transport import API
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
 MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
+MAX_REQUEST_BYTES = 16 << 20  # of the HTTP API
+FILE_ENTRY_BYTES = 160  # the least that a request needs for an input file, besides its path
 PROFILE_BYTES = 64 << 20  # how much of a table is uploaded for profiling
 ALWAYS_UPLOAD_BYTES = 1 << 20  # Files up to this size are uploaded without checking whether the nodes can read them.
 # The modification time of all archive entries (1980, as in the CLI), so that equal directories produce equal archives.
@@ -126,6 +128,20 @@ def upload_sample(cluster: API, table: Any) -> str:
     return f"/stored/{file['sha256']}/{path.name.lstrip('.')}"
 
 
+def upload_names(cluster: API, root: Path, files: list[Path]) -> str:
+    """Upload an archive of empty files with the same relative paths, and return its stored path."""
+    _check_list_size(root, files)
+    tar = io.BytesIO()
+    with tarfile.open(fileobj=tar, mode="w") as archive:
+        for file in files:
+            archive.addfile(tarfile.TarInfo(file.relative_to(root).as_posix()))
+    digest = hashlib.sha256(tar.getvalue()).hexdigest()
+    if _missing(cluster, [digest]):
+        tar.seek(0)
+        _put(cluster, "names.tar", tar, digest)
+    return f"/stored/{digest}/files/"
+
+
 def _upload_tree(cluster: API, root: Path, files: list[Path]) -> str:
     """Upload a table with subdirectories as an archive. Large tables are sampled by file, unless they have a transaction log."""
     if not directories.table_format(root):
@@ -155,8 +171,19 @@ def find(path: Path, files_of: Callable[[Path], list[Path]] = directories.files_
 def _find_required(path: Path) -> list[Path]:
     if not (found := find(path, directories.all_files)):
         raise FileNotFoundError(f"{path}: no such file")
+    _check_list_size(path, found)
     directories.check_enclosing(found)
     return found
+
+
+def _check_list_size(path: Path, files: list[Path]) -> None:
+    """Refuse files that cannot be listed in one request, before the long work of hashing and uploading them."""
+    size = sum(len(str(file)) + FILE_ENTRY_BYTES for file in files)
+    if size > MAX_REQUEST_BYTES:
+        limit = len(files) * MAX_REQUEST_BYTES // size
+        raise Invalid(
+            400, f"{path} has {len(files)} files, but one request can list only about {limit}; use a subset, or register them as a dataset"
+        )
 
 
 def _describe(path: Path) -> dict[str, Any]:

@@ -61,6 +61,9 @@ type Proposal struct {
 	// Warnings describe issues with the columns that a user should review before trusting the model.
 	Warnings []string
 
+	// FixedMemory is set if the default memory of a step does not grow to fit its model.
+	FixedMemory bool
+
 	Training Training
 	Bar      Baseline
 }
@@ -117,6 +120,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		return nil, fmt.Errorf("%s: label column %s looks numeric, but %s; choose another with --label", data, target.Name, OddValues(target, profile.Records))
 	}
 	p := &Proposal{Data: data, Label: target.Name, Classes: target.Distinct, Header: profile.Header, MissingValues: profile.MissingValues}
+	p.FixedMemory = !o.Edition.Has(edition.FrozenBase)
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"
 	}

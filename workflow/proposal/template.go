@@ -129,7 +129,7 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
   evaluate:
     operator: evaluate
     with: {data: "${steps.split.test}", model: "${steps.train.model}"}
-{{- if .Class}}
+{{- if and .Class .FixedMemory}}
     resources: {memory: 1GiB} # For PyTorch, in case the module cannot be exported to ONNX.
 {{- end}}
 

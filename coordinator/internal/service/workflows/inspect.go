@@ -93,19 +93,13 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	if err != nil {
 		return nil, err
 	}
-	profile, err := c.profileOf(ctx, file)
+	name := cmp.Or(request.GetPath(), data)
+	p, notes, err := c.propose(ctx, request, name, file)
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	name := cmp.Or(request.GetPath(), data)
 	if err != nil {
-		return nil, tableError(name, err)
-	}
-	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
-	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
-	p, err := options.New(name, profile.Profile)
-	if err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
+		return nil, err
 	}
 	overrides := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
@@ -114,15 +108,47 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	response := &weirv1.ProposeWorkflowResponse{Workflow: text, Label: p.Label, Notes: slices.Concat(profile.Notes, p.Warnings)}
-	response.Notes = append(response.Notes, p.ColumnWarnings(overrides.Settings)...)
+	response := &weirv1.ProposeWorkflowResponse{Workflow: text, Label: p.Label, Notes: slices.Concat(notes, p.Warnings, p.ColumnWarnings(overrides.Settings))}
 	if p.Deviation == 0 {
 		response.Classes = uint32(p.Classes)
 	}
-	if warning := proposal.HeaderWarning(profile.Profile); warning != "" {
-		response.Notes = append(response.Notes, warning)
-	}
 	return response, nil
+}
+
+// propose returns a proposal and notes for a stored table or, if the request has a module, a directory of files.
+func (c *call) propose(ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File) (p *proposal.Proposal, notes []string, err error) {
+	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
+	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
+	if file.Folder && request.GetClass() != "" {
+		label := cmp.Or(options.Label, "label")
+		records, err := source.New(c.Blobs(), nil).Within(source.Access{StoredOnly: true}).Records(ctx, source.PathOf(file), label)
+		if err != nil {
+			return nil, nil, tableError(name, err)
+		}
+		if len(records.Files) > 0 {
+			classes := make(map[string]int)
+			for _, f := range records.Files {
+				classes[f.Options.Constants[0].Value]++ // See dataloader.AsRecord.
+			}
+			options.Label = label
+			if p, err = options.ForFiles(name, classes); err != nil {
+				return nil, nil, status.Error(codes.InvalidArgument, err.Error())
+			}
+			return p, nil, nil // The split step reports the notes.
+		}
+	}
+	profile, err := c.profileOf(ctx, file)
+	if err != nil {
+		return nil, nil, tableError(name, err)
+	}
+	if p, err = options.New(name, profile.Profile); err != nil {
+		return nil, nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	notes = slices.Clone(profile.Notes)
+	if warning := proposal.HeaderWarning(profile.Profile); warning != "" {
+		notes = append(notes, warning)
+	}
+	return p, notes, nil
 }
 
 // tableError reports an unreadable table as an invalid argument. gRPC errors and cancellations pass through, so that
