@@ -166,7 +166,7 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 }
 
 func TestSubsetsThatAreReadAsClassesAreReported(t *testing.T) {
-	dir := writeTree(t, map[string]string{"train/cat/1.jpg": "x", "Val/cat/2.jpg": "x"})
+	dir := writeTree(t, map[string]string{"train/1.jpg": "x", "Val/2.jpg": "x"})
 	if found, err := source.New(nil, nil).Records(t.Context(), dir, "label"); err != nil || !strings.Contains(strings.Join(found.Notes, ""), "train is read as a class") {
 		t.Errorf("notes %q, error %v", found.Notes, err)
 	}

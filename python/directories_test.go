@@ -15,3 +15,24 @@ func TestPythonTableDirectoryIsReadCompletelyOrRejected(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
+
+func TestPythonImagesAreHiddenOnlyByATable(t *testing.T) {
+	const script = `
+import pathlib, sys, warnings
+from weir import directories
+root = pathlib.Path(sys.argv[1])
+(root / "cat").mkdir()
+(root / "cat/1.jpg").touch()
+(root / "LICENSE.txt").touch()
+assert root / "cat/1.jpg" in directories.record_files(root)
+(root / "labels.csv").touch()
+with warnings.catch_warnings(record=True) as caught:
+    directories.files_of(root)
+assert "read as the table labels.csv, so images such as cat/1.jpg" in str(caught[0].message)
+`
+	command := exec.CommandContext(t.Context(), python.With(t), "-c", script, t.TempDir())
+	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -69,7 +69,14 @@ def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
     subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in ancestors]
     if not any(DATA.search(path.name) for path in files):
         return files + [path for subdirectory in subdirectories for path in files_of(subdirectory, ancestors)]
-    if subdirectories:
+    if image := next((path for subdirectory in subdirectories for path in subdirectory.glob("*") if IMAGE.search(path.name)), None):
+        table = next(path.name for path in files if DATA.search(path.name))
+        warnings.warn(
+            f"{directory} is read as the table {table}, so images such as {image.relative_to(directory)} are skipped; "
+            "to read the images, move the table out of the directory",
+            stacklevel=2,
+        )
+    elif subdirectories:
         warnings.warn(f"{directory}: skipped subdirectories such as {subdirectories[0].name}; use a glob to include them", stacklevel=2)
     return files
 

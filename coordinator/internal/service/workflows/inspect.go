@@ -137,7 +137,7 @@ func (c *call) propose(ctx context.Context, request *weirv1.ProposeWorkflowReque
 			return p, nil, nil // The split step reports the notes.
 		}
 	}
-	profile, err := c.profileOf(ctx, file)
+	profile, err := c.profileOf(ctx, file, options.Text...)
 	if err != nil {
 		return nil, nil, tableError(name, err)
 	}
