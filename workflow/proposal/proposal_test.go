@@ -257,7 +257,7 @@ func TestOverrides(t *testing.T) {
 	}
 	for _, line := range []string{
 		`model: {class: "net:Net", arguments: {hidden: 128}}`, "epochs: 3\n", `categories: ["each(city)"]`, "optimizer: {name: sgd, rate: 0.5}",
-		"  evaluate:\n    operator: evaluate\n    with: {data: \"${steps.split.test}\", model: \"${steps.train.model}\"}\n    resources: {memory: 1GiB}",
+		"  evaluate:\n    operator: evaluate\n    with: {data: \"${steps.split.test}\", model: \"${steps.train.model}\"}\n\n",
 		"deploy:\n    operator: deploy\n    with: {model: \"${steps.export.model}\", name: \"flats\"}\n",
 	} {
 		if !strings.Contains(text, line) {
