@@ -83,7 +83,7 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		classes[strings.ToLower(class)] = true
 	}
 	isSubset := func(name string) bool { return classes[name] }
-	if label != "" && classes["train"] && slices.ContainsFunc([]string{"test", "val", "valid", "validation"}, isSubset) {
+	if label != "" && classes["train"] && slices.ContainsFunc(testNames, isSubset) {
 		t.Notes = append(t.Notes, fmt.Sprintf("%s: the subdirectory train is read as a class; if it holds the training set, "+
 			"pass it as 'data', and the test set's directory as 'test'", lastSegment(dirs[0])))
 	}

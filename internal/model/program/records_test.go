@@ -80,8 +80,10 @@ func TestPythonUnseededAugmentationIsReported(t *testing.T) {
 func TestPythonUnrelatedMethodsAreNotCalled(t *testing.T) {
 	s := schema(2, 2)
 	s.Edition = edition.Newest
-	if _, d := start(t, program.Config{Program: model.Program{Class: "prepared:Unrelated"}, Schema: s}); d.Layout.Processing != nil {
-		t.Errorf("got %+v", d.Layout.Processing)
+	for _, class := range []string{"prepared:Unrelated", "prepared:SelfFinishing"} {
+		if _, d := start(t, program.Config{Program: model.Program{Class: class}, Schema: s}); d.Layout.Processing != nil {
+			t.Errorf("%s: got %+v", class, d.Layout.Processing)
+		}
 	}
 }
 

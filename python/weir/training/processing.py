@@ -24,7 +24,7 @@ def methods_of(module: torch.nn.Module, *, has_raw: bool = False) -> tuple[bool,
     """Report whether a module has `prepare` and `finish`.
 
     Both are common names, so a method counts only if its parameters have the documented names, or if the module could
-    not work without it.
+    not work without it. A `finish` that `forward` calls is part of `forward`, and must not be applied again.
     """
 
     def has(name: str, parameters: list[str], *, is_expected: bool) -> bool:
@@ -32,7 +32,8 @@ def methods_of(module: torch.nn.Module, *, has_raw: bool = False) -> tuple[bool,
         return inspect.isroutine(method) and (is_expected or list(inspect.signature(method).parameters) == parameters)
 
     prepares = has("prepare", ["records", "training"], is_expected=has_raw)
-    return prepares, has("finish", ["outputs"], is_expected=prepares)
+    code = getattr(inspect.unwrap(module.forward), "__code__", None)
+    return prepares, has("finish", ["outputs"], is_expected=prepares) and not (code and "finish" in code.co_names)
 
 
 def enable_finish(module: torch.nn.Module) -> None:

@@ -67,3 +67,16 @@ class Unrelated(torch.nn.Linear):
 
     def finish(self):
         raise AssertionError
+
+
+class SelfFinishing(torch.nn.Linear):
+    """Its forward calls finish, so a second call would change the result."""
+
+    def __init__(self, inputs, outputs):
+        super().__init__(inputs, outputs)
+
+    def forward(self, x):
+        return self.finish(super().forward(x))
+
+    def finish(self, outputs):
+        return 2 * outputs
