@@ -288,7 +288,8 @@ func (c *cluster) kill(t *testing.T, command string) {
 	t.Helper()
 	for pid, line := range c.processes() {
 		if strings.HasPrefix(line, c.binary+" "+command+" ") {
-			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+			// The process may have exited since it was listed.
+			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && err != syscall.ESRCH {
 				t.Errorf("kill %s: %v", line, err)
 			}
 		}
