@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import torch
 
 from weir import commits, reduction, saving
-from weir.callbacks import common
+from weir.callbacks.common import report, require_stored, scalars
 
 # The two distributions of Lightning reject each other's callbacks.
 if not TYPE_CHECKING and "pytorch_lightning" in sys.modules and "lightning.pytorch" not in sys.modules:
@@ -49,7 +49,7 @@ class LightningCallback(pl.Callback):
                 raise ValueError("LightningCallback: AsyncCheckpointIO would still be writing during the commit; remove that plugin")
             for saver in trainer.checkpoint_callbacks:
                 if directory := getattr(saver, "dirpath", None):
-                    common.require_stored("ModelCheckpoint's dirpath", directory)
+                    require_stored("ModelCheckpoint's dirpath", directory)
             self._folder, self._resuming = saving.checkpoint().folder, trainer.ckpt_path is not None
         if self._ordered:
             reduction.ordered(trainer.strategy.model)
@@ -93,8 +93,8 @@ class LightningCallback(pl.Callback):
 
     def _report(self, trainer: Any) -> None:
         # Reading the metrics may synchronize them, so all ranks do. They include old values, which are not repeated.
-        latest = common.scalars(trainer.callback_metrics)
-        common.report(trainer.global_step, {name: value for name, value in latest.items() if self._reported.get(name) != value})
+        latest = scalars(trainer.callback_metrics)
+        report(trainer.global_step, {name: value for name, value in latest.items() if self._reported.get(name) != value})
         self._reported = latest
 
 

@@ -9,7 +9,7 @@ import torch
 import transformers
 
 from weir import commits, reduction
-from weir.callbacks import common
+from weir.callbacks.common import report, require_stored, scalars
 
 
 class TrainerCallback(transformers.TrainerCallback):
@@ -28,7 +28,7 @@ class TrainerCallback(transformers.TrainerCallback):
 
     def on_train_begin(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         if args.save_strategy != "no":
-            common.require_stored("output_dir", args.output_dir)
+            require_stored("output_dir", args.output_dir)
         self._find_wrapper = self._ordered
 
     def on_step_begin(self, args: Any, state: Any, control: Any, model: Any = None, **_: Any) -> None:
@@ -45,7 +45,7 @@ class TrainerCallback(transformers.TrainerCallback):
         hook = torch.nn.modules.module.register_module_forward_pre_hook(order)
 
     def on_log(self, args: Any, state: Any, control: Any, logs: Any = None, **_: Any) -> None:
-        common.report(state.global_step, common.scalars(logs or {}))
+        report(state.global_step, scalars(logs or {}))
 
     def on_save(self, args: Any, state: Any, control: Any, **_: Any) -> None:
         if commits.enable():
