@@ -21,7 +21,9 @@ func Find(ctx context.Context, name string) ([]string, error) { return Access{}.
 
 // List returns the files that a name refers to: the path of a file or directory, a glob, or the same in a bucket, where
 // a directory ends in a slash. A directory contributes its data files; see directory.Walk. A glob may match nothing.
-func List(ctx context.Context, name string) (Listing, error) { return Access{}.list(ctx, name, tableFiles) }
+func List(ctx context.Context, name string) (Listing, error) {
+	return Access{}.list(ctx, name, tableFiles)
+}
 
 func (a Access) listObjects(ctx context.Context, name string, which selection) (Listing, error) {
 	l := lister{open: a.Open, which: which, tree: func(root string) (directory.Tree, error) {
