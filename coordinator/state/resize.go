@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// An elastic command is a gang with a range of sizes. Its size is chosen anew for every round, so it changes only by a
+// An elastic command is a gang with a range of sizes. Its size is chosen again for every round, so it changes only by a
 // restart from the last checkpoint (PR9).
 
 // isElasticCommand reports whether a step is a command with a range of processes.

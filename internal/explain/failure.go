@@ -202,7 +202,7 @@ func attemptSuffix(attempt uint32) string {
 	return fmt.Sprintf(", attempt %d", attempt)
 }
 
-// restartsSuffix says that the failed step has used all its restarts, or returns "" if more would not have helped.
+// restartsSuffix reports that the failed step has used all its restarts, or returns "" if more would not have helped.
 func (f Facts) restartsSuffix(c *weirv1.Cause) string {
 	step := stepNamed(f.Failed, c.Step)
 	if c.Task == nil || c.Task.GetExit().GetPermanent() || step.GetMaxRestarts() == 0 || step.GetRestarts() < step.GetMaxRestarts() {

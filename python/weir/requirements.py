@@ -48,14 +48,14 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
     directory = directory.absolute()
     preinstalled = sorted(environment.get("preinstalled") or [])
     version = environment.get("version") or "{}.{}".format(*max(sys.version_info[:2], OLDEST_PYTHON))
-    provided = ["weir", "weir-ml", *preinstalled]  # Agents provide the weir package of their own release.
+    provided = ["weir", "weir-ml", *preinstalled]  # Agents provide the weir package of their release.
     lock: dict[str, Any] = {"format": FORMAT}
     if environment.get("version") or not preinstalled:  # Preinstalled packages work only with the node's interpreter.
         lock["python"] = version
     if preinstalled:
         lock["preinstalled"] = preinstalled
     warnings = []
-    # In a directory of its own, uv reads no project configuration, which the nodes would not have.
+    # In a separate directory, uv reads no project configuration, which the nodes would not have.
     with tempfile.TemporaryDirectory(prefix="weir-lock-") as temporary:
         scratch = Path(temporary)
         path = directory / environment["file"] if environment.get("file") else scratch / "requirements.txt"

@@ -52,7 +52,7 @@ type receipt struct {
 	// Merged has the Seq of each writer's last merged part.
 	Merged map[uint32]uint64 `json:"merged"`
 	// Completed has the Seq of each writer's last part whose requests are complete. Error is why they failed.
-	Completed map[uint32]uint64 `json:"answered"`
+	Completed map[uint32]uint64 `json:"completed"`
 	Error     string            `json:"error,omitempty"`
 }
 

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// StallCheck tells an agent to report when a command is idle.
+// StallCheck instructs an agent to report when a command is idle.
 type StallCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long the command may go without a metric, log line or checkpoint.

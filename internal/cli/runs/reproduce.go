@@ -76,7 +76,7 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 type result struct {
 	name, first, second string
 	differs             bool
-	// exemption, if not empty, says why the values are not compared.
+	// exemption, if not empty, is the reason why the values are not compared.
 	exemption string
 }
 
