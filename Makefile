@@ -30,11 +30,9 @@ test-race: ## run the concurrent packages under the race detector; needs a C com
 	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 -timeout 10m $(RACE) | $(REPORT)
 
 SCHEDULES ?= 10000
-test-faults: build ## run the simulator, a one-minute fault drill and the cross-CPU determinism test
+test-faults: build ## run the training simulator and a one-minute fault drill
 	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules $(SCHEDULES)
-	go test -count 1 -tags planted -run 'TestPlantedBugsAreFound|TestRestlessPartitions' ./training/sim -schedules 3000
 	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
-	WEIR_TEST_LEVELS=1 go test -count 1 -run TestCPUDoesNotChangeResult/GOAMD64=v3 ./test/e2e
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once

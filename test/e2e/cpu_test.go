@@ -45,7 +45,7 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 				t.Skipf("SKIPPED: GOAMD64 does not apply to %s", runtime.GOARCH)
 			}
 			if test.level != "v1" && os.Getenv("WEIR_TEST_LEVELS") == "" {
-				t.Skipf("SKIPPED: a build for %s recompiles all packages; 'make test-faults' runs it", test.level)
+				t.Skipf("SKIPPED: a build for %s recompiles all packages; 'test/soak levels' runs it", test.level)
 			}
 			binary := weirBinary(t)
 			if test.level != "v1" {

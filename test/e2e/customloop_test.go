@@ -66,6 +66,7 @@ expect: {next_step: 30s}
 }
 
 func TestPythonCustomLoopIsATrainingJob(t *testing.T) {
+	t.Parallel()
 	c, dir := newPythonCluster(t, python.With(t, "numpy")), t.TempDir()
 	for name, content := range customLoopFiles {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {

@@ -10,6 +10,7 @@ import (
 
 // Data frames keep their types, and robust scaling agrees with NumPy and onnxruntime. The script has the assertions.
 func TestPythonDataFramesKeepTheirTypes(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "onnxruntime", "pandas", "polars", "pyarrow")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")

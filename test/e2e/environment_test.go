@@ -39,6 +39,7 @@ func (c *cluster) mustPrint(t *testing.T, command string, wanted ...string) {
 }
 
 func TestPythonStepsRunInTheirEnvironments(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "uv")
 	c, wheels := newWheelCluster(t, interpreter)
 	python.Wheel(t, wheels, "tool", "1.0")

@@ -29,6 +29,7 @@ outputs: {plain: "${steps.plain.accuracy}", launched: "${steps.launched.accuracy
 
 // An unmodified torch.distributed script reaches the same accuracy whether Weir or torchrun launches its processes.
 func TestPythonTorchDistributedGangTrains(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "torch")
 	c, dir := newPythonCluster(t, interpreter), t.TempDir()
 	script, err := os.ReadFile(filepath.Join("..", "..", "examples", "ddp", "ddp.py"))

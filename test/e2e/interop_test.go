@@ -12,6 +12,7 @@ import (
 // Unmodified third-party libraries read the models, tables and curves that Weir writes, and agree with Weir's
 // predictions.
 func TestPythonLibrariesReadWhatWeirWrites(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "onnxruntime", "pandas", "pyarrow", "safetensors", "tensorboard")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")

@@ -11,6 +11,7 @@ import (
 // Label leakage and timestamps with a time zone produce warnings, and predicted classes keep their types. The script
 // has the assertions.
 func TestPythonLabelsAndZones(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "pandas")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")

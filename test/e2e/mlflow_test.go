@@ -40,6 +40,7 @@ func runMLflowClient(t *testing.T, c *cluster, interpreter, program string, argu
 
 // An MLflow client logs a run, its artifacts and a model. The CLI must find them and deploy the model.
 func TestPythonLogsWithMLflow(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "mlflow", "onnx")
 	c := pooledCluster(t)
 	logWithMLflow(t, c, interpreter, "log.py")

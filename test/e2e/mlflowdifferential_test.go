@@ -12,6 +12,7 @@ import (
 
 // Random sequences of client calls have the same results on a cluster and on MLflow's own SQL store.
 func TestPythonMLflowAgreesWithItsSQLStore(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "mlflow", "sqlalchemy", "alembic")
 	sequences := "2"
 	if soak {

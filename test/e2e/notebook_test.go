@@ -12,6 +12,7 @@ import (
 
 // The examples in docs/guides/python.md run unmodified in a real notebook.
 func TestPythonGuideRunsInANotebook(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "torch", "pandas", "nbclient", "ipykernel", "onnx")
 	c := newPythonCluster(t, interpreter)
 	root := absPath(t, "..", "..")
@@ -28,6 +29,7 @@ func TestPythonGuideRunsInANotebook(t *testing.T) {
 // The client alone works without a clone of the project, whether it is installed from source or from a git URL. The test
 // runs the example in its README on an existing cluster.
 func TestPythonPackageIsInstalled(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "setuptools", "pip")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")

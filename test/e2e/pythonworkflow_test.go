@@ -45,6 +45,7 @@ func (c *cluster) runPython(t *testing.T, python, dir string, arguments ...strin
 // A Python workflow produces the same model when it is submitted from the CLI, run from a notebook on the cluster or
 // locally, or nested in another workflow.
 func TestPythonWorkflowIsTheSameEverywhere(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "pandas", "pyarrow", "nbclient", "ipykernel")
 	c, dir := newPythonCluster(t, interpreter), t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/flats")); err != nil {
@@ -94,6 +95,7 @@ print(submitted["digest"], here["digest"], submitted["mean"] == here["mean"] == 
 
 // A scikit-learn pipeline is served as a model whose inputs are its named columns.
 func TestPythonPipelineIsServed(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "sklearn", "skl2onnx", "onnxruntime", "pandas", "pyarrow")
 	c := newPythonCluster(t, interpreter)
 	example := filepath.Join("..", "..", "examples", "scikit-learn")

@@ -46,6 +46,7 @@ class Net(torch.nn.Module):
 // TestPythonModuleTrainsDeterministically trains a PyTorch module twice, the second time while workers and servers are
 // killed.
 func TestPythonModuleTrainsDeterministically(t *testing.T) {
+	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "nets"), 0o700); err != nil {

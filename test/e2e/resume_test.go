@@ -81,6 +81,7 @@ if store.rank == 0:
 
 // A command with checkpoints and a custom training loop produce the same results with and without kills.
 func TestPythonCustomLoopsResumeAfterKills(t *testing.T) {
+	t.Parallel()
 	c, dir := newPythonCluster(t, python.With(t, "numpy")), t.TempDir()
 	for name, content := range map[string]string{"loops.yaml": loopsSpec, "count.py": countingScript, "learn.py": learnScript} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {

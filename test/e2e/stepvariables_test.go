@@ -20,6 +20,7 @@ func TestImageIsRefusedWithoutKubernetes(t *testing.T) {
 }
 
 func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
+	t.Parallel()
 	interpreter, c, dir := python.With(t, "mlflow"), pooledCluster(t), t.TempDir()
 	other := c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "other.yaml"), workflowHead+
 		`steps: {a: {operator: command, with: {command: [sh, -c, 'test -z "$MLFLOW_TRACKING_URI$MLFLOW_TRACKING_TOKEN"']}}}`))
@@ -47,6 +48,7 @@ func TestPythonStepLogsOnlyToItsOwnRun(t *testing.T) {
 
 // Python reads PYTHONWARNINGS at startup, so a forked program would miss it.
 func TestPythonModuleReceivesEnvironment(t *testing.T) {
+	t.Parallel()
 	c, dir := newCluster(t, "WEIR_PYTHON="+python.With(t, "torch")), t.TempDir()
 	writeTestFile(t, filepath.Join(dir, "data.csv"), "x,y\n"+strings.Repeat("1,a\n2,b\n", 20))
 	writeTestFile(t, filepath.Join(dir, "net.py"), `import os, sys, torch
@@ -78,6 +80,7 @@ steps:
 }
 
 func TestPythonDebugActivatesTheEnvironment(t *testing.T) {
+	t.Parallel()
 	c, wheels := newWheelCluster(t, python.With(t, "uv"))
 	python.Wheel(t, wheels, "tool", "1.0")
 	c.mustSucceed(t, writeTestFile(t, filepath.Join(t.TempDir(), "w.yaml"), workflowHead+

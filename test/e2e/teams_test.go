@@ -117,6 +117,7 @@ func TestTeamsAreIsolated(t *testing.T) {
 
 // Two teams log to MLflow experiments with the same name, and each sees only its runs.
 func TestPythonTeamsLogWithMLflow(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "mlflow")
 	vera, sam := newTwoTeamCluster(t)
 	var members struct{ Coordinators []struct{ Address string } }

@@ -11,6 +11,7 @@ import (
 // A transformer learns from the order of items, is served without Python, and loads back into PyTorch with the same
 // predictions.
 func TestPythonTransformerReadsSessions(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "torch")
 	c, example := newPythonCluster(t, interpreter), filepath.Join("..", "..", "examples", "sessions")
 	var accuracy float64

@@ -18,6 +18,7 @@ func TestCSVTutorial(t *testing.T) {
 }
 
 func TestPythonTutorial(t *testing.T) {
+	t.Parallel()
 	followTutorial(t, "tutorial-pytorch.md", python.With(t, "torch"))
 }
 

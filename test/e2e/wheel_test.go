@@ -81,6 +81,7 @@ func TestPythonWheelTrainsAndPredicts(t *testing.T) {
 }
 
 func TestPythonWheelWithoutGo(t *testing.T) {
+	t.Parallel()
 	interpreter, m := python.With(t, "setuptools", "pip"), machineWithoutGo{t.TempDir()}
 	output, err := m.try(t, nil, buildWheel(t, interpreter)...)
 	if err == nil || !strings.Contains(output, "needs Go") || !strings.Contains(output, "WEIR_BINARY=none") {

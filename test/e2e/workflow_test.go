@@ -184,6 +184,7 @@ func TestHandlerReportsWhyAStepFailed(t *testing.T) {
 
 // TestPythonStepsAgreeWithLocalRunsAndInstalledPackages groups several tests so that they share one cluster.
 func TestPythonStepsAgreeWithLocalRunsAndInstalledPackages(t *testing.T) {
+	t.Parallel()
 	interpreter := python.With(t, "pandas", "pyarrow")
 	c := newPythonCluster(t, interpreter)
 	script := func(t *testing.T, name string) string {
