@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -47,7 +48,10 @@ def with_lock(model: Path, python: Mapping[str, Any] | None) -> Iterator[Path]:
         return
     if "requirements" not in python or python.keys() - {"requirements", "version", "preinstalled"}:
         raise TypeError(f"python: expected 'requirements', and optionally 'version' and 'preinstalled', got {list(python)}")
-    environment = {**python, "version": str(python.get("version", ""))}
+    version = python.get("version", "")
+    if version != "" and not (isinstance(version, str) and re.fullmatch(r"3\.[1-9][0-9](\.[0-9]+)?", version)):
+        raise ValueError(f"python: expected a version of at least 3.10 as a string, such as '3.12', got {version!r}")
+    environment = dict(python)
     if isinstance(python["requirements"], (str, os.PathLike)):
         environment["file"] = python["requirements"]
     try:

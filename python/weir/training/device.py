@@ -6,6 +6,8 @@ like a GPU, which lets tests cover this path on any machine.
 
 from __future__ import annotations
 
+import copy
+from collections import UserDict
 from collections.abc import Mapping
 from typing import Any
 
@@ -31,6 +33,12 @@ def put(value: Any) -> Any:
         return value
     if isinstance(value, torch.Tensor):
         return value.to(current, copy=True)
+    if isinstance(value, torch.nn.utils.rnn.PackedSequence):  # Its batch sizes must stay on the CPU.
+        return value._replace(**{name: put(getattr(value, name)) for name in ("data", "sorted_indices", "unsorted_indices")})
+    if isinstance(value, UserDict):  # Modules read a tokenizer's BatchEncoding by attribute, so its type must be kept.
+        moved = copy.copy(value)
+        moved.data = put(value.data)
+        return moved
     if isinstance(value, Mapping):
         return {key: put(item) for key, item in value.items()}
     if isinstance(value, tuple) and hasattr(value, "_make"):  # a named tuple

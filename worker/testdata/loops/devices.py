@@ -1,6 +1,7 @@
 """Checks the GPU path without a GPU. The device meta raises an error if an operation mixes it with the CPU."""
 
 import os
+from collections import UserDict
 from unittest import mock
 
 import torch
@@ -36,6 +37,9 @@ def main() -> None:
     for each in loss.Loss(None, 3), custom:
         assert each.sum(outputs, torch.zeros(5, dtype=torch.int32)).is_meta
     assert device.put({"ids": (torch.ones(1), "text")})["ids"][0].is_meta
+    packed, encoding = device.put((nn.utils.rnn.pack_sequence([torch.ones(2)]), UserDict(ids=torch.ones(1))))
+    assert packed.data.is_meta and not packed.batch_sizes.is_meta
+    assert isinstance(encoding, UserDict) and encoding["ids"].is_meta
 
     assert weir.device() == torch.device("cpu")
     os.environ["WEIR_DEVICE"] = "cuda:99"
