@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -66,6 +67,10 @@ type Files struct {
 	known     map[string]*weirv1.InputFile // by path
 	submitted []*weirv1.InputFile
 	access    Access
+
+	// lastOpened is the step output that was opened last. The files of a directory share its cached chunks; otherwise
+	// each small file would cost a whole chunk.
+	lastOpened atomic.Pointer[cas.Reader]
 
 	mu       sync.Mutex                 // guards archives
 	archives map[string][]archiveMember // index of each directory archive, by digest
@@ -141,10 +146,15 @@ func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }
 // openStored opens "DIGEST/NAME" or "DIGEST/DIR/NAME".
 func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, error) {
 	digest, name, _ := strings.Cut(name, "/")
-	reader, err := cas.New(f.store).Open(ctx, digest)
-	if err != nil {
-		return nil, fmt.Errorf("read step output %s: %w", name, err)
+	reader := f.lastOpened.Load()
+	if reader == nil || reader.Digest() != digest {
+		var err error
+		if reader, err = cas.New(f.store).Open(ctx, digest); err != nil {
+			return nil, fmt.Errorf("read step output %s: %w", name, err)
+		}
+		f.lastOpened.Store(reader)
 	}
+	reader = reader.Clone(ctx)
 	_, member, inDir := strings.Cut(name, "/")
 	if !inDir {
 		return reader, nil

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -69,5 +70,47 @@ func TestPathsInsideStoredDirectories(t *testing.T) {
 		if !slices.Equal(contents, strings.Fields(want)) {
 			t.Errorf("by%s resolves to %v, want %s", name, contents, want)
 		}
+	}
+}
+
+// countingStore counts the calls of Get.
+type countingStore struct {
+	blob.Store
+	gets int
+}
+
+func (s *countingStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	s.gets++
+	return s.Store.Get(ctx, key, limit)
+}
+
+func TestFilesOfAStoredDirectoryShareItsChunks(t *testing.T) {
+	local, err := blob.Open(t.Context(), "file://"+t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, names := t.TempDir(), strings.Fields("a b c d e f g h")
+	for _, name := range names {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	output, err := cas.New(local).PutFile(t.Context(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := &countingStore{Store: local}
+	files := New(store, nil)
+	for _, name := range names {
+		in, err := files.Open(t.Context(), PathOf(output)+name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if content, err := io.ReadAll(io.NewSectionReader(in, 0, in.Size())); string(content) != name || err != nil {
+			t.Errorf("%s contains %q, error %v", name, content, err)
+		}
+	}
+	if store.gets > 2 {
+		t.Errorf("the archive was fetched %d times, want once for its index and once for its files", store.gets)
 	}
 }

@@ -77,7 +77,7 @@ type Reader struct {
 	header header
 	offset int64 // position of the next Read
 
-	mu    sync.Mutex     // guards the fields below
+	mu    *sync.Mutex    // guards cache
 	cache map[int][]byte // cached chunks, by index
 }
 
@@ -85,7 +85,7 @@ type Reader struct {
 const maxCachedChunks = 4
 
 func newReader(ctx context.Context, s Store, digest string, h header) *Reader {
-	return &Reader{ctx: ctx, store: s, digest: digest, header: h, cache: make(map[int][]byte)}
+	return &Reader{ctx: ctx, store: s, digest: digest, header: h, mu: new(sync.Mutex), cache: make(map[int][]byte)}
 }
 
 // Open returns a Reader for an object. ctx applies to all of its reads.
@@ -107,6 +107,14 @@ func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 	}
 	return r, nil
 }
+
+// Clone returns a Reader at the start of the same object, which shares the chunk cache of r. ctx applies to its reads.
+func (r *Reader) Clone(ctx context.Context) *Reader {
+	return &Reader{ctx: ctx, store: r.store, digest: r.digest, header: r.header, mu: r.mu, cache: r.cache}
+}
+
+// Digest returns the digest of the content.
+func (r *Reader) Digest() string { return r.digest }
 
 // Size returns the size of the content in bytes.
 func (r *Reader) Size() int64 { return r.header.Bytes }
