@@ -87,7 +87,7 @@ func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 	columns := schema.Numeric()
 	names, optional := make([]string, len(columns)), make([]bool, len(columns))
 	for i, f := range columns {
-		names[i], optional[i] = f.Name, f.Missing != nil
+		names[i], optional[i] = f.Name, f.Optional()
 	}
 	return func(l *tabular.Layout) error {
 		l.Threshold, l.Classify, l.Bad, l.Optional = schema.Threshold, b.classify, bad, optional
@@ -151,10 +151,20 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 		}
 	}
 	schema.Normalize(features, decoded.Features)
-	if !kernel.Finite(features) {
+	if !kernel.Finite(features) && overflows(schema, features) {
 		return errors.New("cannot normalize the features: a value is too large and overflows float32")
 	}
 	return nil
+}
+
+// overflows reports whether feature vectors contain an infinite value, or a NaN that is not a kept missing value.
+func overflows(schema *model.Schema, features []float32) bool {
+	for i, value := range features {
+		if math.IsInf(float64(value), 0) || value != value && !schema.Features[i%len(schema.Features)].KeepMissing {
+			return true
+		}
+	}
+	return false
 }
 
 // addBags converts the key counts of list categories to end offsets and appends them.

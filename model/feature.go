@@ -13,13 +13,19 @@ type Feature struct {
 	Scale  float32 `json:"scale"`
 	// Clip is the range to which values are clamped. It is nil unless the data was split with normalize: robust.
 	Clip *[2]float32 `json:"clip,omitempty"`
-	// Missing is the value that is imputed for a missing one. If it is nil, the value is required.
+	// Missing is the value that is imputed for a missing one. If it is nil, the value is required, unless KeepMissing
+	// is set.
 	Missing *float32 `json:"missing,omitempty"`
+	// KeepMissing passes a missing value to the model as NaN. It excludes Missing.
+	KeepMissing bool `json:"keep_missing,omitempty"`
 	// Indicator makes the feature 1 if the preceding feature's value is missing, and 0 otherwise. It reads no column.
 	Indicator bool `json:"indicator,omitempty"`
 }
 
-// Normalize clips and standardizes a value that is not missing.
+// Optional reports whether a record may lack the value.
+func (f *Feature) Optional() bool { return f.Missing != nil || f.KeepMissing }
+
+// Normalize clips and standardizes a value. NaN stays NaN.
 func (f *Feature) Normalize(raw float32) float32 {
 	if f.Clip != nil {
 		raw = min(max(raw, f.Clip[0]), f.Clip[1])
@@ -83,4 +89,29 @@ func (f *Feature) fill(dst []float32, width int, raw []float32, stride, rows int
 		}
 		dst[row*width] = value
 	}
+}
+
+// Unscaled returns the schema without scaling, clipping, imputation and indicators. Its features are the numbers of the
+// data, with NaN for a missing one, and a numeric label is in its own units. It accepts exactly the records that s
+// accepts, so a required value stays required.
+func (s Schema) Unscaled() Schema {
+	numeric := s.Numeric()
+	for i, f := range numeric {
+		numeric[i] = Feature{Name: f.Name, Scale: 1, KeepMissing: f.Optional()}
+	}
+	s.Features = numeric
+	if s.Target != nil {
+		s.Target = &Feature{Name: s.Target.Name, Scale: 1}
+	}
+	return s
+}
+
+// checkImputed returns an error if missing numbers would reach a model that cannot compute with them.
+func (s Schema) checkImputed() error {
+	for _, f := range s.Features {
+		if f.KeepMissing {
+			return fmt.Errorf("model: column %q has 'missing: keep', which only trees support; set 'missing: mean' in the split step, which suits trees too", f.Name)
+		}
+	}
+	return nil
 }

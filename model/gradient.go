@@ -33,9 +33,9 @@ type Workspace struct {
 func NewWorkspace() *Workspace { return &Workspace{} }
 
 // Gradient overwrites grad with the gradient of the loss with respect to params, and returns the loss. Both are sums
-// over the records of b, not means, so that batches can be added before dividing by the total count. An empty batch has
-// zero loss and gradient. params and grad have NumParameters values and must not overlap. ws.TableGradient returns the
-// gradient of the batch's table.
+// over the records of b, weighted by b.Weights, so that batches can be added before dividing by the total count. An
+// empty batch has zero loss and gradient. params and grad have NumParameters values and must not overlap.
+// ws.TableGradient returns the gradient of the batch's table.
 func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float32) (loss float64) {
 	m.checkLength("grad", len(grad), m.size)
 	if b.Rows == 0 {

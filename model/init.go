@@ -14,7 +14,7 @@ func (m *Model) initOutputLayer(spec Spec, schema Schema) {
 		return // The outputs are not probabilities, or the priors are unknown.
 	}
 	logits := make([]float32, m.classes)
-	for i, records := range schema.ClassRecords {
+	for i, records := range schema.ClassFrequencies() {
 		logits[i] = float32(records) + 1 // Add-one smoothing, for a class that occurs only in the test set.
 	}
 	kernel.Log(logits, logits)

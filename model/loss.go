@@ -26,7 +26,8 @@ type Loss struct {
 	// eval returns the loss of a non-empty batch, summed in record order, and writes its gradient with respect to
 	// outputs to grad. grad may alias outputs. A label outside the domain of the loss must yield NaN in both.
 	eval func(m *Model, ws *Workspace, b Batch, outputs, grad []float32) float64
-	// pairwise is set if the loss compares the records of a batch or group, which rules out micro-batches.
+	// pairwise is set if the loss compares the records of a batch or group, which rules out micro-batches. Its eval
+	// must apply Batch.Weights itself.
 	pairwise bool
 	// inPrograms is set if programs implement the loss too. They choose it by the label, so only a default qualifies.
 	inPrograms bool
@@ -168,12 +169,17 @@ func (m *Model) Link() *Link { return m.link }
 // denormalize converts a normalized label, such as an element of Batch.Targets, to the units of the label's column.
 func (m *Model) denormalize(y float32) float32 { return y/m.target.Scale + m.target.Offset }
 
-// evalLoss calls l.eval for a batch.
+// evalLoss returns the loss of a batch, weighted by b.Weights, and writes its gradient to grad.
 func (m *Model) evalLoss(l *Loss, ws *Workspace, b Batch, outputs, grad []float32) float64 {
 	if l.label == numericLabel {
 		m.checkLength("targets", len(b.Targets), b.Rows)
 	} else {
 		m.checkLength("labels", len(b.Labels), b.Rows)
+	}
+	if b.Weights != nil {
+		if m.checkLength("weights", len(b.Weights), b.Rows); !l.pairwise {
+			return m.weightedLoss(l, ws, b, outputs, grad)
+		}
 	}
 	return l.eval(m, ws, b, outputs, grad)
 }

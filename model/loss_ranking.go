@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,15 +20,21 @@ const pairsPerRecord = 32
 
 // ranker holds the buffers of the ranking loss.
 type ranker struct {
-	order     []uint64  // group and index of each record, sorted
+	order     []member  // sorted
 	classes   [2][]int  // records of the current group, by class
 	ones      []int32   // pair labels, all 1 because the positive record comes first
 	gradients []float32 // gradient with respect to the output of each record
 }
 
+// member is a record of a group.
+type member struct {
+	group  uint64
+	record int
+}
+
 // setGroup resolves the category within which records are compared.
 func (m *Model) setGroup(spec Spec, schema Schema) error {
-	m.group = -1
+	m.group, m.hasGroups = -1, schema.Group != ""
 	if spec.Group == "" {
 		return nil
 	}
@@ -52,9 +59,10 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 	return nil
 }
 
-// RankedWithin returns the category within which the loss compares records, if there is one.
+// RankedWithin reports whether the loss compares records within groups, and returns the category that defines them, or
+// -1 for Schema.Group.
 func (m *Model) RankedWithin() (category int, ranks bool) {
-	return m.group, m.loss.pairwise && m.group >= 0
+	return m.group, m.loss.pairwise && (m.group >= 0 || m.hasGroups)
 }
 
 // groupOf returns the table index of a record's group value.
@@ -72,40 +80,47 @@ func (m *Model) groupOf(b *Batch, record int) uint32 {
 // rankingLoss is a pairwise logistic loss between the positive and negative records of each group, or of the batch if
 // there are no groups. A pair costs -ln sigmoid(positive output - negative output). The loss is the mean over all pairs
 // times the number of records, so that it sums like other losses. Source: Burges et al. 2005 (RankNet); Rendle et al.
-// 2009 (BPR).
+// 2009 (BPR). With weights, a record counts as that many copies of itself.
 //
 // In a group with very many pairs, each positive record gets an equal number of negative partners in round-robin order.
 func (m *Model) rankingLoss(ws *Workspace, b Batch, outputs, grad []float32) float64 {
 	w := &ws.ranker
 	clear(resize(&w.gradients, b.Rows))
 	w.order = w.order[:0]
+	records := 0.0
 	for r := range b.Rows {
-		w.order = append(w.order, uint64(m.groupOf(&b, r))<<32|uint64(r))
+		group := uint64(m.groupOf(&b, r))
+		if m.group < 0 && b.Groups != nil {
+			group = b.Groups[r]
+		}
+		w.order = append(w.order, member{group, r})
+		records += float64(b.weight(r))
 	}
-	if m.group >= 0 {
-		slices.Sort(w.order)
+	if m.group >= 0 || b.Groups != nil {
+		slices.SortFunc(w.order, func(x, y member) int { return cmp.Or(cmp.Compare(x.group, y.group), x.record-y.record) })
 	}
-	loss, pairs := 0.0, 0
+	loss, pairs := 0.0, 0.0
 	for start := 0; start < b.Rows; {
 		w.classes[0], w.classes[1] = w.classes[0][:0], w.classes[1][:0]
-		for group := w.order[start] >> 32; start < b.Rows && w.order[start]>>32 == group; start++ {
-			r := int(uint32(w.order[start]))
+		for group := w.order[start].group; start < b.Rows && w.order[start].group == group; start++ {
+			r := w.order[start].record
 			w.classes[b.Labels[r]] = append(w.classes[b.Labels[r]], r)
 		}
-		sum, n := w.compare(outputs, &ws.lossScratch)
+		sum, n := w.compare(outputs, b.Weights, &ws.lossScratch)
 		loss, pairs = loss+sum, pairs+n
 	}
 	copy(grad, w.gradients)
 	if pairs == 0 {
 		return 0
 	}
-	scale := float64(b.Rows) / float64(pairs)
+	scale := records / pairs
 	kernel.Scale(float32(scale), grad[:b.Rows])
 	return loss * scale
 }
 
-// compare adds the gradient of the current group to r.slopes, and returns its summed loss and number of pairs.
-func (r *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, pairs int) {
+// compare adds the gradient of the current group to r.gradients, and returns its summed loss and number of pairs. A
+// pair counts with the product of its records' weights.
+func (r *ranker) compare(outputs, weights []float32, scratch *[]float32) (loss, pairs float64) {
 	negative, positive := r.classes[0], r.classes[1]
 	if len(negative) == 0 || len(positive) == 0 {
 		return 0, 0
@@ -120,12 +135,22 @@ func (r *ranker) compare(outputs []float32, scratch *[]float32) (loss float64, p
 		for i := range margins {
 			margins[i] = outputs[p] - outputs[negative[(next+i)%len(negative)]]
 		}
-		loss += kernel.SigmoidCrossEntropy(margins, r.ones[:partners], margins)
+		if weights == nil {
+			loss += kernel.SigmoidCrossEntropy(margins, r.ones[:partners], margins)
+			pairs += float64(partners)
+		} else {
+			for i := range margins {
+				weight, margin := float32(weights[p]*weights[negative[(next+i)%len(negative)]]), margins[i:i+1]
+				loss += float64(float64(weight) * kernel.SigmoidCrossEntropy(margin, r.ones[:1], margin))
+				pairs += float64(weight)
+				margin[0] *= weight
+			}
+		}
 		r.gradients[p] += kernel.Sum(margins)
 		for i, g := range margins {
 			r.gradients[negative[(next+i)%len(negative)]] -= g
 		}
 		next = (next + partners) % len(negative)
 	}
-	return loss, partners * len(positive)
+	return loss, pairs
 }

@@ -38,6 +38,7 @@ type Model struct {
 	loss         *Loss
 	link         *Link   // see setOutputs
 	group        int     // index of the category within which records are compared, or -1
+	hasGroups    bool    // the data has Batch.Groups
 	layers       []layer // in forward order
 	firstLayer   int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
 	stage        *stage  // nil unless the model is a pipeline stage
@@ -79,6 +80,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		}
 	}
 	if err := schema.checkRaw(spec.Program); err != nil {
+		return nil, err
+	}
+	if err := schema.checkImputed(); err != nil {
 		return nil, err
 	}
 	m := &Model{

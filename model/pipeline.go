@@ -119,6 +119,12 @@ func (b Batch) part(m *Model, k, parts int) Batch {
 	if len(b.Targets) > 0 {
 		b.Targets = b.Targets[first:end]
 	}
+	if b.Weights != nil {
+		b.Weights = b.Weights[first:end]
+	}
+	if b.Groups != nil {
+		b.Groups = b.Groups[first:end]
+	}
 	return b
 }
 

@@ -106,7 +106,7 @@ func (p *Predictor) newScratch() any {
 }
 
 // CheckNumbers replaces missing-value markers with NaN, in place. It returns a *RecordError for an infinite value, or a
-// missing one that the model cannot impute.
+// missing one that the model requires.
 func (p *Predictor) CheckNumbers(features []float32) error {
 	if p.Markers.HasNumbers() {
 		for i, value := range features {
@@ -125,7 +125,7 @@ func (p *Predictor) CheckNumbers(features []float32) error {
 		case math.IsInf(float64(value), 0):
 			invalid.Err = ErrInfinite
 			return invalid
-		case value != value && f.Missing == nil:
+		case value != value && !f.Optional():
 			invalid.Err = ErrNoValue
 			return invalid
 		}

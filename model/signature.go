@@ -69,7 +69,7 @@ func (s Schema) Signature() (*Signature, error) {
 	}
 	signature := &Signature{Classes: s.Classes}
 	for _, f := range s.Numeric() {
-		signature.Inputs = append(signature.Inputs, Port{Name: f.Name, Datatype: DatatypeFloat, Kind: KindNumber, Optional: f.Missing != nil})
+		signature.Inputs = append(signature.Inputs, Port{Name: f.Name, Datatype: DatatypeFloat, Kind: KindNumber, Optional: f.Optional()})
 	}
 	signature.Numbers = len(signature.Inputs)
 	for _, column := range Columns(categories) {

@@ -180,6 +180,12 @@ type Schema struct {
 	Classes []string `json:"classes,omitempty"`
 	// ClassRecords is the number of training records of each class. It is nil in the first edition.
 	ClassRecords []int `json:"class_records,omitempty"`
+	// ClassWeights is the total weight of the training records of each class. It is nil without Weight.
+	ClassWeights []float64 `json:"class_weights,omitempty"`
+	// Weight is the column or formula that yields Batch.Weights, and Group the column that yields Batch.Groups. Both are
+	// optional. Predictions never depend on them, so requests need neither.
+	Weight string `json:"weight,omitempty"`
+	Group  string `json:"group,omitempty"`
 	// Target is set for a numeric label. The model is trained on (label - Offset) * Scale.
 	Target *Feature `json:"target,omitempty"`
 	// Baseline has the distributions of the training data, for drift detection. It is nil before edition 3.
@@ -223,6 +229,10 @@ type Batch struct {
 	Labels []int32
 	// Targets has Rows normalized labels. It is empty for classification.
 	Targets []float32
+	// Weights has Rows finite, non-negative factors for the records' losses. nil means that all are 1.
+	Weights []float32
+	// Groups has Rows keys, which are equal for the records of one group. It is nil without Schema.Group.
+	Groups []uint64
 	// Categories holds the row indices in Table for each category of each record. Without Bags, there is exactly one
 	// each.
 	Categories []uint32

@@ -97,7 +97,10 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	}
 	var added []string
 	next.Classes = slices.Clone(earlier.Classes)
-	next.ClassRecords = make([]int, len(earlier.Classes))
+	next.ClassRecords, next.ClassWeights = make([]int, len(earlier.Classes)), nil
+	if s.ClassWeights != nil {
+		next.ClassWeights = make([]float64, len(earlier.Classes)+len(s.Classes)) // truncated below
+	}
 	for i, class := range s.Classes {
 		index := slices.IndexFunc(next.Classes, func(c string) bool { return PlainValue(c) == PlainValue(class) })
 		if index < 0 {
@@ -107,7 +110,11 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		if i < len(s.ClassRecords) {
 			next.ClassRecords[index] = s.ClassRecords[i]
 		}
+		if i < len(s.ClassWeights) {
+			next.ClassWeights[index] = s.ClassWeights[i]
+		}
 	}
+	next.ClassWeights = next.ClassWeights[:min(len(next.ClassWeights), len(next.Classes))]
 	advice, others := s.caseAdvice(earlier.Classes, added)
 	if advice != "" && len(others) == 0 && len(earlier.Classes) == 2 {
 		return s, nil, errors.New(advice)
@@ -247,8 +254,8 @@ func joinFeatures(earlier, current []Feature) (known, added, removed []Feature) 
 			continue
 		}
 		column := old[name]
-		if column[0].Missing == nil {
-			column[0].Missing = current[0].Missing // The new data may have missing values.
+		if !column[0].Optional() {
+			column[0].Missing, column[0].KeepMissing = current[0].Missing, current[0].KeepMissing // The new data may have missing values.
 		}
 		if old, current := column[0].Clip, current[0].Clip; old != nil && current != nil { // The range may have grown.
 			column[0].Clip = &[2]float32{min(old[0], current[0]), max(old[1], current[1])}

@@ -116,3 +116,25 @@ const Images Edition = 3
 
 // StepVariables adds the settings environment of train and mlflow of command.
 const StepVariables Edition = 3
+
+// Features for tables and their models.
+const (
+	// Trees adds gradient-boosted trees as a model of the train operator.
+	Trees Edition = 3
+
+	// ImportedModels lets evaluate, compare and predict read any model that Weir can serve, and Python operators return
+	// fitted models. Earlier editions accept only models that Weir has trained.
+	ImportedModels Edition = 3
+
+	// Reports makes evaluate write a report, and adds the decision threshold of a model.
+	Reports Edition = 3
+
+	// ColumnRoles adds the settings weight and group of split.
+	ColumnRoles Edition = 3
+
+	// KeptMissing adds missing: keep, with which missing numbers reach the model.
+	KeptMissing Edition = 3
+
+	// Folds adds stratified splits and cross-validation.
+	Folds Edition = 3
+)
