@@ -404,7 +404,9 @@ type PredictRequest struct {
 	// At most 100 records, each a JSON object such as {"rooms": 3, "city": "rome"}.
 	Records []string `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// Routing key, as in the Weir-Key header. During a rollout, requests with the same key go to the same version.
-	Key           string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// Also return each column's contribution to each prediction. Only tree models support this.
+	Explain       bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,6 +460,13 @@ func (x *PredictRequest) GetKey() string {
 		return x.Key
 	}
 	return ""
+}
+
+func (x *PredictRequest) GetExplain() bool {
+	if x != nil {
+		return x.Explain
+	}
+	return false
 }
 
 type PredictResponse struct {
@@ -555,7 +564,9 @@ type Prediction struct {
 	Probabilities []*ClassProbability `protobuf:"bytes,2,rep,name=probabilities,proto3" json:"probabilities,omitempty"`
 	Value         *float64            `protobuf:"fixed64,3,opt,name=value,proto3,oneof" json:"value,omitempty"`
 	// Outputs of an imported model by name, as JSON.
-	Outputs       map[string]string `protobuf:"bytes,4,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Outputs map[string]string `protobuf:"bytes,4,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set if the request has explain.
+	Explanation   *PredictionExplanation `protobuf:"bytes,5,opt,name=explanation,proto3" json:"explanation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +629,130 @@ func (x *Prediction) GetOutputs() map[string]string {
 	return nil
 }
 
+func (x *Prediction) GetExplanation() *PredictionExplanation {
+	if x != nil {
+		return x.Explanation
+	}
+	return nil
+}
+
+// PredictionExplanation holds the SHAP values of a prediction. The bias and the contributions add up to the model's raw
+// score, such as the log odds of a class.
+type PredictionExplanation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The class whose score is explained: the second of two classes, or the predicted one of more. Empty for regression.
+	Class string `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"`
+	// The mean raw score in the training data.
+	Bias float64 `protobuf:"fixed64,2,opt,name=bias,proto3" json:"bias,omitempty"`
+	// Largest absolute value first.
+	Contributions []*ColumnContribution `protobuf:"bytes,3,rep,name=contributions,proto3" json:"contributions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PredictionExplanation) Reset() {
+	*x = PredictionExplanation{}
+	mi := &file_weir_v1_ask_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PredictionExplanation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PredictionExplanation) ProtoMessage() {}
+
+func (x *PredictionExplanation) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_ask_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PredictionExplanation.ProtoReflect.Descriptor instead.
+func (*PredictionExplanation) Descriptor() ([]byte, []int) {
+	return file_weir_v1_ask_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PredictionExplanation) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
+func (x *PredictionExplanation) GetBias() float64 {
+	if x != nil {
+		return x.Bias
+	}
+	return 0
+}
+
+func (x *PredictionExplanation) GetContributions() []*ColumnContribution {
+	if x != nil {
+		return x.Contributions
+	}
+	return nil
+}
+
+type ColumnContribution struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Column        string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
+	Value         float64                `protobuf:"fixed64,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColumnContribution) Reset() {
+	*x = ColumnContribution{}
+	mi := &file_weir_v1_ask_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColumnContribution) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColumnContribution) ProtoMessage() {}
+
+func (x *ColumnContribution) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_ask_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColumnContribution.ProtoReflect.Descriptor instead.
+func (*ColumnContribution) Descriptor() ([]byte, []int) {
+	return file_weir_v1_ask_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ColumnContribution) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *ColumnContribution) GetValue() float64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
 type ClassProbability struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -628,7 +763,7 @@ type ClassProbability struct {
 
 func (x *ClassProbability) Reset() {
 	*x = ClassProbability{}
-	mi := &file_weir_v1_ask_proto_msgTypes[7]
+	mi := &file_weir_v1_ask_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +775,7 @@ func (x *ClassProbability) String() string {
 func (*ClassProbability) ProtoMessage() {}
 
 func (x *ClassProbability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_ask_proto_msgTypes[7]
+	mi := &file_weir_v1_ask_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,7 +788,7 @@ func (x *ClassProbability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassProbability.ProtoReflect.Descriptor instead.
 func (*ClassProbability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_ask_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_ask_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClassProbability) GetName() string {
@@ -706,28 +841,37 @@ const file_weir_v1_ask_proto_rawDesc = "" +
 	"\vModelOutput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdatatype\x18\x02 \x01(\tR\bdatatype\x12\x14\n" +
-	"\x05shape\x18\x03 \x03(\x03R\x05shape\"R\n" +
+	"\x05shape\x18\x03 \x03(\x03R\x05shape\"l\n" +
 	"\x0ePredictRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\arecords\x18\x02 \x03(\tR\arecords\x12\x10\n" +
-	"\x03key\x18\x03 \x01(\tR\x03key\"\xc4\x01\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
+	"\aexplain\x18\x04 \x01(\bR\aexplain\"\xc4\x01\n" +
 	"\x0fPredictResponse\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x125\n" +
 	"\vpredictions\x18\x04 \x03(\v2\x13.weir.v1.PredictionR\vpredictions\x12\x18\n" +
 	"\aunknown\x18\x05 \x03(\tR\aunknown\x12\x18\n" +
-	"\aseconds\x18\x06 \x01(\x01R\aseconds\"\x80\x02\n" +
+	"\aseconds\x18\x06 \x01(\x01R\aseconds\"\xc2\x02\n" +
 	"\n" +
 	"Prediction\x12\x14\n" +
 	"\x05label\x18\x01 \x01(\tR\x05label\x12?\n" +
 	"\rprobabilities\x18\x02 \x03(\v2\x19.weir.v1.ClassProbabilityR\rprobabilities\x12\x19\n" +
 	"\x05value\x18\x03 \x01(\x01H\x00R\x05value\x88\x01\x01\x12:\n" +
-	"\aoutputs\x18\x04 \x03(\v2 .weir.v1.Prediction.OutputsEntryR\aoutputs\x1a:\n" +
+	"\aoutputs\x18\x04 \x03(\v2 .weir.v1.Prediction.OutputsEntryR\aoutputs\x12@\n" +
+	"\vexplanation\x18\x05 \x01(\v2\x1e.weir.v1.PredictionExplanationR\vexplanation\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\b\n" +
-	"\x06_value\"H\n" +
+	"\x06_value\"\x84\x01\n" +
+	"\x15PredictionExplanation\x12\x14\n" +
+	"\x05class\x18\x01 \x01(\tR\x05class\x12\x12\n" +
+	"\x04bias\x18\x02 \x01(\x01R\x04bias\x12A\n" +
+	"\rcontributions\x18\x03 \x03(\v2\x1b.weir.v1.ColumnContributionR\rcontributions\"B\n" +
+	"\x12ColumnContribution\x12\x16\n" +
+	"\x06column\x18\x01 \x01(\tR\x06column\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value\"H\n" +
 	"\x10ClassProbability\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vprobability\x18\x02 \x01(\x01R\vprobabilityB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
@@ -744,7 +888,7 @@ func file_weir_v1_ask_proto_rawDescGZIP() []byte {
 	return file_weir_v1_ask_proto_rawDescData
 }
 
-var file_weir_v1_ask_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_weir_v1_ask_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_weir_v1_ask_proto_goTypes = []any{
 	(*DescribeModelRequest)(nil),  // 0: weir.v1.DescribeModelRequest
 	(*DescribeModelResponse)(nil), // 1: weir.v1.DescribeModelResponse
@@ -753,20 +897,24 @@ var file_weir_v1_ask_proto_goTypes = []any{
 	(*PredictRequest)(nil),        // 4: weir.v1.PredictRequest
 	(*PredictResponse)(nil),       // 5: weir.v1.PredictResponse
 	(*Prediction)(nil),            // 6: weir.v1.Prediction
-	(*ClassProbability)(nil),      // 7: weir.v1.ClassProbability
-	nil,                           // 8: weir.v1.Prediction.OutputsEntry
+	(*PredictionExplanation)(nil), // 7: weir.v1.PredictionExplanation
+	(*ColumnContribution)(nil),    // 8: weir.v1.ColumnContribution
+	(*ClassProbability)(nil),      // 9: weir.v1.ClassProbability
+	nil,                           // 10: weir.v1.Prediction.OutputsEntry
 }
 var file_weir_v1_ask_proto_depIdxs = []int32{
-	2, // 0: weir.v1.DescribeModelResponse.takes:type_name -> weir.v1.ModelInput
-	3, // 1: weir.v1.DescribeModelResponse.gives:type_name -> weir.v1.ModelOutput
-	6, // 2: weir.v1.PredictResponse.predictions:type_name -> weir.v1.Prediction
-	7, // 3: weir.v1.Prediction.probabilities:type_name -> weir.v1.ClassProbability
-	8, // 4: weir.v1.Prediction.outputs:type_name -> weir.v1.Prediction.OutputsEntry
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	2,  // 0: weir.v1.DescribeModelResponse.takes:type_name -> weir.v1.ModelInput
+	3,  // 1: weir.v1.DescribeModelResponse.gives:type_name -> weir.v1.ModelOutput
+	6,  // 2: weir.v1.PredictResponse.predictions:type_name -> weir.v1.Prediction
+	9,  // 3: weir.v1.Prediction.probabilities:type_name -> weir.v1.ClassProbability
+	10, // 4: weir.v1.Prediction.outputs:type_name -> weir.v1.Prediction.OutputsEntry
+	7,  // 5: weir.v1.Prediction.explanation:type_name -> weir.v1.PredictionExplanation
+	8,  // 6: weir.v1.PredictionExplanation.contributions:type_name -> weir.v1.ColumnContribution
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_ask_proto_init() }
@@ -781,7 +929,7 @@ func file_weir_v1_ask_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_ask_proto_rawDesc), len(file_weir_v1_ask_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2682,7 +2682,10 @@ type ShowDeploymentResponse struct {
 	// The result so far of an A/B test or of the current canary stage.
 	Verdict string `protobuf:"bytes,4,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// Status of the rollout; unset unless a candidate is serving.
-	Trial         *TrialStatus `protobuf:"bytes,50,opt,name=trial,proto3" json:"trial,omitempty"`
+	Trial *TrialStatus `protobuf:"bytes,50,opt,name=trial,proto3" json:"trial,omitempty"`
+	// Live accuracy and other feedback on the deployment's predictions. Unset if no feedback has arrived, and in the
+	// response of ListDeployments.
+	Feedback      *LiveFeedback `protobuf:"bytes,60,opt,name=feedback,proto3" json:"feedback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2748,6 +2751,13 @@ func (x *ShowDeploymentResponse) GetVerdict() string {
 func (x *ShowDeploymentResponse) GetTrial() *TrialStatus {
 	if x != nil {
 		return x.Trial
+	}
+	return nil
+}
+
+func (x *ShowDeploymentResponse) GetFeedback() *LiveFeedback {
+	if x != nil {
+		return x.Feedback
 	}
 	return nil
 }
@@ -5313,7 +5323,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"deployment\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\x04R\x06change\"+\n" +
 	"\x15ShowDeploymentRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xe2\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x95\x02\n" +
 	"\x16ShowDeploymentResponse\x123\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\v2\x13.weir.v1.DeploymentR\n" +
@@ -5321,7 +5331,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x123\n" +
 	"\bversions\x18\x03 \x03(\v2\x17.weir.v1.VersionFiguresR\bversions\x12\x18\n" +
 	"\averdict\x18\x04 \x01(\tR\averdict\x12*\n" +
-	"\x05trial\x182 \x01(\v2\x14.weir.v1.TrialStatusR\x05trial\"\xa1\x03\n" +
+	"\x05trial\x182 \x01(\v2\x14.weir.v1.TrialStatusR\x05trial\x121\n" +
+	"\bfeedback\x18< \x01(\v2\x15.weir.v1.LiveFeedbackR\bfeedback\"\xa1\x03\n" +
 	"\x0eVersionFigures\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -5720,139 +5731,140 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ModelVersion)(nil),               // 96: weir.v1.ModelVersion
 	(*Deployment)(nil),                 // 97: weir.v1.Deployment
 	(*TrialStatus)(nil),                // 98: weir.v1.TrialStatus
-	(*Rejection)(nil),                  // 99: weir.v1.Rejection
-	(*Node)(nil),                       // 100: weir.v1.Node
-	(*Coordinator)(nil),                // 101: weir.v1.Coordinator
-	(*NamedVersion)(nil),               // 102: weir.v1.NamedVersion
-	(RunState)(0),                      // 103: weir.v1.RunState
-	(*ScheduleAuthority)(nil),          // 104: weir.v1.ScheduleAuthority
-	(*NameUse)(nil),                    // 105: weir.v1.NameUse
-	(*Content)(nil),                    // 106: weir.v1.Content
-	(*TeamStoreUsage)(nil),             // 107: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),           // 108: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),         // 109: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),          // 110: weir.v1.ReadFilterRequest
-	(*PlanFaultsRequest)(nil),          // 111: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),           // 112: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),           // 113: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),            // 114: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),          // 115: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),            // 116: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),          // 117: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),        // 118: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),           // 119: weir.v1.SearchLogRequest
-	(*ReadStepRequest)(nil),            // 120: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 121: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 122: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 123: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 124: weir.v1.CompareRunsRequest
-	(*ListLoadRequest)(nil),            // 125: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 126: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 127: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 128: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 129: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 130: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 131: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 132: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 133: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 134: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 135: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 136: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 137: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 138: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 139: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 140: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 141: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 142: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 143: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 144: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 145: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 146: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 147: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 148: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 149: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 150: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 151: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 152: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 153: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 154: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 155: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 156: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 157: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 158: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 159: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 160: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 161: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 162: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 163: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 164: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 165: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 166: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 167: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 168: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 169: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 170: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 171: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 172: weir.v1.ReadFilterResponse
-	(*PlanFaultsResponse)(nil),         // 173: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 174: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 175: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 176: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 177: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 178: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 179: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 180: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 181: weir.v1.SearchLogResponse
-	(*ReadStepResponse)(nil),           // 182: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 183: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 184: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 185: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 186: weir.v1.CompareRunsResponse
-	(*ListLoadResponse)(nil),           // 187: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 188: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 189: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 190: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 191: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 192: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 193: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 194: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 195: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 196: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 197: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 198: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 199: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 200: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 201: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 202: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 203: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 204: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 205: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 206: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 207: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 208: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 209: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 210: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 211: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 212: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 213: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 214: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 215: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 216: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 217: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 218: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 219: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 220: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 221: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 222: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 223: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 224: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 225: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 226: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 227: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 228: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 229: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 230: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 231: weir.v1.BackUpResponse
+	(*LiveFeedback)(nil),               // 99: weir.v1.LiveFeedback
+	(*Rejection)(nil),                  // 100: weir.v1.Rejection
+	(*Node)(nil),                       // 101: weir.v1.Node
+	(*Coordinator)(nil),                // 102: weir.v1.Coordinator
+	(*NamedVersion)(nil),               // 103: weir.v1.NamedVersion
+	(RunState)(0),                      // 104: weir.v1.RunState
+	(*ScheduleAuthority)(nil),          // 105: weir.v1.ScheduleAuthority
+	(*NameUse)(nil),                    // 106: weir.v1.NameUse
+	(*Content)(nil),                    // 107: weir.v1.Content
+	(*TeamStoreUsage)(nil),             // 108: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),           // 109: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),         // 110: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),          // 111: weir.v1.ReadFilterRequest
+	(*PlanFaultsRequest)(nil),          // 112: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),           // 113: weir.v1.ShowTimesRequest
+	(*SubmitJobRequest)(nil),           // 114: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),            // 115: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),          // 116: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),            // 117: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),          // 118: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),        // 119: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),           // 120: weir.v1.SearchLogRequest
+	(*ReadStepRequest)(nil),            // 121: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 122: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 123: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 124: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 125: weir.v1.CompareRunsRequest
+	(*ListLoadRequest)(nil),            // 126: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 127: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 128: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 129: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 130: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 131: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 132: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 133: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 134: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 135: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 136: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 137: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 138: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 139: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 140: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 141: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 142: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 143: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 144: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 145: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),       // 146: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 147: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 148: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 149: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 150: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 151: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 152: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 153: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 154: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 155: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 156: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 157: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 158: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 159: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 160: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 161: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 162: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 163: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 164: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 165: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 166: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 167: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 168: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 169: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 170: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 171: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 172: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 173: weir.v1.ReadFilterResponse
+	(*PlanFaultsResponse)(nil),         // 174: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 175: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 176: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 177: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 178: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 179: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 180: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 181: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 182: weir.v1.SearchLogResponse
+	(*ReadStepResponse)(nil),           // 183: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 184: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 185: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 186: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 187: weir.v1.CompareRunsResponse
+	(*ListLoadResponse)(nil),           // 188: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 189: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 190: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 191: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 192: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 193: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 194: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 195: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 196: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 197: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 198: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 199: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 200: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 201: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 202: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 203: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 204: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 205: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 206: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 207: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),      // 208: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 209: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 210: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 211: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 212: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 213: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 214: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 215: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 216: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 217: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 218: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 219: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 220: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 221: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 222: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 223: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 224: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 225: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 226: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 227: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 228: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 229: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 230: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 231: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 232: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5894,232 +5906,233 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	97,  // 36: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
 	39,  // 37: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
 	98,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	99,  // 39: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	100, // 40: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	101, // 41: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	101, // 42: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	102, // 43: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	102, // 44: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	102, // 45: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 46: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	57,  // 47: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	94,  // 48: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	94,  // 49: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	58,  // 50: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	94,  // 51: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	94,  // 52: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	103, // 53: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	104, // 54: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	105, // 55: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	94,  // 56: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	105, // 57: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	3,   // 58: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 59: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 60: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 61: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 62: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 63: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	106, // 64: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 65: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 66: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	107, // 67: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	94,  // 68: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 69: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 70: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	108, // 71: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 72: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 73: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	109, // 74: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	110, // 75: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 76: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 77: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 78: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	15,  // 79: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	111, // 80: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 81: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	112, // 82: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	113, // 83: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	114, // 84: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	115, // 85: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	116, // 86: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 87: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	117, // 88: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	118, // 89: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	119, // 90: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 91: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	120, // 92: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	121, // 93: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	122, // 94: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	123, // 95: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	124, // 96: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 97: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 98: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	29,  // 99: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 100: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 101: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 102: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 103: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	125, // 104: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	126, // 105: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	127, // 106: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	128, // 107: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	129, // 108: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	130, // 109: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	131, // 110: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	132, // 111: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 112: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	133, // 113: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	134, // 114: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	135, // 115: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	136, // 116: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	137, // 117: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	138, // 118: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 119: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	139, // 120: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 121: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 122: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	140, // 123: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	141, // 124: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	142, // 125: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	143, // 126: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 127: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 128: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 129: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 130: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	144, // 131: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 132: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 133: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 134: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	145, // 135: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	146, // 136: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	147, // 137: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 138: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 139: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 140: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 141: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 142: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	148, // 143: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	149, // 144: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	150, // 145: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	151, // 146: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	152, // 147: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	153, // 148: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	154, // 149: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	155, // 150: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	156, // 151: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	157, // 152: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	158, // 153: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	159, // 154: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	160, // 155: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	161, // 156: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	162, // 157: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	163, // 158: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	164, // 159: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	165, // 160: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	166, // 161: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	167, // 162: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	168, // 163: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	169, // 164: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 165: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	170, // 166: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 167: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 168: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	171, // 169: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	172, // 170: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 171: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 172: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 173: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 174: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	173, // 175: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 176: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	174, // 177: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	175, // 178: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	176, // 179: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	177, // 180: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	178, // 181: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 182: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	179, // 183: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	180, // 184: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	181, // 185: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 186: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	182, // 187: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	183, // 188: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	184, // 189: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	185, // 190: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	186, // 191: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 192: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 193: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	30,  // 194: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 195: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 196: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 197: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 198: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	187, // 199: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	188, // 200: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	189, // 201: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	190, // 202: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	191, // 203: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	192, // 204: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	193, // 205: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	194, // 206: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 207: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	195, // 208: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	196, // 209: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	197, // 210: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	198, // 211: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	199, // 212: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	200, // 213: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 214: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	201, // 215: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 216: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 217: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	202, // 218: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	203, // 219: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	204, // 220: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	205, // 221: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 222: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 223: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 224: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 225: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	206, // 226: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 227: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 228: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 229: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	207, // 230: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	208, // 231: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	209, // 232: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 233: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 234: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 235: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 236: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 237: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	210, // 238: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	211, // 239: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	212, // 240: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	213, // 241: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	214, // 242: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	215, // 243: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	216, // 244: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	217, // 245: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	218, // 246: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	219, // 247: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	220, // 248: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	221, // 249: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	222, // 250: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	223, // 251: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	224, // 252: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	225, // 253: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	226, // 254: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	227, // 255: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	228, // 256: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	229, // 257: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	230, // 258: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	231, // 259: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	165, // [165:260] is the sub-list for method output_type
-	70,  // [70:165] is the sub-list for method input_type
-	70,  // [70:70] is the sub-list for extension type_name
-	70,  // [70:70] is the sub-list for extension extendee
-	0,   // [0:70] is the sub-list for field type_name
+	99,  // 39: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	100, // 40: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	101, // 41: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	102, // 42: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	102, // 43: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	103, // 44: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	103, // 45: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	103, // 46: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 47: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	57,  // 48: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	94,  // 49: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	94,  // 50: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	58,  // 51: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	94,  // 52: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	94,  // 53: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	104, // 54: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	105, // 55: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	106, // 56: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	94,  // 57: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	106, // 58: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	3,   // 59: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 60: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	56,  // 61: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 62: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	85,  // 63: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	68,  // 64: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	107, // 65: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	74,  // 66: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	75,  // 67: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	108, // 68: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	94,  // 69: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	75,  // 70: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 71: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	109, // 72: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 73: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 74: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	110, // 75: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	111, // 76: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 77: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 78: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 79: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	15,  // 80: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	112, // 81: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 82: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	113, // 83: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	114, // 84: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	115, // 85: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	116, // 86: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	117, // 87: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 88: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	118, // 89: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	119, // 90: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	120, // 91: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 92: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	121, // 93: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	122, // 94: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	123, // 95: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	124, // 96: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	125, // 97: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 98: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 99: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	29,  // 100: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 101: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 102: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 103: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 104: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	126, // 105: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	127, // 106: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	128, // 107: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	129, // 108: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	130, // 109: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	131, // 110: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	132, // 111: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	133, // 112: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 113: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	134, // 114: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	135, // 115: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	136, // 116: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	137, // 117: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	138, // 118: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	139, // 119: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 120: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	140, // 121: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 122: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 123: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	141, // 124: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	142, // 125: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	143, // 126: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	144, // 127: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 128: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 129: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 130: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 131: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	145, // 132: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 133: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 134: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 135: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	146, // 136: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	147, // 137: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	148, // 138: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 139: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 140: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 141: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 142: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 143: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	149, // 144: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	150, // 145: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	151, // 146: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	152, // 147: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	153, // 148: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	154, // 149: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	155, // 150: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	156, // 151: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	157, // 152: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	158, // 153: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	159, // 154: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	160, // 155: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	161, // 156: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	162, // 157: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	163, // 158: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	164, // 159: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	165, // 160: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	166, // 161: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	167, // 162: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	168, // 163: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	169, // 164: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	170, // 165: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 166: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	171, // 167: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 168: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 169: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	172, // 170: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	173, // 171: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 172: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 173: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 174: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	16,  // 175: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	174, // 176: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 177: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	175, // 178: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	176, // 179: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	177, // 180: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	178, // 181: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	179, // 182: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 183: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	180, // 184: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	181, // 185: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	182, // 186: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 187: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	183, // 188: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	184, // 189: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	185, // 190: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	186, // 191: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	187, // 192: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 193: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 194: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	30,  // 195: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 196: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 197: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 198: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 199: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	188, // 200: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	189, // 201: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	190, // 202: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	191, // 203: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	192, // 204: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	193, // 205: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	194, // 206: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	195, // 207: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 208: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	196, // 209: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	197, // 210: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	198, // 211: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	199, // 212: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	200, // 213: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	201, // 214: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 215: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	202, // 216: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 217: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 218: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	203, // 219: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	204, // 220: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	205, // 221: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	206, // 222: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 223: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 224: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 225: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 226: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	207, // 227: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 228: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 229: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 230: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	208, // 231: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	209, // 232: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	210, // 233: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 234: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 235: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 236: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 237: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 238: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	211, // 239: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	212, // 240: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	213, // 241: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	214, // 242: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	215, // 243: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	216, // 244: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	217, // 245: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	218, // 246: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	219, // 247: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	220, // 248: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	221, // 249: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	222, // 250: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	223, // 251: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	224, // 252: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	225, // 253: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	226, // 254: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	227, // 255: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	228, // 256: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	229, // 257: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	230, // 258: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	231, // 259: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	232, // 260: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	166, // [166:261] is the sub-list for method output_type
+	71,  // [71:166] is the sub-list for method input_type
+	71,  // [71:71] is the sub-list for extension type_name
+	71,  // [71:71] is the sub-list for extension extendee
+	0,   // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }

@@ -39,8 +39,11 @@ type RequestForm struct {
 	AcceptEncoding  string `protobuf:"bytes,9,opt,name=accept_encoding,json=acceptEncoding,proto3" json:"accept_encoding,omitempty"`
 	Keep            bool   `protobuf:"varint,10,opt,name=keep,proto3" json:"keep,omitempty"`
 	Shadow          bool   `protobuf:"varint,11,opt,name=shadow,proto3" json:"shadow,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// See protocol.Request.
+	KeepColumns   string `protobuf:"bytes,12,opt,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
+	Track         bool   `protobuf:"varint,13,opt,name=track,proto3" json:"track,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RequestForm) Reset() {
@@ -150,6 +153,20 @@ func (x *RequestForm) GetShadow() bool {
 	return false
 }
 
+func (x *RequestForm) GetKeepColumns() string {
+	if x != nil {
+		return x.KeepColumns
+	}
+	return ""
+}
+
+func (x *RequestForm) GetTrack() bool {
+	if x != nil {
+		return x.Track
+	}
+	return false
+}
+
 // AnswerForm is the equivalent of RequestForm for responses.
 type AnswerForm struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -240,7 +257,7 @@ var File_weir_v1_link_proto protoreflect.FileDescriptor
 
 const file_weir_v1_link_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/link.proto\x12\aweir.v1\x1a\x15weir/v1/serving.proto\"\xe0\x02\n" +
+	"\x12weir/v1/link.proto\x12\aweir.v1\x1a\x15weir/v1/serving.proto\"\x99\x03\n" +
 	"\vRequestForm\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
@@ -255,7 +272,9 @@ const file_weir_v1_link_proto_rawDesc = "" +
 	"\x0faccept_encoding\x18\t \x01(\tR\x0eacceptEncoding\x12\x12\n" +
 	"\x04keep\x18\n" +
 	" \x01(\bR\x04keep\x12\x16\n" +
-	"\x06shadow\x18\v \x01(\bR\x06shadow\"\xc3\x01\n" +
+	"\x06shadow\x18\v \x01(\bR\x06shadow\x12!\n" +
+	"\fkeep_columns\x18\f \x01(\tR\vkeepColumns\x12\x14\n" +
+	"\x05track\x18\r \x01(\bR\x05track\"\xc3\x01\n" +
 	"\n" +
 	"AnswerForm\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12!\n" +

@@ -4176,7 +4176,9 @@ type DeploymentSettings struct {
 	// The most recently deployed checkpoint. See ServedVersion.point.
 	Point string `protobuf:"bytes,7,opt,name=point,proto3" json:"point,omitempty"`
 	// Custom metrics and slices to report for the records; unset for only the defaults.
-	Measures      *Measures `protobuf:"bytes,12,opt,name=measures,proto3" json:"measures,omitempty"`
+	Measures *Measures `protobuf:"bytes,12,opt,name=measures,proto3" json:"measures,omitempty"`
+	// Request columns that the request log stores although the model does not read them. Since log format 6.
+	KeepColumns   []string `protobuf:"bytes,13,rep,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4263,6 +4265,13 @@ func (x *DeploymentSettings) GetPoint() string {
 func (x *DeploymentSettings) GetMeasures() *Measures {
 	if x != nil {
 		return x.Measures
+	}
+	return nil
+}
+
+func (x *DeploymentSettings) GetKeepColumns() []string {
+	if x != nil {
+		return x.KeepColumns
 	}
 	return nil
 }
@@ -5780,7 +5789,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05point\x18\x1f \x01(\tR\x05point\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xe9\x01\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x8c\x02\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -5789,7 +5798,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06config\x18\x05 \x01(\tR\x06config\x12\x1a\n" +
 	"\btraining\x18\x06 \x01(\tR\btraining\x12\x14\n" +
 	"\x05point\x18\a \x01(\tR\x05point\x12-\n" +
-	"\bmeasures\x18\f \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\"\xed\x01\n" +
+	"\bmeasures\x18\f \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\x12!\n" +
+	"\fkeep_columns\x18\r \x03(\tR\vkeepColumns\"\xed\x01\n" +
 	"\x0eDeploymentNote\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +

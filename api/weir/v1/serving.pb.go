@@ -363,6 +363,8 @@ type Route struct {
 	Previous *ServedVersion `protobuf:"bytes,7,opt,name=previous,proto3" json:"previous,omitempty"`
 	// Upper autoscaling bound; 0 if the number of replicas is fixed.
 	MostReplicas uint32 `protobuf:"varint,30,opt,name=most_replicas,json=mostReplicas,proto3" json:"most_replicas,omitempty"`
+	// See DeploymentSettings.keep_columns.
+	KeepColumns []string `protobuf:"bytes,31,rep,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
 	// The team that owns the deployment; empty for "default".
 	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -453,6 +455,13 @@ func (x *Route) GetMostReplicas() uint32 {
 		return x.MostReplicas
 	}
 	return 0
+}
+
+func (x *Route) GetKeepColumns() []string {
+	if x != nil {
+		return x.KeepColumns
+	}
+	return nil
 }
 
 func (x *Route) GetTeam() string {
@@ -1585,7 +1594,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"RoutesGone\x12\x16\n" +
 	"\x06routes\x18\x01 \x03(\tR\x06routes\x12\x14\n" +
 	"\x05pools\x18\x02 \x03(\tR\x05pools\x12\x16\n" +
-	"\x06models\x18\x03 \x03(\tR\x06models\"\xa3\x02\n" +
+	"\x06models\x18\x03 \x03(\tR\x06models\"\xc6\x02\n" +
 	"\x05Route\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12$\n" +
@@ -1594,7 +1603,8 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\breplicas\x18\x05 \x01(\rR\breplicas\x12\x10\n" +
 	"\x03log\x18\x06 \x01(\x01R\x03log\x122\n" +
 	"\bprevious\x18\a \x01(\v2\x16.weir.v1.ServedVersionR\bprevious\x12#\n" +
-	"\rmost_replicas\x18\x1e \x01(\rR\fmostReplicas\x12\x13\n" +
+	"\rmost_replicas\x18\x1e \x01(\rR\fmostReplicas\x12!\n" +
+	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xc3\x01\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +

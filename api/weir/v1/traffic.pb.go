@@ -1371,6 +1371,279 @@ func (x *RecordSlice) GetMetrics() map[string]*RecordMean {
 	return nil
 }
 
+// LiveFeedback summarizes the feedback that clients have sent for request IDs, inside or outside a rollout.
+type LiveFeedback struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The versions whose predictions have feedback, newest first.
+	Versions []*LiveVersion `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty"`
+	// Feedback that matches a prediction and is included in versions.
+	Matched uint64 `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`
+	// Feedback of the last two minutes whose prediction has not been reported yet.
+	Pending uint64 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`
+	// Feedback that arrived more than 30 days after its prediction. It is not included.
+	Late uint64 `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
+	// Feedback for a request ID or record that has no stored prediction, or for an ID that several different requests
+	// used. It is not included.
+	Unknown uint64 `protobuf:"varint,5,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	// Feedback that repeats or corrects earlier feedback. Only the newest counts.
+	Duplicate uint64 `protobuf:"varint,6,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// Feedback requests that were rejected as invalid, and labels that do not fit the model, such as an unknown class.
+	Malformed uint64 `protobuf:"varint,7,opt,name=malformed,proto3" json:"malformed,omitempty"`
+	// If greater than 1, all numbers describe a random sample of one in this many request IDs.
+	SampleEvery uint32 `protobuf:"varint,8,opt,name=sample_every,json=sampleEvery,proto3" json:"sample_every,omitempty"`
+	// Human-readable explanations of what was not counted.
+	Notes         []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveFeedback) Reset() {
+	*x = LiveFeedback{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveFeedback) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveFeedback) ProtoMessage() {}
+
+func (x *LiveFeedback) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveFeedback.ProtoReflect.Descriptor instead.
+func (*LiveFeedback) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *LiveFeedback) GetVersions() []*LiveVersion {
+	if x != nil {
+		return x.Versions
+	}
+	return nil
+}
+
+func (x *LiveFeedback) GetMatched() uint64 {
+	if x != nil {
+		return x.Matched
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetPending() uint64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetLate() uint64 {
+	if x != nil {
+		return x.Late
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetUnknown() uint64 {
+	if x != nil {
+		return x.Unknown
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetDuplicate() uint64 {
+	if x != nil {
+		return x.Duplicate
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetMalformed() uint64 {
+	if x != nil {
+		return x.Malformed
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetSampleEvery() uint32 {
+	if x != nil {
+		return x.SampleEvery
+	}
+	return 0
+}
+
+func (x *LiveFeedback) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+// LiveVersion compares the predictions of one model version with the true labels.
+type LiveVersion struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Model   string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// All labeled records since the deployment was created, including those of shadow requests.
+	Total *LiveMetrics `protobuf:"bytes,3,opt,name=total,proto3" json:"total,omitempty"`
+	// The records whose label arrived in the last 24 hours.
+	Recent *LiveMetrics `protobuf:"bytes,4,opt,name=recent,proto3" json:"recent,omitempty"`
+	// Means of the other values in the feedback, by name. Shadow requests are not included.
+	Values        map[string]*RecordMean `protobuf:"bytes,5,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveVersion) Reset() {
+	*x = LiveVersion{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveVersion) ProtoMessage() {}
+
+func (x *LiveVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
+func (*LiveVersion) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *LiveVersion) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
+}
+
+func (x *LiveVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *LiveVersion) GetTotal() *LiveMetrics {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *LiveVersion) GetRecent() *LiveMetrics {
+	if x != nil {
+		return x.Recent
+	}
+	return nil
+}
+
+func (x *LiveVersion) GetValues() map[string]*RecordMean {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+// LiveMetrics has the accuracy of a classifier or the errors of a regression model. The others are unset, and all are
+// unset if there are no records.
+type LiveMetrics struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of labeled records.
+	Records uint64 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	// Share of the records whose predicted class is the label, from 0 to 1.
+	Accuracy *float64 `protobuf:"fixed64,2,opt,name=accuracy,proto3,oneof" json:"accuracy,omitempty"`
+	// Mean absolute error.
+	Mae *float64 `protobuf:"fixed64,3,opt,name=mae,proto3,oneof" json:"mae,omitempty"`
+	// Root mean squared error.
+	Rmse          *float64 `protobuf:"fixed64,4,opt,name=rmse,proto3,oneof" json:"rmse,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveMetrics) Reset() {
+	*x = LiveMetrics{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveMetrics) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveMetrics) ProtoMessage() {}
+
+func (x *LiveMetrics) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveMetrics.ProtoReflect.Descriptor instead.
+func (*LiveMetrics) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *LiveMetrics) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetAccuracy() float64 {
+	if x != nil && x.Accuracy != nil {
+		return *x.Accuracy
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetMae() float64 {
+	if x != nil && x.Mae != nil {
+		return *x.Mae
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetRmse() float64 {
+	if x != nil && x.Rmse != nil {
+		return *x.Rmse
+	}
+	return 0
+}
+
 var File_weir_v1_traffic_proto protoreflect.FileDescriptor
 
 const file_weir_v1_traffic_proto_rawDesc = "" +
@@ -1519,7 +1792,34 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\ametrics\x18\x05 \x03(\v2!.weir.v1.RecordSlice.MetricsEntryR\ametrics\x1aO\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
-	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"\x97\x02\n" +
+	"\fLiveFeedback\x120\n" +
+	"\bversions\x18\x01 \x03(\v2\x14.weir.v1.LiveVersionR\bversions\x12\x18\n" +
+	"\amatched\x18\x02 \x01(\x04R\amatched\x12\x18\n" +
+	"\apending\x18\x03 \x01(\x04R\apending\x12\x12\n" +
+	"\x04late\x18\x04 \x01(\x04R\x04late\x12\x18\n" +
+	"\aunknown\x18\x05 \x01(\x04R\aunknown\x12\x1c\n" +
+	"\tduplicate\x18\x06 \x01(\x04R\tduplicate\x12\x1c\n" +
+	"\tmalformed\x18\a \x01(\x04R\tmalformed\x12!\n" +
+	"\fsample_every\x18\b \x01(\rR\vsampleEvery\x12\x14\n" +
+	"\x05notes\x18\t \x03(\tR\x05notes\"\xa1\x02\n" +
+	"\vLiveVersion\x12\x14\n" +
+	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
+	"\x05total\x18\x03 \x01(\v2\x14.weir.v1.LiveMetricsR\x05total\x12,\n" +
+	"\x06recent\x18\x04 \x01(\v2\x14.weir.v1.LiveMetricsR\x06recent\x128\n" +
+	"\x06values\x18\x05 \x03(\v2 .weir.v1.LiveVersion.ValuesEntryR\x06values\x1aN\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"\x96\x01\n" +
+	"\vLiveMetrics\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1f\n" +
+	"\baccuracy\x18\x02 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
+	"\x03mae\x18\x03 \x01(\x01H\x01R\x03mae\x88\x01\x01\x12\x17\n" +
+	"\x04rmse\x18\x04 \x01(\x01H\x02R\x04rmse\x88\x01\x01B\v\n" +
+	"\t_accuracyB\x06\n" +
+	"\x04_maeB\a\n" +
+	"\x05_rmseB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_traffic_proto_rawDescOnce sync.Once
@@ -1533,7 +1833,7 @@ func file_weir_v1_traffic_proto_rawDescGZIP() []byte {
 	return file_weir_v1_traffic_proto_rawDescData
 }
 
-var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_weir_v1_traffic_proto_goTypes = []any{
 	(*ListLoadRequest)(nil),     // 0: weir.v1.ListLoadRequest
 	(*ListLoadResponse)(nil),    // 1: weir.v1.ListLoadResponse
@@ -1552,36 +1852,45 @@ var file_weir_v1_traffic_proto_goTypes = []any{
 	(*ScoreCount)(nil),          // 14: weir.v1.ScoreCount
 	(*RecordMean)(nil),          // 15: weir.v1.RecordMean
 	(*RecordSlice)(nil),         // 16: weir.v1.RecordSlice
-	nil,                         // 17: weir.v1.RecordFigures.MissingEntry
-	nil,                         // 18: weir.v1.RecordFigures.UnknownEntry
-	nil,                         // 19: weir.v1.RecordFigures.MetricsEntry
-	nil,                         // 20: weir.v1.RecordSlice.MetricsEntry
-	(*ServedVersion)(nil),       // 21: weir.v1.ServedVersion
+	(*LiveFeedback)(nil),        // 17: weir.v1.LiveFeedback
+	(*LiveVersion)(nil),         // 18: weir.v1.LiveVersion
+	(*LiveMetrics)(nil),         // 19: weir.v1.LiveMetrics
+	nil,                         // 20: weir.v1.RecordFigures.MissingEntry
+	nil,                         // 21: weir.v1.RecordFigures.UnknownEntry
+	nil,                         // 22: weir.v1.RecordFigures.MetricsEntry
+	nil,                         // 23: weir.v1.RecordSlice.MetricsEntry
+	nil,                         // 24: weir.v1.LiveVersion.ValuesEntry
+	(*ServedVersion)(nil),       // 25: weir.v1.ServedVersion
 }
 var file_weir_v1_traffic_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.ListLoadResponse.versions:type_name -> weir.v1.VersionLoads
 	4,  // 1: weir.v1.LoadBlock.series:type_name -> weir.v1.LoadSeries
-	21, // 2: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
+	25, // 2: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
 	5,  // 3: weir.v1.LoadSeries.points:type_name -> weir.v1.LoadPoint
 	7,  // 4: weir.v1.TrialStatus.conditions:type_name -> weir.v1.TrialCondition
 	8,  // 5: weir.v1.TrialStatus.comparison:type_name -> weir.v1.TrialComparison
 	9,  // 6: weir.v1.TrialComparison.winsorized:type_name -> weir.v1.WinsorizedMeans
 	12, // 7: weir.v1.ShowRecordsResponse.versions:type_name -> weir.v1.RecordFigures
 	13, // 8: weir.v1.RecordFigures.drifted:type_name -> weir.v1.InputDrift
-	17, // 9: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
-	18, // 10: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
+	20, // 9: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
+	21, // 10: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
 	14, // 11: weir.v1.RecordFigures.scores:type_name -> weir.v1.ScoreCount
-	19, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
+	22, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
 	16, // 13: weir.v1.RecordFigures.slices:type_name -> weir.v1.RecordSlice
 	15, // 14: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
-	20, // 15: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
-	15, // 16: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 17: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	23, // 15: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
+	18, // 16: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
+	19, // 17: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
+	19, // 18: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
+	24, // 19: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
+	15, // 20: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 21: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 22: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_traffic_proto_init() }
@@ -1592,13 +1901,14 @@ func file_weir_v1_traffic_proto_init() {
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_traffic_proto_msgTypes[9].OneofWrappers = []any{}
 	file_weir_v1_traffic_proto_msgTypes[15].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_traffic_proto_rawDesc), len(file_weir_v1_traffic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
