@@ -28,6 +28,13 @@ type Source struct {
 	MissingValues []string
 	// Edition selects the rules. The default is the newest edition, and the earliest that Source implements is 2.
 	Edition edition.Edition
+
+	dataset *Dataset // selects the records; nil selects all
+}
+
+// Source returns a Source for the dataset's records, in the same order as Open. It has all columns of the files.
+func (d Dataset) Source() Source {
+	return Source{Files: d.Files, Header: d.Header, MissingValues: d.Schema.MissingValues, dataset: &d}
 }
 
 // Place identifies the current record of a Source, for use in errors about its fields.
@@ -54,6 +61,11 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 }
 
 func (s Source) rules() tabular.Rules {
+	if s.dataset != nil { // Records must be numbered as the split numbered them.
+		rules := s.dataset.rules()
+		rules.Exact = true
+		return rules
+	}
 	return tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues, Exact: true}
 }
 
@@ -97,15 +109,48 @@ func (s Source) header(ctx context.Context, open Opener, f File) ([]string, erro
 // Read calls visit with the given columns of every record, in order. The slice is valid until visit returns; its
 // strings remain valid. If a file has changed since the run was submitted, Read fails after reading that file.
 func (s Source) Read(ctx context.Context, open Opener, columns []string, visit func(fields []string, pos *Place) error) error {
+	if s.dataset != nil {
+		return s.readSelected(ctx, open, columns, visit)
+	}
 	for _, f := range s.Files {
-		if err := s.readFile(ctx, open, f, columns, visit); err != nil {
+		if err := s.readFile(ctx, open, f, nil, columns, visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s Source) readFile(ctx context.Context, open Opener, f File, columns []string, visit func(fields []string, at *Place) error) error {
+// readSelected is Read for the Source of a dataset.
+func (s Source) readSelected(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
+	d, index, records := s.dataset, uint64(0), 0
+	for _, f := range s.Files {
+		if f.IsRecord() && (f.Records == 0 || !d.Selection.contains(index)) {
+			index += uint64(f.Records)
+			continue
+		}
+		invalid, err := d.invalidRecords(ctx, open, f)
+		if err != nil {
+			return err
+		}
+		skipTo := index + uint64(f.Skip)
+		if err := s.readFile(ctx, open, f, invalid, columns, func(fields []string, at *Place) error {
+			if index++; index <= skipTo || !d.Selection.contains(index-1) {
+				return nil
+			}
+			records++
+			return visit(fields, at)
+		}); err != nil {
+			return err
+		}
+	}
+	if records != d.Records {
+		return fmt.Errorf("dataset: record count mismatch: the files have %d records, expected %d", records, d.Records)
+	}
+	return nil
+}
+
+// readFile visits the records of a file, except those whose indexes are in invalid.
+func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int64, columns []string, visit func(fields []string, at *Place) error) error {
 	in, err := openInput(ctx, open, f, s.rules())
 	if err != nil {
 		return err
@@ -117,7 +162,7 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, columns []str
 	}
 	l := r.Columns()
 	at := &Place{name: l.Name}
-	failure := visitStrings(ctx, r, nil, columns, func(fields []string, recordNumber int64, locator *fieldLocator) error {
+	failure := visitStrings(ctx, r, invalid, columns, func(fields []string, recordNumber int64, locator *fieldLocator) error {
 		at.fieldLocator, at.record = *locator, recordNumber
 		for i, column := range locator.columns {
 			if l.Shapes[column] == tabular.Nested {

@@ -18,6 +18,11 @@ type Signature struct {
 	Outputs []Port `json:"outputs"`
 	// Classes lists the classes in the order of their probabilities. It is empty for regression.
 	Classes []string `json:"classes,omitempty"`
+	// Label is the column that an imported model predicts, if it was named at registration.
+	Label string `json:"label,omitempty"`
+	// Matrix is the name that an imported model's file gives to the tensor of the first Numbers inputs. Requests may use
+	// it in place of FeaturesInput.
+	Matrix string `json:"matrix,omitempty"`
 }
 
 // Port is a named input or output.

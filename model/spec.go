@@ -265,7 +265,14 @@ type Trained struct {
 	Prefix string `json:"prefix,omitempty"`
 	// Name is the name of an exported model.
 	Name string `json:"name,omitempty"`
+	// Runtime is set for a registered imported model, and File for one that is a file output of a step. Such a model has
+	// no checkpoint and no spec.
+	Runtime string `json:"runtime,omitempty"`
+	File    string `json:"file,omitempty"`
 }
+
+// IsImported reports whether the model was trained outside Weir.
+func (t *Trained) IsImported() bool { return t.Runtime != "" || t.File != "" }
 
 // Exported is the output of an export step: a registered model version that can be served.
 type Exported struct {

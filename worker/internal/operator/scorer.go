@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -19,7 +20,8 @@ const (
 )
 
 // openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
-// records must be encoded as in training. The caller must call release.
+// records must be encoded as in training. Callers must take the label and the classes from that schema, since an
+// imported model has none of its own. The caller must call release.
 func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -44,7 +46,12 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 		release()
 		return nil, data, nil, Permanent(errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'"))
 	}
-	s = &Scorer{Model: m, Params: b.Parameters, Network: b.Network, Table: table, open: step.files().Of(data)}
+	predictor, err := model.NewPredictor(b, m)
+	if err != nil {
+		release()
+		return nil, data, nil, Permanent(err)
+	}
+	s = &Scorer{Model: m, Params: b.Parameters, Network: b.Network, Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data)}
 	if b.Rows != nil {
 		s.Rows = make([]float32, len(table.Keys())*m.Tables()[0].Dimension)
 		s.Unknown = make([]bool, len(table.Keys()))
@@ -60,7 +67,10 @@ type Scorer struct {
 	// Network computes a model that is not made of built-in layers.
 	Network model.Network
 	Table   *dataloader.Table
-	open    dataloader.Opener // opens the files of the dataset
+	// Predictor is the same model for raw records; see readInputs. Its classes are those of the table. Only openScorer
+	// sets it.
+	Predictor scoring.Model
+	open      dataloader.Opener // opens the files of the dataset
 	// Rows holds an embedding row for each key of the table. unknown marks the keys that the model never saw in
 	// training.
 	Rows    []float32

@@ -1,0 +1,73 @@
+package scoring
+
+import (
+	"context"
+
+	"github.com/weir-ml/weir/model"
+)
+
+// Native returns the Model for a model that Weir trained.
+func Native(p *model.Predictor) Model {
+	info := Info{Label: p.Bundle.Schema.Label}
+	if !p.Bundle.Schema.IsNumber() {
+		info.Classes = p.Bundle.Schema.Classes
+	}
+	if p.Model.Prepares() {
+		info.Alignment = model.PreparedRows
+	}
+	for _, f := range p.Numeric {
+		info.Inputs = append(info.Inputs, Input{f.Name, Float32})
+	}
+	for _, name := range p.Columns {
+		info.Inputs = append(info.Inputs, Input{name, Category})
+	}
+	for _, name := range p.Raw {
+		info.Inputs = append(info.Inputs, Input{name, Verbatim})
+	}
+	return &native{p, info}
+}
+
+type native struct {
+	predictor *model.Predictor
+	info      Info
+}
+
+func (n *native) Info() Info { return n.info }
+
+func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
+	numbers := len(n.predictor.Numeric)
+	records := model.Records{Count: b.Rows, Features: make([]float32, b.Rows*numbers)}
+	for i, column := range b.Columns[:numbers] {
+		for row, x := range column.Numbers {
+			records.Features[row*numbers+i] = float32(x)
+		}
+	}
+	for _, column := range b.Columns[numbers:] {
+		records.Columns = append(records.Columns, column.Strings)
+	}
+	if err := n.predictor.CheckNumbers(records.Features); err != nil {
+		return Predictions{}, err
+	}
+	width := n.info.Width()
+	values := make([]float32, b.Rows*width)
+	p := Predictions{Values: make([]float64, len(values))}
+	err := n.predictor.Predict(ctx, records, values, func(counts []uint32, unknown []int) {
+		for _, count := range counts {
+			p.Categorical += int(count)
+		}
+		p.Unknown += len(unknown)
+	})
+	if err != nil {
+		return Predictions{}, err
+	}
+	for i, x := range values {
+		p.Values[i] = float64(x)
+	}
+	if n.info.Classes != nil {
+		p.Classes = make([]int32, b.Rows)
+		for row := range p.Classes {
+			p.Classes[row] = int32(model.Class(values[row*width:][:width]))
+		}
+	}
+	return p, nil
+}

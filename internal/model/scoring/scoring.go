@@ -1,0 +1,99 @@
+// Package scoring is the one interface through which offline steps use a model, whoever trained it: named columns go
+// in, and class probabilities or a number come out. The results equal those of serving.
+//
+// Start with Model. Native and Imported implement it, and a BatchBuilder fills a Batch from the records of a table.
+package scoring
+
+import "context"
+
+// Model predicts from the raw values of named columns. It is safe for concurrent use.
+type Model interface {
+	// Info describes the model. The caller must not modify its slices.
+	Info() Info
+	// Predict neither modifies nor retains b. A *model.RecordError identifies a record that the model rejects.
+	Predict(ctx context.Context, b Batch) (Predictions, error)
+}
+
+// Info describes the inputs and the task of a model.
+type Info struct {
+	// Inputs are the columns that the model reads. A column appears twice if it is read as a number and as a string.
+	Inputs []Input
+	// Label is the column that the model predicts. It is empty if that is unknown.
+	Label string
+	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
+	Classes []string
+	// Double reports whether predictions have float64 precision. Otherwise they convert to float32 exactly.
+	Double bool
+	// Alignment, if not 0, is the number of records that the model pads to a common length. Padding affects rounding, so
+	// results are reproducible only if batches end at multiples of it.
+	Alignment int
+}
+
+// Width returns the number of values that the model predicts for each record.
+func (i Info) Width() int { return max(len(i.Classes), 1) }
+
+// Columns returns the names of the inputs.
+func (i Info) Columns() []string {
+	names := make([]string, len(i.Inputs))
+	for j, input := range i.Inputs {
+		names[j] = input.Name
+	}
+	return names
+}
+
+// Input is a column that a model reads.
+type Input struct {
+	Name string
+	Type Type
+}
+
+// Type specifies how the fields of a column are converted for a model.
+type Type int
+
+// The types. Float32 and Float64 use Column.Numbers, and the others Column.Strings.
+const (
+	Float32  Type = iota // a number, rounded once to float32
+	Float64              // a number
+	Category             // a string in the canonical form of datasets
+	Verbatim             // a string as it is written, or the content of a file
+)
+
+// Batch holds records by column, so that replacing one column does not copy the others.
+type Batch struct {
+	Rows int
+	// Columns has one entry for each of Info.Inputs.
+	Columns []Column
+}
+
+// Column holds one value per record, in one of its two slices.
+type Column struct {
+	Numbers []float64 // NaN is a missing value
+	Strings []string
+}
+
+// Select returns a new column with the values of the given records.
+func (c Column) Select(records []int) Column {
+	return Column{Numbers: gather(c.Numbers, records), Strings: gather(c.Strings, records)}
+}
+
+func gather[T any](values []T, indexes []int) []T {
+	if values == nil {
+		return nil
+	}
+	selected := make([]T, len(indexes))
+	for i, index := range indexes {
+		selected[i] = values[index]
+	}
+	return selected
+}
+
+// Predictions is the result for a batch.
+type Predictions struct {
+	// Values has Info.Width values per record: the probability of each class, or a number in the units of the label.
+	Values []float64
+	// Classes has the predicted class of each record, as an index into Info.Classes. It is nil for regression.
+	Classes []int32
+	// Categorical counts the categorical values in the batch, and Unknown those that the model never saw in training.
+	// Both are 0 if the model does not report them.
+	Categorical, Unknown int
+}
