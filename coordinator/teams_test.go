@@ -93,6 +93,9 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"DescribeModel": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.DescribeModelRequest{Model: of.name}, &weirv1.DescribeModelRequest{Model: of.name + "@1"}}
 	},
+	"GetReport": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.GetReportRequest{Run: of.run}, &weirv1.GetReportRequest{Model: of.name + "@1"}}
+	},
 	"Predict": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.PredictRequest{Model: of.name, Records: []string{`{"x":1}`}}}
 	},

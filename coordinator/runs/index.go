@@ -320,6 +320,11 @@ func (w *writer) forEachValue(s *weirv1.RunSummary, f func(id nameID, value, tex
 			return err
 		}
 	}
+	for i, digest := range s.EvaluatedModels {
+		if err := visit(filter.EvaluatedModel.Kind, fmt.Sprintf("%d.%s", i, filter.EvaluatedModel.Name), digest, nil); err != nil {
+			return err
+		}
+	}
 	if parent, ok := summary.MLflowParent(s.Parent, s.Tags); ok {
 		return visit(filter.MLflowParent.Kind, filter.MLflowParent.Name, parent, nil)
 	}

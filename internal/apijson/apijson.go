@@ -65,7 +65,7 @@ var qualifiedJSONFields = []protoreflect.FullName{
 	"weir.v1.DeployRequest.deployments", "weir.v1.ChangeDeploymentRequest.replicas", "weir.v1.ProposeWorkflowRequest.settings",
 	"weir.v1.RetryRunRequest.settings", "weir.v1.SubmitRunRequest.settings", "weir.v1.AdvisedRequest.body",
 	"weir.v1.DraftInput.value", "weir.v1.CheckWorkflowRequest.settings",
-	"weir.v1.PredictRequest.records", "weir.v1.ModelInput.example",
+	"weir.v1.PredictRequest.records", "weir.v1.ModelInput.example", "weir.v1.GetReportResponse.report",
 }
 
 // HoldsJSON reports whether a field's strings contain JSON that is inlined in the output.

@@ -14,7 +14,7 @@ import (
 var pure = []string{
 	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
-	"coordinator/internal/driftsummary",
+	"coordinator/internal/driftsummary", "internal/evaluation",
 	"training", "training/codec", "training/ledger", "training/optim", "training/server", "training/shard",
 	"training/worker",
 	"workflow", "workflow/proposal", "model",

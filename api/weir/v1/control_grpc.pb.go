@@ -50,6 +50,7 @@ const (
 	Control_CompareRuns_FullMethodName        = "/weir.v1.Control/CompareRuns"
 	Control_ListCheckpoints_FullMethodName    = "/weir.v1.Control/ListCheckpoints"
 	Control_ListModels_FullMethodName         = "/weir.v1.Control/ListModels"
+	Control_GetReport_FullMethodName          = "/weir.v1.Control/GetReport"
 	Control_ListDeployments_FullMethodName    = "/weir.v1.Control/ListDeployments"
 	Control_DeleteDeployment_FullMethodName   = "/weir.v1.Control/DeleteDeployment"
 	Control_Deploy_FullMethodName             = "/weir.v1.Control/Deploy"
@@ -178,6 +179,8 @@ type ControlClient interface {
 	CompareRuns(ctx context.Context, in *CompareRunsRequest, opts ...grpc.CallOption) (*CompareRunsResponse, error)
 	ListCheckpoints(ctx context.Context, in *ListCheckpointsRequest, opts ...grpc.CallOption) (*ListCheckpointsResponse, error)
 	ListModels(ctx context.Context, in *ListModelsRequest, opts ...grpc.CallOption) (*ListModelsResponse, error)
+	// Returns the evaluation report of a step or of a model version.
+	GetReport(ctx context.Context, in *GetReportRequest, opts ...grpc.CallOption) (*GetReportResponse, error)
 	ListDeployments(ctx context.Context, in *ListDeploymentsRequest, opts ...grpc.CallOption) (*ListDeploymentsResponse, error)
 	DeleteDeployment(ctx context.Context, in *DeleteDeploymentRequest, opts ...grpc.CallOption) (*DeleteDeploymentResponse, error)
 	// Deploys one or more registered model versions. Returns before they are serving; the deployment's notes report the
@@ -638,6 +641,16 @@ func (c *controlClient) ListModels(ctx context.Context, in *ListModelsRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListModelsResponse)
 	err := c.cc.Invoke(ctx, Control_ListModels_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) GetReport(ctx context.Context, in *GetReportRequest, opts ...grpc.CallOption) (*GetReportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetReportResponse)
+	err := c.cc.Invoke(ctx, Control_GetReport_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1391,6 +1404,8 @@ type ControlServer interface {
 	CompareRuns(context.Context, *CompareRunsRequest) (*CompareRunsResponse, error)
 	ListCheckpoints(context.Context, *ListCheckpointsRequest) (*ListCheckpointsResponse, error)
 	ListModels(context.Context, *ListModelsRequest) (*ListModelsResponse, error)
+	// Returns the evaluation report of a step or of a model version.
+	GetReport(context.Context, *GetReportRequest) (*GetReportResponse, error)
 	ListDeployments(context.Context, *ListDeploymentsRequest) (*ListDeploymentsResponse, error)
 	DeleteDeployment(context.Context, *DeleteDeploymentRequest) (*DeleteDeploymentResponse, error)
 	// Deploys one or more registered model versions. Returns before they are serving; the deployment's notes report the
@@ -1608,6 +1623,9 @@ func (UnimplementedControlServer) ListCheckpoints(context.Context, *ListCheckpoi
 }
 func (UnimplementedControlServer) ListModels(context.Context, *ListModelsRequest) (*ListModelsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListModels not implemented")
+}
+func (UnimplementedControlServer) GetReport(context.Context, *GetReportRequest) (*GetReportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetReport not implemented")
 }
 func (UnimplementedControlServer) ListDeployments(context.Context, *ListDeploymentsRequest) (*ListDeploymentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDeployments not implemented")
@@ -2311,6 +2329,24 @@ func _Control_ListModels_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ListModels(ctx, req.(*ListModelsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_GetReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetReportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).GetReport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_GetReport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).GetReport(ctx, req.(*GetReportRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3584,6 +3620,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListModels",
 			Handler:    _Control_ListModels_Handler,
+		},
+		{
+			MethodName: "GetReport",
+			Handler:    _Control_GetReport_Handler,
 		},
 		{
 			MethodName: "ListDeployments",

@@ -5149,6 +5149,8 @@ type RunSummary struct {
 	Deleted bool   `protobuf:"varint,54,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// It is unknown whether higher or lower values of main_metric are better, so main_metric_lower has no meaning.
 	MainMetricDirectionUnknown bool `protobuf:"varint,55,opt,name=main_metric_direction_unknown,json=mainMetricDirectionUnknown,proto3" json:"main_metric_direction_unknown,omitempty"`
+	// Digests of the models for which the run has an evaluation report.
+	EvaluatedModels []string `protobuf:"bytes,56,rep,name=evaluated_models,json=evaluatedModels,proto3" json:"evaluated_models,omitempty"`
 	// The owning team.
 	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5344,6 +5346,13 @@ func (x *RunSummary) GetMainMetricDirectionUnknown() bool {
 		return x.MainMetricDirectionUnknown
 	}
 	return false
+}
+
+func (x *RunSummary) GetEvaluatedModels() []string {
+	if x != nil {
+		return x.EvaluatedModels
+	}
+	return nil
 }
 
 func (x *RunSummary) GetTeam() string {
@@ -5882,7 +5891,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xa3\b\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xce\b\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -5912,7 +5921,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bchildren\x184 \x01(\rR\bchildren\x12\x12\n" +
 	"\x04name\x185 \x01(\tR\x04name\x12\x18\n" +
 	"\adeleted\x186 \x01(\bR\adeleted\x12A\n" +
-	"\x1dmain_metric_direction_unknown\x187 \x01(\bR\x1amainMetricDirectionUnknown\x12\x13\n" +
+	"\x1dmain_metric_direction_unknown\x187 \x01(\bR\x1amainMetricDirectionUnknown\x12)\n" +
+	"\x10evaluated_models\x188 \x03(\tR\x0fevaluatedModels\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

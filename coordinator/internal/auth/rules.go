@@ -119,6 +119,7 @@ var rules = map[string]Rule{
 	weirv1.Control_ListLoad_FullMethodName:         readRule,
 	weirv1.Control_ShowRecords_FullMethodName:      readRule,
 	weirv1.Control_DescribeModel_FullMethodName:    readRule,
+	weirv1.Control_GetReport_FullMethodName:        readRule,
 	weirv1.Control_Predict_FullMethodName:          readRule,
 	weirv1.Control_ShowCluster_FullMethodName:      readRule,
 	weirv1.Control_ListQueue_FullMethodName:        readRule,

@@ -42,6 +42,9 @@ type Field struct {
 // MLflowParent is the value that MLflow's client sees as the tag mlflow.parentRunId. No filter text names it.
 var MLflowParent = Field{"mlflow", "parent"}
 
+// EvaluatedModel is the digest of any model for which a run has an evaluation report. No filter text names it.
+var EvaluatedModel = Field{"evaluated", "model"}
+
 // String formats the field in filter syntax.
 func (f Field) String() string {
 	if f.Kind == Attribute {

@@ -78,6 +78,9 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 				s.Metrics[step.GetName()+"."+name] = *number
 			}
 		}
+		if digest := EvaluatedModel(step); digest != "" {
+			s.EvaluatedModels = append(s.EvaluatedModels, digest)
+		}
 		if name, value, ok := sweepScore(step); ok {
 			s.Metrics[name] = value
 		}
@@ -87,6 +90,14 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 		s.MainMetricLower, s.MainMetricDirectionUnknown = direction == Lowest, direction == Unknown
 	}
 	return s
+}
+
+// EvaluatedModel returns the digest of the model for which a step has an evaluation report, or "" if it has none.
+func EvaluatedModel(step *weirv1.Step) string {
+	if !workflow.TraitsOf(step.GetOperator()).Scores || step.GetOutputs()["report"] == "" {
+		return ""
+	}
+	return Text(step.GetOutputs()["model_digest"])
 }
 
 // addParams adds a setting to params, flattening objects into dotted names.

@@ -1,0 +1,144 @@
+package models
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// GetReport returns the evaluation report of a step, or the latest one of a model version.
+func (h Handler) GetReport(ctx context.Context, request *weirv1.GetReportRequest) (*weirv1.GetReportResponse, error) {
+	c := h.newCall(ctx)
+	switch {
+	case request.GetModel() != "" && request.GetRun() == "" && request.GetStep() == "":
+		return c.reportOfVersion(ctx, request.GetModel())
+	case request.GetModel() == "" && request.GetRun() != "":
+		return c.reportOfStep(ctx, request.GetRun(), request.GetStep())
+	}
+	return nil, status.Error(codes.InvalidArgument, "set either 'run', optionally with 'step', or 'model'")
+}
+
+func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*weirv1.GetReportResponse, error) {
+	run, err := c.runs().Find(ctx, runName)
+	if err != nil {
+		return nil, err
+	}
+	if step := lastEvaluation(run, func(step *weirv1.Step) bool { return stepName == "" || step.Name == stepName }); step != nil {
+		return c.readReport(ctx, run, step)
+	}
+	var available []string
+	for _, step := range run.Steps {
+		if summary.EvaluatedModel(step) != "" {
+			available = append(available, step.Name)
+		}
+	}
+	if len(available) > 0 {
+		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s", run.Number, stepName, strings.Join(available, ", "))
+	}
+	return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; an evaluate step writes one when it succeeds, in runs of edition 3 or later", run.Number)
+}
+
+// searchedRuns is how many of the newest runs that evaluated a model are searched for the evaluation that ended last.
+const searchedRuns = 5
+
+// reportOfVersion searches the run index by the version's digest, which finds evaluations before the export, in child
+// runs, and in later runs alike. The index shows only the runs of the caller's teams.
+func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetReportResponse, error) {
+	version, err := c.findVersion(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	warning, err := c.runs().SyncIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	page, err := c.Archive().List(ctx, runs.Query{Children: true, Limit: searchedRuns, Bytes: evaluation.MaxBytes, Filter: filter.Filter{
+		Conditions: []filter.Condition{{Field: filter.EvaluatedModel, Operator: filter.Equal, Values: []filter.Value{{Text: version.Digest, Quoted: true}}}},
+		Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}, Descending: true}},
+	}})
+	if err != nil {
+		return nil, err
+	}
+	var latestRun *weirv1.Run
+	var latest *weirv1.Step
+	for _, found := range page.Runs {
+		run, err := c.runs().LoadBare(ctx, found.Id)
+		if err != nil {
+			return nil, err
+		}
+		step := lastEvaluation(run, func(step *weirv1.Step) bool { return summary.EvaluatedModel(step) == version.Digest })
+		if step != nil && (latest == nil || endedBefore(latest, step)) {
+			latestRun, latest = run, step
+		}
+	}
+	switch {
+	case latest == nil && warning != "":
+		return nil, status.Errorf(codes.FailedPrecondition, "find the evaluations of %s: %s", ref, warning)
+	case latest == nil:
+		return nil, status.Errorf(codes.NotFound, "%[1]s@%[2]d has no evaluation report; create one with 'weir model evaluate %[1]s@%[2]d --data TABLE'", version.Name, version.Version)
+	}
+	response, err := c.readReport(ctx, latestRun, latest)
+	if err != nil {
+		return nil, err
+	}
+	response.Model, response.Version = version.Name, version.Version
+	return response, nil
+}
+
+// findVersion resolves a model version. A name alone means the latest version.
+func (c *call) findVersion(ctx context.Context, ref string) (version model.Exported, err error) {
+	if !strings.Contains(ref, "@") {
+		ref += "@" + workflow.Latest
+	}
+	name, ok := workflow.ParseName(ref)
+	if !ok || name.OrNone {
+		return version, status.Errorf(codes.InvalidArgument, "invalid model %q; expected a name such as digits, digits@3 or digits@champion", ref)
+	}
+	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(state.KindModel, name) })
+	if err != nil {
+		return version, leader.UserError(err)
+	}
+	err = json.Unmarshal([]byte(use.Value), &version)
+	return version, err
+}
+
+// lastEvaluation returns the matching step with a report that ended last, or nil.
+func lastEvaluation(run *weirv1.Run, matches func(*weirv1.Step) bool) (last *weirv1.Step) {
+	for _, step := range run.Steps {
+		if summary.EvaluatedModel(step) != "" && matches(step) && (last == nil || !endedBefore(step, last)) {
+			last = step
+		}
+	}
+	return last
+}
+
+func endedBefore(a, b *weirv1.Step) bool { return a.EndedAt.AsTime().Before(b.EndedAt.AsTime()) }
+
+func (c *call) readReport(ctx context.Context, run *weirv1.Run, step *weirv1.Step) (*weirv1.GetReportResponse, error) {
+	var file cas.File
+	var content []byte
+	err := json.Unmarshal([]byte(step.Outputs["report"]), &file)
+	if err == nil {
+		content, err = cas.New(ownership.StoreOfRun(c.Term, run)).Get(ctx, file.Digest, evaluation.MaxBytes)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the report of step %s of run %d: %w", step.Name, run.Number, err)
+	}
+	return &weirv1.GetReportResponse{Report: string(content), Run: run.Number, Step: step.Name, EvaluatedAt: step.EndedAt}, nil
+}
