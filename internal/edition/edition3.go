@@ -138,6 +138,3 @@ const (
 	// Folds adds stratified splits and cross-validation.
 	Folds Edition = 3
 )
-
-// Reports makes evaluate write a report and further metrics, and adds the operator threshold.
-const Reports Edition = 3
