@@ -3576,7 +3576,11 @@ type Progress struct {
 	ScoreName string  `protobuf:"bytes,61,opt,name=score_name,json=scoreName,proto3" json:"score_name,omitempty"`
 	BestScore float64 `protobuf:"fixed64,62,opt,name=best_score,json=bestScore,proto3" json:"best_score,omitempty"`
 	// How the training job has spent its time so far.
-	Ledger        *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	Ledger *Ledger `protobuf:"bytes,175,opt,name=ledger,proto3" json:"ledger,omitempty"`
+	// For trees: the finished boosting rounds, and their limit. A round takes a varying number of training steps, so
+	// total_versions is an estimate, and epoch is not set.
+	Round         uint32 `protobuf:"varint,700,opt,name=round,proto3" json:"round,omitempty"`
+	TotalRounds   uint32 `protobuf:"varint,701,opt,name=total_rounds,json=totalRounds,proto3" json:"total_rounds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3693,6 +3697,20 @@ func (x *Progress) GetLedger() *Ledger {
 		return x.Ledger
 	}
 	return nil
+}
+
+func (x *Progress) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *Progress) GetTotalRounds() uint32 {
+	if x != nil {
+		return x.TotalRounds
+	}
+	return 0
 }
 
 // ModelVersion is a version in the model registry.
@@ -5728,7 +5746,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"created_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12*\n" +
 	"\alineage\x18\b \x01(\v2\x10.weir.v1.LineageR\alineage\x12\x18\n" +
 	"\aaliases\x18\t \x03(\tR\aaliases\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xeb\x03\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xa6\x04\n" +
 	"\bProgress\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12%\n" +
@@ -5743,7 +5761,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"score_name\x18= \x01(\tR\tscoreName\x12\x1d\n" +
 	"\n" +
 	"best_score\x18> \x01(\x01R\tbestScore\x12(\n" +
-	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x1a@\n" +
+	"\x06ledger\x18\xaf\x01 \x01(\v2\x0f.weir.v1.LedgerR\x06ledger\x12\x15\n" +
+	"\x05round\x18\xbc\x05 \x01(\rR\x05round\x12\"\n" +
+	"\ftotal_rounds\x18\xbd\x05 \x01(\rR\vtotalRounds\x1a@\n" +
 	"\x12ContributionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x80\x04\n" +
