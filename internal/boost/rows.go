@@ -1,0 +1,91 @@
+package boost
+
+import (
+	"fmt"
+	"math"
+)
+
+// Rows is a batch of rows. No function of this package retains or modifies its slices.
+type Rows struct {
+	// Numbers is row-major, with Config.Numbers values per row. NaN is a missing value.
+	Numbers []float32
+	// Keys is row-major, with Config.Categories keys per row. A key identifies a category in every dataset.
+	Keys []uint64
+	// Labels holds the index of the class, or the numeric label in its own units.
+	Labels []float32
+	// Weights is nil if every row has the weight 1.
+	Weights []float32
+}
+
+// Len returns the number of rows.
+func (r Rows) Len() int { return len(r.Labels) }
+
+// Slice returns the rows from start up to end.
+func (r Rows) Slice(start, end int) Rows {
+	if r.Len() == 0 {
+		return r
+	}
+	numbers, keys := len(r.Numbers)/r.Len(), len(r.Keys)/r.Len()
+	s := Rows{Numbers: r.Numbers[start*numbers : end*numbers], Keys: r.Keys[start*keys : end*keys], Labels: r.Labels[start:end]}
+	if r.Weights != nil {
+		s.Weights = r.Weights[start:end]
+	}
+	return s
+}
+
+func (r Rows) weight(i int) float32 {
+	if r.Weights == nil {
+		return 1
+	}
+	return r.Weights[i]
+}
+
+// check returns an error if the rows do not have the shape of c, or have a label or weight that the loss cannot take.
+func (r Rows) check(c Config) error {
+	n := r.Len()
+	if len(r.Numbers) != n*c.Numbers || len(r.Keys) != n*c.Categories || r.Weights != nil && len(r.Weights) != n {
+		return fmt.Errorf("trees: %d labels do not match %d numbers, %d keys and %d weights",
+			n, len(r.Numbers), len(r.Keys), len(r.Weights))
+	}
+	for i, y := range r.Labels {
+		switch w := r.weight(i); {
+		case !(w >= 0 && w <= math.MaxFloat32):
+			return fmt.Errorf("trees: a row has the weight %v; weights must be finite and at least 0", w)
+		case !(y >= -maxLabel && y <= maxLabel):
+			return fmt.Errorf("trees: a row has the label %v; labels must be between %g and %g", y, -maxLabel, maxLabel)
+		case c.Classes > 0 && (y < 0 || y >= float32(c.Classes) || y != float32(int(y))):
+			return fmt.Errorf("trees: a row has the label %v, which is not one of %d classes", y, c.Classes)
+		case c.Loss == Poisson && y < 0:
+			return fmt.Errorf("trees: a row has the label %v; poisson needs labels of at least 0, so use mse", y)
+		}
+	}
+	return nil
+}
+
+// maxLabel keeps squared errors within the range of float32.
+const maxLabel = 1e18
+
+// The purposes for which random numbers are drawn.
+const (
+	forBins = iota + 1
+	forRows
+	forFeatures
+)
+
+// stream is a sequence of random numbers with random access: SplitMix64 (Steele et al. 2014). Row sampling draws one
+// number per row and round, for which Philox would cost as much as a histogram.
+type stream uint64
+
+func newStream(seed uint64, purpose, round int) stream {
+	return stream(stream(stream(seed).at(purpose)).at(round))
+}
+
+func (s stream) at(i int) uint64 {
+	z := uint64(s) + uint64(i+1)*0x9e3779b97f4a7c15
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return z ^ z>>31
+}
+
+// picks reports whether element i is in a sample that has the given share of 1<<32.
+func (s stream) picks(i int, share uint64) bool { return s.at(i)>>32 < share }

@@ -1,0 +1,318 @@
+package boost
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"math/bits"
+	"slices"
+)
+
+// A payload is a sequence of int64 words. It includes the settings of the search, so a partition needs no other input.
+//
+//	words  content                                                            across replicas
+//	12     header: see searchSettings.appendTo                                equal
+//	6      the lossSum of the training sample and of the validation rows      summed
+//	       for each slot:
+//	1        its number of sampled rows                                       summed
+//	         for each feature:
+//	1          the feature × 2, plus 1 for a category                         equal
+//	4          the binSet of the bins that are not empty                      united
+//	2 each     gradient and Hessian of these bins                             summed
+const headerWords = 12
+
+// searchSettings is the header of a payload.
+type searchSettings struct {
+	position        int // the number of records so far, which detects a replica that is out of step
+	slots, features int
+	minRows         int
+	unitG, unitH    float64
+	rate, l2        float64
+	minHessian      float64
+	maxStep         float64
+	quantile        float64 // if not 0, the histograms are of residuals, and the result is this quantile
+	labelRange      float64
+}
+
+func (s *searchSettings) floats() [8]*float64 {
+	return [...]*float64{&s.unitG, &s.unitH, &s.rate, &s.l2, &s.minHessian, &s.maxStep, &s.quantile, &s.labelRange}
+}
+
+func (s *searchSettings) appendTo(dst []int64) []int64 {
+	dst = append(dst, int64(s.position), int64(s.slots), int64(s.features), int64(s.minRows))
+	for _, x := range s.floats() {
+		dst = append(dst, int64(math.Float64bits(*x)))
+	}
+	return dst
+}
+
+func decodeSettings(header []int64) searchSettings {
+	s := searchSettings{position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(header[3])}
+	for i, x := range s.floats() {
+		*x = math.Float64frombits(uint64(header[4+i]))
+	}
+	return s
+}
+
+var errPayload = errors.New("trees: the histograms of a step are malformed, or the replicas disagree about the step")
+
+// Search sums the payloads that all replicas made for one partition, and writes the best split of each leaf to dst,
+// whose length is CandidatesLen. The result does not depend on the order of the payloads. Search neither retains nor
+// modifies them, and returns an error if they are malformed.
+func Search(dst []float32, payloads [][]int64) error {
+	clear(dst)
+	if len(payloads) == 0 {
+		return errPayload
+	}
+	var training, validation lossSum
+	s := searcher{rest: make([][]int64, len(payloads))}
+	for i, p := range payloads {
+		if len(p) < headerWords+6 || !slices.Equal(p[:headerWords], payloads[0][:headerWords]) {
+			return errPayload
+		}
+		p = p[headerWords:]
+		training = lossSum{training.high + p[0], training.low + p[1], training.weight + p[2]}
+		validation = lossSum{validation.high + p[3], validation.low + p[4], validation.weight + p[5]}
+		s.rest[i] = p[6:]
+	}
+	s.searchSettings = decodeSettings(payloads[0])
+	if s.slots < 0 || s.slots >= len(dst)/RecordWidth {
+		return errPayload
+	}
+	dst[0], dst[3], dst[4] = lossRecord, training.mean(), validation.mean()
+	for i := range s.slots {
+		if !s.searchSlot(dst[(1+i)*RecordWidth:][:RecordWidth]) {
+			return errPayload
+		}
+	}
+	if slices.ContainsFunc(s.rest, func(p []int64) bool { return len(p) > 0 }) ||
+		slices.ContainsFunc(dst, func(x float32) bool { return x-x != 0 }) {
+		return errPayload
+	}
+	return nil
+}
+
+// sums is the sum of the fixed-point gradients and Hessians of some rows.
+type sums struct{ g, h int64 }
+
+func (a sums) plus(b sums) sums  { return sums{a.g + b.g, a.h + b.h} }
+func (a sums) minus(b sums) sums { return sums{a.g - b.g, a.h - b.h} }
+
+// histogram holds the sums of one feature by bin.
+type histogram [256]sums
+
+// entry is a bin that is not empty.
+type entry struct {
+	sums
+	bin uint8
+}
+
+// searcher reads payloads in parallel, one histogram at a time.
+type searcher struct {
+	searchSettings
+	rest    [][]int64 // the unread part of each payload
+	merged  histogram // all zero between calls of readHistogram
+	entries [256]entry
+
+	// Of the current leaf, in fixed-point units:
+	total   sums
+	rowH    float64 // the mean Hessian of a row
+	minH    int64   // the smallest Hessian of a child
+	penalty float64
+}
+
+func (s *searcher) searchSlot(record []float32) (ok bool) {
+	var rows int64
+	for i, p := range s.rest {
+		if len(p) == 0 {
+			return false
+		}
+		rows, s.rest[i] = rows+p[0], p[1:]
+	}
+	if s.quantile != 0 {
+		_, entries, ok := s.readHistogram()
+		record[0], record[3] = valueRecord, float32(s.rate*s.labelRange*residualQuantile(entries, s.total.h, s.quantile))
+		return ok
+	}
+	var best split
+	for range s.features {
+		tag, entries, ok := s.readHistogram()
+		if !ok {
+			return false
+		}
+		if len(entries) < 2 || rows < 2*int64(s.minRows) {
+			continue
+		}
+		s.rowH, s.penalty = float64(s.total.h)/float64(rows), s.l2/s.unitH
+		s.minH = max(1, int64(max((float64(s.minRows)-0.5)*s.rowH, s.minHessian/s.unitH)))
+		var c cut
+		if tag&1 == 0 {
+			c = s.cutNumber(entries)
+		} else {
+			c = s.cutCategory(entries)
+		}
+		// Gains are compared after rounding, as they are between partitions. They are in units of the label's range,
+		// which keeps them within float32.
+		perRange := s.unitG / s.labelRange
+		if gain := float32(c.gain * perRange * perRange / s.unitH); gain > best.gain {
+			best = split{gain: gain, feature: int(tag >> 1), left: c.bins}
+			for side, child := range [2]sums{c.left, s.total.minus(c.left)} {
+				step := -float64(child.g) / (float64(child.h) + c.penalty) * s.unitG / s.unitH
+				best.values[side] = float32(s.rate * clamp(step, s.maxStep))
+				best.covers[side] = float32(float64(child.h) * s.unitH)
+			}
+		}
+	}
+	best.encode(record)
+	return true
+}
+
+// readHistogram sums the next histogram of all payloads, sets s.total, and returns its entries in the order of bins.
+func (s *searcher) readHistogram() (tag int64, entries []entry, ok bool) {
+	var all binSet
+	for i, p := range s.rest {
+		if len(p) < 5 || i > 0 && p[0] != tag {
+			return 0, nil, false
+		}
+		tag = p[0]
+		at := 5
+		for w, word := range p[1:5] {
+			set := uint64(word)
+			if len(p) < at+2*bits.OnesCount64(set) {
+				return 0, nil, false
+			}
+			for all[w] |= set; set != 0; set &= set - 1 {
+				bin := &s.merged[uint8(w<<6|bits.TrailingZeros64(set))]
+				*bin, at = bin.plus(sums{p[at], p[at+1]}), at+2
+			}
+		}
+		s.rest[i] = p[at:]
+	}
+	n, total := 0, sums{}
+	for w, set := range all {
+		for ; set != 0; set &= set - 1 {
+			bin := uint8(w<<6 | bits.TrailingZeros64(set))
+			s.entries[uint8(n)], total = entry{s.merged[bin], bin}, total.plus(s.merged[bin])
+			s.merged[bin] = sums{}
+			n++
+		}
+	}
+	s.total = total
+	return tag, s.entries[:n], true
+}
+
+// cut is a division of one feature's bins. Its gain is in fixed-point units, and 0 if no division is allowed.
+type cut struct {
+	gain    float64
+	left    sums
+	bins    binSet
+	penalty float64
+}
+
+// bestPrefix moves entries to the left child one by one, which begins with start. It returns the cut with the largest
+// gain, without its bins, and the number of entries moved.
+func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c cut, n int) {
+	total, minH := s.total, s.minH
+	parent := float64(total.g) * float64(total.g) / (float64(total.h) + penalty)
+	best, left := parent, start
+	for i := range entries {
+		if left = left.plus(entries[i].sums); left.h < minH {
+			continue
+		}
+		right := total.minus(left)
+		if right.h < minH {
+			break
+		}
+		gl, hl, gr, hr := float64(left.g), float64(left.h)+penalty, float64(right.g), float64(right.h)+penalty
+		// This is gl²/hl + gr²/hr > best, without a division for most bins.
+		if numerator := float64(gl*gl*hr) + float64(gr*gr*hl); numerator > best*(hl*hr) {
+			best, c.left, n = numerator/(hl*hr), left, i+1
+		}
+	}
+	c.gain, c.penalty = best-parent, penalty
+	return c, n
+}
+
+// cutNumber finds the best threshold, and tries the missing values on both sides.
+func (s *searcher) cutNumber(entries []entry) cut {
+	var missing sums
+	if last := entries[len(entries)-1]; last.bin == missingBin {
+		missing, entries = last.sums, entries[:len(entries)-1]
+	}
+	c, n := s.bestPrefix(entries, sums{}, s.penalty)
+	missingLeft := missing.h == 0 && 2*c.left.h > s.total.h
+	if missing.h != 0 {
+		if other, m := s.bestPrefix(entries, missing, s.penalty); other.gain > c.gain {
+			c, n, missingLeft = other, m, true
+		}
+	}
+	if n == 0 {
+		return cut{}
+	}
+	// The threshold lies halfway across the bins that are empty in this leaf.
+	end := missingBin
+	if n < len(entries) {
+		end = (int(entries[n-1].bin) + int(entries[n].bin) + 1) / 2
+	}
+	for w := range c.bins {
+		c.bins[w] = 1<<max(0, end-64*w) - 1
+	}
+	if missingLeft {
+		c.bins.add(missingBin)
+	}
+	return c
+}
+
+// A category offers many more divisions than a number, so it overfits unless it is regularized. Both are in rows.
+var (
+	categorySmoothing = 10.0
+	categoryPenalty   = 10.0
+)
+
+// cutCategory orders the categories by their smoothed Newton step, and finds the best prefix (Fisher 1958). The
+// categories that the leaf lacks go to the larger child.
+func (s *searcher) cutCategory(entries []entry) cut {
+	var ratios [256]float64
+	mean, smoothing := float64(s.total.g)/float64(s.total.h), float64(categorySmoothing*s.rowH)
+	for _, e := range entries {
+		ratios[e.bin] = (float64(e.g) - float64(mean*float64(e.h))) / (float64(e.h) + smoothing)
+	}
+	slices.SortFunc(entries, func(a, b entry) int {
+		return cmp.Or(cmp.Compare(ratios[a.bin], ratios[b.bin]), int(a.bin)-int(b.bin))
+	})
+	penalty := s.penalty
+	if len(entries) > 2 {
+		penalty += float64(categoryPenalty * s.rowH)
+	}
+	c, n := s.bestPrefix(entries, sums{}, penalty)
+	smaller := entries[:n]
+	if 2*c.left.h > s.total.h {
+		smaller, c.left = entries[n:], s.total.minus(c.left)
+	}
+	for _, e := range smaller {
+		c.bins.add(e.bin)
+	}
+	return c
+}
+
+// residualBin returns the bin of a residual in units of the label's range. There are four bins per power of two, so the
+// relative precision of a quantile stays the same as the residuals shrink.
+func residualBin(residual float64) uint8 {
+	const one = 1023 << 2 // the exponent and two leading mantissa bits of 1.0
+	magnitude := max(0, min(127, int(math.Float64bits(math.Abs(residual))>>50)-one+127))
+	if residual < 0 {
+		return uint8(127 - magnitude)
+	}
+	return uint8(128 + magnitude)
+}
+
+// residualQuantile returns the mean residual of the bin that contains quantile q.
+func residualQuantile(entries []entry, weight int64, q float64) float64 {
+	var below int64
+	for _, e := range entries {
+		if below += e.h; float64(below) >= q*float64(weight) {
+			return float64(e.g) / float64(e.h)
+		}
+	}
+	return 0
+}

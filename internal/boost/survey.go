@@ -1,0 +1,241 @@
+package boost
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+)
+
+const (
+	// missingBin holds the missing values of a number, and the rare and unseen keys of a category.
+	missingBin = 255
+	// The sample that determines the bins has about sampleRows rows, or sampleValues values if that is less.
+	sampleRows   = 100_000
+	sampleValues = 20_000_000
+	// minCategoryRows is how often a key must occur in the sample to get a bin.
+	minCategoryRows = 2
+)
+
+// Survey derives a Problem from one pass over all training rows, in order. Its memory is bounded.
+type Survey struct {
+	config      Config
+	rows, added int
+	share       uint64 // of the rows that are sampled
+	sample      Rows
+	labels      labelSummary
+}
+
+// labelSummary describes the labels and weights of all training rows.
+type labelSummary struct {
+	low, high, sum    float64 // sum is weighted
+	weight, maxWeight float64
+	classWeights      []float64
+}
+
+// NewSurvey returns a survey of a training set with the given number of rows.
+func NewSurvey(config Config, rows int) (*Survey, error) {
+	if err := config.Validate(); err != nil {
+		return nil, err
+	}
+	if rows < 1 || rows > math.MaxInt32 {
+		return nil, fmt.Errorf("trees: the training set must have 1 to %d rows, got %d", math.MaxInt32, rows)
+	}
+	return &Survey{
+		config: config.withDefaults(), rows: rows,
+		share:  uint64(min(sampleRows, sampleValues/config.features())) << 32 / uint64(rows),
+		labels: labelSummary{low: math.Inf(1), high: math.Inf(-1), classWeights: make([]float64, config.Classes)},
+	}, nil
+}
+
+// Add adds the next rows. The result does not depend on how the rows are divided among calls.
+func (s *Survey) Add(rows Rows) error {
+	if err := rows.check(s.config); err != nil {
+		return err
+	}
+	l, random := &s.labels, newStream(s.config.Seed, forBins, 0)
+	for i, label := range rows.Labels {
+		y, w := float64(label), float64(rows.weight(i))
+		l.low, l.high, l.maxWeight = min(l.low, y), max(l.high, y), max(l.maxWeight, w)
+		l.sum += float64(w * y)
+		l.weight += w
+		if s.config.Classes > 0 {
+			l.classWeights[int(label)] += w
+		}
+		if random.picks(s.added+i, s.share) {
+			row := rows.Slice(i, i+1)
+			s.sample.Numbers = append(s.sample.Numbers, row.Numbers...)
+			s.sample.Keys = append(s.sample.Keys, row.Keys...)
+			s.sample.Labels = append(s.sample.Labels, label)
+			s.sample.Weights = append(s.sample.Weights, rows.weight(i))
+		}
+	}
+	s.added += rows.Len()
+	return nil
+}
+
+// Problem is a Config together with what it takes from the whole training set: the bins, the base scores and the
+// fixed-point scales. It is immutable.
+type Problem struct {
+	config    Config
+	rows      int
+	edges     [][]float32 // per number, ascending: bin b holds the values in (edges[b-1], edges[b]]
+	keys      [][]uint64  // per category: the key of each bin
+	objective objective
+}
+
+// Finish returns the problem, after all rows were added.
+func (s *Survey) Finish() (*Problem, error) {
+	if s.added != s.rows {
+		return nil, fmt.Errorf("trees: read %d of %d training rows", s.added, s.rows)
+	}
+	if s.labels.weight == 0 {
+		return nil, errors.New("trees: all training rows have the weight 0; check the weight column")
+	}
+	c := s.config
+	p := &Problem{config: c, rows: s.rows, objective: newObjective(c, s.labels, s.rows, s.sample)}
+	var values []float32
+	for f := range c.Numbers {
+		values = values[:0]
+		for i := f; i < len(s.sample.Numbers); i += c.Numbers {
+			if x := s.sample.Numbers[i]; x == x {
+				values = append(values, max(-math.MaxFloat32, min(x, math.MaxFloat32)))
+			}
+		}
+		slices.Sort(values)
+		p.edges = append(p.edges, binEdges(values, c.Bins))
+	}
+	for f := range c.Categories {
+		counts := map[uint64]int{}
+		for i := f; i < len(s.sample.Keys); i += c.Categories {
+			counts[s.sample.Keys[i]]++
+		}
+		maps.DeleteFunc(counts, func(_ uint64, n int) bool { return n < minCategoryRows })
+		keys := slices.SortedFunc(maps.Keys(counts), func(a, b uint64) int {
+			return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b))
+		})
+		p.keys = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)]))
+	}
+	return p, nil
+}
+
+// binEdges divides sorted values into bins of about equal size, or one bin per distinct value if there are few.
+func binEdges(sorted []float32, bins int) (edges []float32) {
+	var ends []int // of the runs of equal values
+	for i := range sorted {
+		if i+1 == len(sorted) || sorted[i] != sorted[i+1] {
+			ends = append(ends, i+1)
+		}
+	}
+	// A value that fills a bin by itself, such as the zero of a sparse column, does not count toward the others' size.
+	isHeavy := func(run int) bool { return runLength(ends, run)*bins >= len(sorted) }
+	lightRows, heavyRuns := 0, 0
+	for run := range ends {
+		if isHeavy(run) {
+			heavyRuns++
+		} else {
+			lightRows += runLength(ends, run)
+		}
+	}
+	filled := 0
+	for run := 0; run+1 < len(ends) && len(edges)+1 < bins; run++ {
+		if isHeavy(run) {
+			heavyRuns--
+		} else {
+			filled += runLength(ends, run)
+		}
+		left := bins - len(edges)
+		if len(ends)-run <= left || isHeavy(run) || isHeavy(run+1) || filled*(left-heavyRuns) >= lightRows {
+			below, above := sorted[ends[run]-1], sorted[ends[run]]
+			edge := float32((float64(below) + float64(above)) / 2)
+			if edge >= above {
+				edge = below
+			}
+			edges = append(edges, edge)
+			lightRows, filled = lightRows-filled, 0
+		}
+	}
+	return edges
+}
+
+func runLength(ends []int, run int) int {
+	if run == 0 {
+		return ends[0]
+	}
+	return ends[run] - ends[run-1]
+}
+
+// Config returns the configuration, with its defaults.
+func (p *Problem) Config() Config { return p.config }
+
+// bins returns the number of bins of a feature, not counting missingBin.
+func (p *Problem) bins(feature int) int {
+	if feature < p.config.Numbers {
+		return len(p.edges[feature]) + 1
+	}
+	return len(p.keys[feature-p.config.Numbers])
+}
+
+// binner converts rows to bins.
+type binner struct {
+	edges [][256]int32 // per number: the ranks of its edges, padded with the largest rank
+	codes []map[uint64]uint8
+}
+
+func newBinner(p *Problem) *binner {
+	b := &binner{edges: make([][256]int32, len(p.edges))}
+	for f, edges := range p.edges {
+		for i := range b.edges[f] {
+			b.edges[f][i] = math.MaxInt32
+		}
+		for i, edge := range edges {
+			b.edges[f][i] = rank(edge)
+		}
+	}
+	for _, keys := range p.keys {
+		codes := make(map[uint64]uint8, len(keys))
+		for bin, key := range keys {
+			codes[key] = uint8(bin)
+		}
+		b.codes = append(b.codes, codes)
+	}
+	return b
+}
+
+// rank maps numbers to integers of the same order, which allows a binary search without branches.
+func rank(x float32) int32 {
+	bits := int32(math.Float32bits(x))
+	sign := bits >> 31
+	return (bits&math.MaxInt32 ^ sign) - sign
+}
+
+// appendTo appends the bins of rows to one column per feature.
+func (b *binner) appendTo(columns [][]uint8, rows Rows) {
+	for f := range b.edges {
+		edges, column := &b.edges[f], columns[f]
+		for i := f; i < len(rows.Numbers); i += len(b.edges) {
+			x := rows.Numbers[i]
+			r, bin := int64(rank(x)), uint8(0)
+			for step := uint8(128); step > 0; step >>= 1 {
+				bin += step & uint8((int64(edges[bin+step-1])-r)>>63)
+			}
+			if x != x {
+				bin = missingBin
+			}
+			column = append(column, bin)
+		}
+		columns[f] = column
+	}
+	for c, codes := range b.codes {
+		f := len(b.edges) + c
+		for i := c; i < len(rows.Keys); i += len(b.codes) {
+			bin, ok := codes[rows.Keys[i]]
+			if !ok {
+				bin = missingBin
+			}
+			columns[f] = append(columns[f], bin)
+		}
+	}
+}
