@@ -23,10 +23,11 @@ import (
 )
 
 // Versions of the description format. Releases that support only native models reject format, and those that would
-// ignore a model.LockFile or the MethodsSetting reject formatLock.
+// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names reject formatTables.
 const (
-	format     = 3
-	formatLock = 5
+	format       = 3
+	formatLock   = 5
+	formatTables = 6
 )
 
 // Runtimes that execute imported models.
@@ -64,6 +65,9 @@ type Description struct {
 	Settings map[string]string `json:"settings,omitempty"`
 	// Signature describes the model's inputs and outputs.
 	Signature *model.Signature `json:"signature"`
+	// Declared is the signature of the files, if columns, a label or classes were named at registration. Signature is
+	// then derived from it.
+	Declared *model.Signature `json:"declared,omitempty"`
 	// Source is the origin of a logged model. It distinguishes versions with identical files from different runs.
 	Source string `json:"source,omitempty"`
 	// Reason explains why a model in a servable format is nevertheless Kept.
@@ -92,14 +96,17 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if d.Format != format && d.Format != formatLock {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d and %d for imported models", model.DescriptionFile, d.Format, format, formatLock)
+	if d.Format != format && d.Format != formatLock && d.Format != formatTables {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d and %d for imported models", model.DescriptionFile, d.Format, format, formatLock, formatTables)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
 	}
 	if d.Runtime != Kept && (d.Signature == nil || len(d.Signature.Inputs) == 0 || len(d.Signature.Outputs) == 0) {
 		return nil, errors.New("the model has no inputs or no outputs")
+	}
+	if s := d.Signature; s != nil && !hasValidMatrix(s) {
+		return nil, fmt.Errorf("the model's first %d inputs are not the columns of a numeric matrix", s.Numbers)
 	}
 	if d.Records < 0 {
 		return nil, fmt.Errorf("invalid maximum batch size %d", d.Records)
@@ -118,11 +125,21 @@ func parse(content []byte) (*Description, error) {
 	return d, nil
 }
 
+// hasValidMatrix reports whether the inputs that a request may send as one tensor are numbers of one type.
+func hasValidMatrix(s *model.Signature) bool {
+	return s.Numbers >= 0 && s.Numbers <= len(s.Inputs) && !slices.ContainsFunc(s.Inputs[:s.Numbers], func(p model.Port) bool {
+		return len(p.Shape) > 0 || p.Datatype == model.DatatypeText || p.Datatype != s.Inputs[0].Datatype
+	})
+}
+
 // Marshal returns the canonical JSON encoding of the description.
 func (d *Description) Marshal() ([]byte, error) {
 	d.Format = format
 	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
+	}
+	if d.Declared != nil {
+		d.Format = formatTables
 	}
 	return json.MarshalIndent(d, "", "  ")
 }

@@ -47,7 +47,7 @@ func (m *Model) inputs() []tensorMetadata {
 				p.Optional = append(p.Optional, port.Name)
 			}
 		}
-		inputs = append(inputs, tensorMetadata{model.FeaturesInput, model.DatatypeFloat, []int64{-1, int64(n)}, p})
+		inputs = append(inputs, tensorMetadata{model.FeaturesInput, m.signature.Inputs[0].Datatype, []int64{-1, int64(n)}, p})
 	}
 	for _, port := range m.signature.Inputs[n:] {
 		t := describePort(port)

@@ -50,6 +50,9 @@ func New(signature *model.Signature, predictor *model.Predictor) *Model {
 		})
 		m.groups[g.name] = g
 	}
+	if signature.Matrix != "" && signature.Numbers > 0 && m.groups[signature.Matrix] == nil {
+		m.groups[signature.Matrix] = m.newGroup(signature.Matrix, 0, signature.Numbers)
+	}
 	m.addVectors()
 	m.interned = map[string]string{model.FeaturesInput: model.FeaturesInput}
 	for name := range m.groups {
@@ -114,7 +117,7 @@ func (g *group) check(shape []int64) (records, elements int, err error) {
 	}
 	declared := g.columns[0].Shape
 	switch {
-	case g.isImported:
+	case g.isImported && g.width == 1:
 		got := g.adaptShape(shape)
 		fits = fits && len(got) == len(declared)+1
 		for i := range min(len(declared), len(got)-1) {

@@ -209,6 +209,10 @@ func (q *Query) finish() error {
 	if m.isImported {
 		q.Tensors = sparse.Resize(q.Tensors, len(m.signature.Inputs))
 		for _, t := range q.inputs {
+			if t.width > 1 {
+				t.splitColumns(q.Tensors)
+				continue
+			}
 			q.Tensors[t.first] = Tensor{Datatype: t.columns[0].Datatype, Shape: t.adaptShape(t.shape), Data: t.raw}
 		}
 		return nil

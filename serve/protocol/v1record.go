@@ -12,7 +12,7 @@ func (q *Query) readRecord(t *inputTensor) error {
 	t.count++
 	isList := r.peek() == '['
 	switch {
-	case t.isImported:
+	case t.isImported && t.width == 1:
 		return q.readImported(t)
 	case r.peek() == '{' && t.isString:
 		return q.readBase64(t)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -95,6 +96,8 @@ type reference struct {
 	Checkpoint string `json:"checkpoint"`
 	Prefix     string `json:"prefix"`
 	Object     string `json:"$object"`
+	// Files is set in the description of an imported model.
+	Files map[string]cas.File `json:"files"`
 }
 
 // allowModel lets a task read the checkpoint and the exported files of a model value, as far as its team may.
@@ -131,6 +134,13 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	}
 	var source reference
 	_ = json.Unmarshal(description, &source) // as above
+	if len(source.Files) > 0 && owner != g.scope.Team {
+		shared := &weirv1.SharedObjects{Team: owner}
+		for _, name := range slices.Sorted(maps.Keys(source.Files)) {
+			shared.Digests = append(shared.Digests, source.Files[name].Digest)
+		}
+		g.scope.Shared = append(g.scope.Shared, shared)
+	}
 	return g.allowCheckpoint(ctx, source.Checkpoint, g.scope.Team, owner)
 }
 

@@ -247,13 +247,20 @@ func newModelPushCommand() *cobra.Command {
 		Long: `Register an ONNX model as a new model version. Create the file with torch.onnx.export or
 skl2onnx.to_onnx; external weight files next to it are uploaded too.
 
-The model is first tested on synthetic records, and is rejected if it cannot be served.`,
+The model is first tested on synthetic records, and is rejected if it cannot be served.
+
+If the file does not name them, specify --columns, --label and --classes. The model then takes
+named columns and returns label and probabilities, or prediction, like a model that Weir trained.`,
 		Example: `  weir model push digits digits.onnx
+  weir model push churn churn.onnx --columns age,visits --label churn --classes no,yes
   weir deploy digits`,
 		Args: cobra.ExactArgs(2),
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.runtime, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
+	cmd.Flags().StringSliceVar(&opts.names.Columns, "columns", nil, "names of the columns of the model's matrix input, or of its inputs, in the order of training")
+	cmd.Flags().StringVar(&opts.names.Label, "label", "", "column that the model predicts")
+	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil, "values of the label, in the order of the model's probabilities")
 	cmd.Flags().StringVar(&opts.python.File, "requirements", "", "requirements file or lock file with the Python packages of the runtime (default: the node's own)")
 	cmd.Flags().StringVar(&opts.python.Version, "python-version", "", "Python version for --requirements, such as 3.12 (default: this machine's)")
 	cmd.Flags().StringSliceVar(&opts.python.Preinstalled, "preinstalled", nil, "packages that --requirements takes from the node's interpreter, such as torch")
@@ -262,6 +269,7 @@ The model is first tested on synthetic records, and is rejected if it cannot be 
 
 type modelPushOptions struct {
 	runtime string
+	names   runtime.Names
 	python  weirv1.PythonEnvironment
 }
 
@@ -295,6 +303,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	found, err := runtime.InspectLocked(cmd.Context(), args[1], opts.runtime, lock)
+	if err == nil {
+		err = found.Name(args[1], opts.names)
+	}
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}

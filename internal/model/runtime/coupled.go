@@ -27,7 +27,7 @@ func (c coupled) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 
 // CanMerge reports whether several requests may be passed to one call of the model's Run.
 func CanMerge(m Model) bool {
-	_, isCoupled := m.(coupled)
+	_, isCoupled := Unwrap(m).(coupled)
 	return !isCoupled
 }
 

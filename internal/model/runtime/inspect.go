@@ -40,6 +40,7 @@ type Found struct {
 	Coupled bool
 
 	examples map[string][]byte // see probe
+	outputs  []protocol.Tensor // for synthetic records
 }
 
 // CoupledNote describes how a model with Found.Coupled is served.
@@ -284,7 +285,7 @@ func (f *Found) runProbes(ctx context.Context, m Model, declared int) error {
 			}
 		}
 	}
-	f.Description.Signature = squeezeColumns(s)
+	f.Description.Signature, f.outputs = squeezeColumns(s), outputs
 	size := max(declared, 1)
 	if f.Description.Records, err = detectBatchSize(ctx, m, size, size+1, sample); err != nil {
 		return err

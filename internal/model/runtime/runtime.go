@@ -6,6 +6,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,8 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 	if err != nil {
 		return nil, err
 	}
+	signature := d.Signature
+	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
 	var m Model
 	var declared int
 	switch d.Runtime {
@@ -88,5 +91,8 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		m, declared = p, p.records
 	}
 	// A cancelled probe would make a coupled model look independent.
-	return adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared), nil
+	if m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared); d.Declared == nil {
+		return m, nil
+	}
+	return withNames(m, signature)
 }

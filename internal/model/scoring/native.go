@@ -21,8 +21,9 @@ func Native(p *model.Predictor) Model {
 	for _, name := range p.Columns {
 		info.Inputs = append(info.Inputs, Input{name, Category})
 	}
-	for _, name := range p.Raw {
-		info.Inputs = append(info.Inputs, Input{name, Verbatim})
+	for _, c := range p.Bundle.Schema.Raw {
+		info.Inputs = append(info.Inputs, Input{c.Name, Verbatim})
+		info.TakesFiles = info.TakesFiles || c.Kind == model.KindFile
 	}
 	return &native{p, info}
 }

@@ -22,6 +22,8 @@ type Info struct {
 	Label string
 	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
 	Classes []string
+	// TakesFiles reports whether an input is the content of a file.
+	TakesFiles bool
 	// Double reports whether predictions have float64 precision. Otherwise they convert to float32 exactly.
 	Double bool
 	// Alignment, if not 0, is the number of records that the model pads to a common length. Padding affects rounding, so
@@ -63,6 +65,19 @@ type Batch struct {
 	Rows int
 	// Columns has one entry for each of Info.Inputs.
 	Columns []Column
+}
+
+// Slice returns the records [first, end) without copying them.
+func (b Batch) Slice(first, end int) Batch {
+	part := Batch{Rows: end - first, Columns: make([]Column, len(b.Columns))}
+	for i, c := range b.Columns {
+		if c.Strings != nil {
+			part.Columns[i].Strings = c.Strings[first:end]
+		} else {
+			part.Columns[i].Numbers = c.Numbers[first:end]
+		}
+	}
+	return part
 }
 
 // Column holds one value per record, in one of its two slices.

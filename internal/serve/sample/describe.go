@@ -25,7 +25,7 @@ const (
 // Describe returns a model's inputs, with example values, and its outputs. schema is nil for an imported model. record
 // optionally has the fields of a sample record by input name, with "" for a missing value.
 func Describe(s *model.Signature, schema *model.Schema, record map[string]string) *weirv1.DescribeModelResponse {
-	d := &weirv1.DescribeModelResponse{Numbers: uint32(s.Numbers), Classes: s.Classes}
+	d := &weirv1.DescribeModelResponse{Numbers: uint32(s.Numbers), Classes: s.Classes, Label: s.Label}
 	features := make(map[string]model.Feature)
 	if schema != nil {
 		d.Label = schema.Label

@@ -17,6 +17,9 @@ import (
 var Compare = define("compare", runCompare)
 
 func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (map[string]any, error) {
+	if config.Model.IsImported() && config.Against != nil && !config.Against.IsImported() {
+		config.Data.Schema = config.Against.Schema // An imported model adopts the label and classes of the other.
+	}
 	candidate, err := scoreForComparison(ctx, step, &config, config.Model)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
@@ -27,14 +30,16 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
 		return outputs, nil
 	}
-	if err := checkSameTask(config.Model.Schema, config.Against.Schema); err != nil {
+	if config.Against.IsImported() {
+		config.Data = candidate.data
+	} else if err := checkSameTask(candidate.data.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(err)
 	}
 	baseline, err := scoreForComparison(ctx, step, &config, *config.Against)
 	if err != nil {
 		return nil, fmt.Errorf("against: %w", err)
 	}
-	if err := checkSameRecords(candidate.labels, baseline.labels); err != nil {
+	if err := cmp.Or(checkSameTask(candidate.data.Schema, baseline.data.Schema), checkSameRecords(candidate.labels, baseline.labels)); err != nil {
 		return nil, Permanent(err)
 	}
 	outputs["score_against"] = baseline.evaluation.Metrics()[config.Metric]
@@ -59,6 +64,7 @@ func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
 // scoredModel is the evaluation of one model. labels holds the label of each record in a model-independent encoding.
 type scoredModel struct {
 	evaluation *model.Evaluation
+	data       dataloader.Dataset
 	labels     []float32
 }
 
@@ -69,7 +75,7 @@ func scoreForComparison(ctx context.Context, step Step, config *workflow.Compare
 		return nil, err
 	}
 	defer release()
-	v := &scoredModel{evaluation: s.Model.NewEvaluation()}
+	v := &scoredModel{evaluation: s.Model.NewEvaluation(), data: data}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)

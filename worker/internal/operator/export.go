@@ -27,8 +27,15 @@ var Export = define("export", runExport)
 
 // runExport decodes the settings itself, because their type depends on the kind of model.
 func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]any, error) {
+	settings, err := decodeSettings[importSettings](step)
+	if err = cmp.Or(err, checkModelName(settings.Name)); err != nil {
+		return nil, err
+	}
 	if file, ok := fileSetting(step.Spec.GetConfig(), "model"); ok {
-		return exportImported(ctx, step, file)
+		return exportFile(ctx, step, file, settings)
+	}
+	if !settings.IsZero() {
+		return nil, Permanent(errors.New("'columns', 'label' and 'classes' apply only to a model file, but this model is trained or registered; remove them"))
 	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
@@ -42,10 +49,10 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if err != nil {
 		return nil, err
 	}
-	if err := checkModelName(config.Name); err != nil {
-		return nil, err
-	}
 	trained := config.Model
+	if trained.IsImported() {
+		return exportCopy(ctx, step, trained.Prefix, config.Name)
+	}
 	b, _, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, err

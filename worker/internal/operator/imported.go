@@ -7,8 +7,10 @@ import (
 	"path/filepath"
 
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
@@ -22,43 +24,76 @@ func fileSetting(config, setting string) (file cas.File, ok bool) {
 	return source.StoredFile(path)
 }
 
-// exportImported registers a model file that a command produced, after checking it with synthetic records.
-func exportImported(ctx context.Context, step Step, file cas.File) (map[string]any, error) {
-	config, err := decodeSettings[struct{ Name string }](step)
+// importSettings are the settings of export that apply to an imported model.
+type importSettings struct {
+	Name string
+	runtime.Names
+}
+
+// exportFile registers a model file that a command produced.
+func exportFile(ctx context.Context, step Step, file cas.File, config importSettings) (map[string]any, error) {
+	exported, err := importFile(ctx, step, file, config.Names, step.Store, config.Name)
 	if err != nil {
 		return nil, err
 	}
-	name := config.Name
-	if err := checkModelName(name); err != nil {
-		return nil, err
+	step.Logger.Info("model exported", "model", config.Name, "prefix", exported.Prefix, "digest", exported.Digest, "runtime", exported.Runtime)
+	return map[string]any{"model": exported}, nil
+}
+
+// exportCopy registers an imported model again, possibly under another name.
+func exportCopy(ctx context.Context, step Step, prefix, name string) (map[string]any, error) {
+	d, err := foreign.Read(ctx, step.Store, prefix)
+	if err != nil {
+		return nil, CheckpointError(err)
 	}
 	dir, err := os.MkdirTemp("", "weir-export-*")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // A leftover directory is harmless.
+	// The version's team must own the files, even if another team shared them.
+	if err := d.Fetch(ctx, step.Store, dir); err != nil {
+		return nil, CheckpointError(err)
+	}
+	paths := make(map[string]string, len(d.Files))
+	for file := range d.Files {
+		paths[file] = filepath.Join(dir, filepath.FromSlash(file))
+	}
+	exported, err := storeImported(ctx, step.Store, name, d, paths)
+	return map[string]any{"model": exported}, err
+}
+
+// importFile checks a model file with synthetic records, and writes it to a store under the given name.
+func importFile(ctx context.Context, step Step, file cas.File, names runtime.Names, to blob.Store, name string) (model.Exported, error) {
+	dir, err := os.MkdirTemp("", "weir-export-*")
+	if err != nil {
+		return model.Exported{}, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // A leftover directory is harmless.
 	path := filepath.Join(dir, file.Name)
-	objects := cas.New(step.Store)
-	if err := objects.Fetch(ctx, file, path); err != nil {
-		return nil, err
+	if err := cas.New(step.Store).Fetch(ctx, file, path); err != nil {
+		return model.Exported{}, err
 	}
 	found, err := runtime.Inspect(ctx, path, "")
+	if err == nil {
+		err = found.Name(path, names)
+	}
 	if err != nil {
-		return nil, Permanent(err)
+		return model.Exported{}, Permanent(err)
 	}
 	if found.Coupled {
 		step.Logger.Warn(runtime.CoupledNote, "model", name)
 	}
-	found.Description.Files = make(map[string]cas.File)
-	for name, path := range found.Paths {
-		if found.Description.Files[name], err = objects.PutFile(ctx, path); err != nil {
-			return nil, err
+	return storeImported(ctx, to, name, &found.Description, found.Paths)
+}
+
+// storeImported writes a model's files, whose local paths are given by name, and its description.
+func storeImported(ctx context.Context, store blob.Store, name string, d *foreign.Description, paths map[string]string) (_ model.Exported, err error) {
+	d.Files = make(map[string]cas.File)
+	for file, path := range paths {
+		if d.Files[file], err = cas.New(store).PutFile(ctx, path); err != nil {
+			return model.Exported{}, err
 		}
 	}
-	exported, err := foreign.Register(ctx, step.Store, name, &found.Description)
-	if err != nil {
-		return nil, err
-	}
-	step.Logger.Info("model exported", "model", name, "prefix", exported.Prefix, "digest", exported.Digest, "runtime", exported.Runtime)
-	return map[string]any{"model": exported}, nil
+	return foreign.Register(ctx, store, name, d)
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"reflect"
 	"runtime"
 	"slices"
 	"strconv"
@@ -16,7 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -27,21 +28,28 @@ const maxProbabilities = 100
 // Predict implements the "predict" operator, which appends a model's prediction to each record of a table.
 var Predict = define("predict", runPredict)
 
-func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
-	files, err := predictionFiles(ctx, step, config)
-	if err != nil {
-		return nil, DataError(err)
-	}
-	predictor, stop, err := newPredictor(ctx, step, config.Model)
+// predictSettings are the settings of predict, whose data is a file name or a dataset.
+type predictSettings struct {
+	workflow.PredictConfig
+	Data json.RawMessage `json:"data"`
+}
+
+func runPredict(ctx context.Context, step Step, config predictSettings) (map[string]any, error) {
+	m, stop, err := openModel(ctx, step, config.Model)
 	if err != nil {
 		return nil, err
 	}
 	defer stop()
-	source, err := step.newSource(files, config.Header, config.Model.Schema.MissingValues)
-	if err != nil {
-		return nil, Permanent(err)
+	p := &predictPipeline{model: m, info: m.Info(), passthrough: config.Columns}
+	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
+		return nil, DataError(err)
 	}
-	p := &predictPipeline{Predictor: predictor, source: source, open: step.files().Open, passthrough: config.Columns}
+	if config.Model.IsImported() {
+		if err := checkInputs(ctx, step, p.open, p.source, p.info); err != nil {
+			return nil, DataError(err)
+		}
+	}
+	source, files := p.source, p.source.Files
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
 	fields, err := p.plan(ctx, config.To)
 	if err != nil {
@@ -76,45 +84,38 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	return outputs, nil
 }
 
-// predictionFiles returns the files of a table or, for a model that was trained on files, of a directory.
-func predictionFiles(ctx context.Context, step Step, config workflow.PredictConfig) ([]dataloader.File, error) {
+// predictionSource returns the records of a dataset, of a table or, for a model that takes files, of a directory.
+func predictionSource(ctx context.Context, step Step, config predictSettings, info scoring.Info) (source dataloader.Source, open dataloader.Opener, err error) {
+	var name string
+	if json.Unmarshal(config.Data, &name) != nil {
+		data, err := decodeDataset("data", config.Data, config.Header != nil || !reflect.ValueOf(config.Read).IsZero())
+		if err == nil && data.Records == 0 {
+			err = errNoRecords
+		}
+		return data.Source(), step.files().Of(data), err
+	}
 	schema := config.Model.Schema
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
-	if !readsFiles(schema) {
-		return step.resolve(ctx, config.Data, preparation)
-	}
-	files, err := step.resolveRecords(ctx, config.Data, "", preparation)
-	if err == nil && !files[0].IsRecord() {
+	var files []dataloader.File
+	if !info.TakesFiles {
+		files, err = step.resolve(ctx, name, preparation)
+	} else if files, err = step.resolveRecords(ctx, name, "", preparation); err == nil && !files[0].IsRecord() {
 		err = fmt.Errorf("data: the model was trained on files, but the data is read as the table %s; specify a directory of such files, "+
 			"and move any table out of it", path.Base(files[0].Path))
 	}
-	return files, err
-}
-
-func readsFiles(schema model.Schema) bool {
-	return len(schema.Raw) > 0 && schema.Raw[0].Kind == model.KindFile
-}
-
-// newPredictor loads a model for predictions on raw records. The caller must call stop.
-func newPredictor(ctx context.Context, step Step, trained model.Trained) (p *model.Predictor, stop func(), err error) {
-	bundle, m, err := readTrained(ctx, step, trained)
-	if err != nil {
-		return nil, nil, err
+	if err == nil {
+		source, err = step.newSource(files, config.Header, schema.MissingValues)
 	}
-	if stop, err = startProgram(ctx, step, bundle); err != nil {
-		return nil, nil, err
-	}
-	predictor, err := model.NewPredictor(bundle, m)
-	if err != nil {
-		stop()
-		return nil, nil, Permanent(err)
-	}
-	return predictor, stop, nil
+	return source, step.files().Open, err
 }
 
 // fingerprintOf hashes everything that determines the content of the output table.
-func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
-	content, err := json.Marshal([]any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files})
+func fingerprintOf(config predictSettings, fields []dataloader.Field, files []dataloader.File) (string, error) {
+	parts := []any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files}
+	if isDataset(config.Data) {
+		parts = append(parts, config.Data)
+	}
+	content, err := json.Marshal(parts)
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:]), err
 }
@@ -122,11 +123,12 @@ func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, fil
 // predictPipeline scores a table: one goroutine reads records, several run the model, and one writes the results in
 // order.
 type predictPipeline struct {
-	*model.Predictor
+	model  scoring.Model
+	info   scoring.Info
 	source dataloader.Source
 	open   dataloader.Opener
 	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then
-	// the model's numeric, categorical and raw inputs.
+	// the model's inputs.
 	passthrough, read []string
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
@@ -143,18 +145,14 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 		return nil, err
 	}
 	if p.passthrough == nil {
-		if p.passthrough = names; readsFiles(p.Bundle.Schema) {
+		if p.passthrough = names; p.info.TakesFiles {
 			p.passthrough = []string{dataloader.PathColumn}
 		}
 	}
 	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.passthrough); err != nil {
 		return nil, err
 	}
-	p.read = slices.Clone(p.passthrough)
-	for _, f := range p.Numeric {
-		p.read = append(p.read, f.Name)
-	}
-	p.read = slices.Concat(p.read, p.Columns, p.Raw)
+	p.read = slices.Concat(p.passthrough, p.info.Columns())
 	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
 			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.passthrough[0])
@@ -166,56 +164,58 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 
 // predictionFields returns the columns that hold the prediction.
 func (p *predictPipeline) predictionFields() []dataloader.Field {
-	numberField := func(name string) dataloader.Field {
-		return dataloader.Field{Name: name, Storage: dataloader.StoreSingle, Quantity: true}
+	storage := dataloader.StoreSingle
+	if p.info.Double {
+		storage = dataloader.StoreNumber
 	}
-	schema := p.Bundle.Schema
-	if schema.IsNumber() {
+	numberField := func(name string) dataloader.Field {
+		return dataloader.Field{Name: name, Storage: storage, Quantity: true}
+	}
+	classes := p.info.Classes
+	if classes == nil {
 		return []dataloader.Field{numberField("prediction")}
 	}
-	added := []dataloader.Field{dataloader.FieldOf("prediction", schema.Classes)}
-	if len(schema.Classes) > maxProbabilities {
+	added := []dataloader.Field{dataloader.FieldOf("prediction", classes)}
+	if len(classes) > maxProbabilities {
 		return append(added, numberField("probability"))
 	}
-	for _, class := range schema.Classes {
+	for _, class := range classes {
 		added = append(added, numberField("probability_"+class))
 	}
 	return added
 }
 
-// appendPrediction appends the values of the predictionFields for one record to dst.
-func (p *predictPipeline) appendPrediction(dst []string, values []float32) []string {
-	text := func(x float32) string { return strconv.FormatFloat(float64(x), 'f', -1, 32) }
-	if !p.Bundle.Schema.IsNumber() {
-		class := model.Class(values)
-		dst = append(dst, p.Bundle.Schema.Classes[class])
+// appendPrediction appends the values of the predictionFields for one record of a batch to dst.
+func (p *predictPipeline) appendPrediction(dst []string, batch scoring.Predictions, row int) (_ []string, finite bool) {
+	values, bits := batch.Values[row*p.info.Width():][:p.info.Width()], 32
+	if p.info.Double {
+		bits = 64
+	}
+	finite = !slices.ContainsFunc(values, func(x float64) bool { return x*0 != 0 })
+	if p.info.Classes != nil {
+		class := batch.Classes[row]
+		dst = append(dst, p.info.Classes[class])
 		if len(values) > maxProbabilities {
 			values = values[class : class+1]
 		}
 	}
 	for _, x := range values {
-		dst = append(dst, text(x))
+		dst = append(dst, strconv.FormatFloat(x, 'f', -1, bits))
 	}
-	return dst
+	return dst, finite
 }
 
 // recordBatch is a batch of records that passes through the pipeline.
 type recordBatch struct {
 	passthrough []string // copied fields, in row-major order
 	locations   []dataloader.RecordPlace
-	records     model.Records
-	predictions []float32
+	records     scoring.Batch
+	predictions scoring.Predictions
 	ready       chan struct{} // closed when predictions is filled
-	values      int
-	unknown     int
 }
 
 // batchRecords is the number of records per recordBatch.
 const batchRecords = 1024
-
-func (p *predictPipeline) newBatch() *recordBatch {
-	return &recordBatch{ready: make(chan struct{}), records: model.Records{Columns: make([][]string, len(p.Columns)+len(p.Raw))}}
-}
 
 // run writes all records that the output does not have yet.
 func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
@@ -250,18 +250,17 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 	}
 	group.Go(func() error {
 		var record []string
-		outputs := p.Model.NumOutputs()
+		var finite bool
 		for next := range order {
 			select {
 			case <-next.ready:
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
-			p.values, p.unknown = p.values+next.values, p.unknown+next.unknown
-			for i := range next.records.Count {
+			p.values, p.unknown = p.values+next.predictions.Categorical, p.unknown+next.predictions.Unknown
+			for i := range next.records.Rows {
 				record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
-				values := next.predictions[i*outputs : (i+1)*outputs]
-				if record = p.appendPrediction(record, values); !kernel.Finite(values) {
+				if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
 					if p.invalid++; p.invalid == 1 {
 						p.firstInvalid = next.locations[i]
 					}
@@ -281,56 +280,39 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 
 // readRecords skips the first skip records and sends the rest in batches.
 func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
-	next, firstNumber, firstString := p.newBatch(), len(p.passthrough), len(p.passthrough)+len(p.Numeric)
-	index := 0
+	next, builder := new(recordBatch), scoring.NewBatchBuilder(p.info, p.source.Markers())
+	flush := func() error {
+		full := next
+		full.records, full.ready, next = builder.Take(), make(chan struct{}), new(recordBatch)
+		return send(full)
+	}
+	index, size := 0, batchSize(p.info)
 	err := p.source.Read(ctx, p.open, p.read, func(fields []string, location *dataloader.Place) error {
-		if index++; skip > 0 {
-			skip--
+		if index++; index <= skip {
 			return nil
 		}
-		next.passthrough = append(next.passthrough, fields[:firstNumber]...)
-		for i, text := range fields[firstNumber:firstString] {
-			x, err := location.Number(firstNumber+i, text)
-			if err != nil {
-				return err
-			}
-			next.records.Features = append(next.records.Features, x)
+		if err := builder.Add(fields, location); err != nil {
+			return err
 		}
-		for i, text := range fields[firstString:] {
-			if i < len(p.Columns) {
-				text = location.Plain(firstString+i, text)
-			}
-			next.records.Columns[i] = append(next.records.Columns[i], text)
-		}
+		next.passthrough = append(next.passthrough, fields[:len(p.passthrough)]...)
 		next.locations = append(next.locations, location.Later())
 		// Padding makes a module's outputs depend slightly on the batch, so a resumed step keeps the same boundaries.
-		if next.records.Count++; next.records.Count < batchRecords && !(p.Model.Prepares() && index%model.PreparedRows == 0) {
+		if index%size != 0 {
 			return nil
 		}
-		full := next
-		next = p.newBatch()
-		return send(full)
+		return flush()
 	})
-	if err != nil || next.records.Count == 0 {
+	if err != nil || builder.Rows() == 0 {
 		return err
 	}
-	return send(next)
+	return flush()
 }
 
 // predictBatch runs the model on a batch.
-func (p *predictPipeline) predictBatch(ctx context.Context, next *recordBatch) error {
-	next.predictions = make([]float32, next.records.Count*p.Model.NumOutputs())
-	err := p.CheckNumbers(next.records.Features)
-	if err == nil {
-		err = p.Predict(ctx, next.records, next.predictions, func(counts []uint32, indices []int) {
-			for _, n := range counts {
-				next.values += int(n)
-			}
-			next.unknown += len(indices)
-		})
-	}
-	if wrapErr := (*model.RecordError)(nil); errors.As(err, &wrapErr) {
-		return Permanent(fmt.Errorf("%s: %w", next.locations[wrapErr.Record], err))
+func (p *predictPipeline) predictBatch(ctx context.Context, next *recordBatch) (err error) {
+	next.predictions, err = p.model.Predict(ctx, next.records)
+	if rejected, ok := errors.AsType[*model.RecordError](err); ok {
+		return Permanent(fmt.Errorf("%s: %w", next.locations[rejected.Record], err))
 	}
 	return err
 }

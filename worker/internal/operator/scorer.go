@@ -19,10 +19,15 @@ const (
 	scoreValues = 16 << 20
 )
 
+var errNoRecords = errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'")
+
 // openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
 // records must be encoded as in training. Callers must take the label and the classes from that schema, since an
 // imported model has none of its own. The caller must call release.
 func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+	if trained.IsImported() {
+		return openReplay(ctx, step, trained, from)
+	}
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, data, nil, err
@@ -44,7 +49,7 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 	}
 	if table.Records() == 0 {
 		release()
-		return nil, data, nil, Permanent(errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'"))
+		return nil, data, nil, Permanent(errNoRecords)
 	}
 	predictor, err := model.NewPredictor(b, m)
 	if err != nil {

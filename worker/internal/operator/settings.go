@@ -7,6 +7,8 @@ import (
 	"path"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -31,22 +33,24 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		if setting.Type.Kind != workflow.Model || value == nil {
 			continue
 		}
-		if _, isFile := fileSetting(step.Spec.GetConfig(), setting.Name); isFile {
+		var trained model.Trained
+		file, isFile := fileSetting(step.Spec.GetConfig(), setting.Name)
+		if isFile {
+			trained = model.Trained{File: source.PathOf(file), Digest: file.Digest, Name: "a file"}
+		} else if err := json.Unmarshal(value, &trained); err != nil || trained.Digest == "" {
+			return "", Permanent(fmt.Errorf("%s: %.100s is not a model; pass a model name, or the unmodified model output of a step", setting.Name, value))
+		}
+		if trained.IsImported() {
 			if operator.Exports {
 				continue
 			}
-			return "", importedModelError(setting.Name, "a file", operator.Name)
-		}
-		if v, aliased := workflow.AliasedVersion(step.Spec.GetConfig()); aliased && v.Runtime != "" && operator.Exports {
+			if trained.Schema.Edition = edition.Edition(step.Spec.GetEdition()); operator.Trains || !trained.Schema.Edition.Has(edition.ImportedModels) {
+				return "", importedModelError(setting.Name, trained.Name, operator)
+			}
+			if err := set(setting.Name, trained); err != nil {
+				return "", err
+			}
 			continue
-		}
-		var exported model.Exported
-		if json.Unmarshal(value, &exported) == nil && exported.Runtime != "" {
-			return "", importedModelError(setting.Name, exported.Name, operator.Name)
-		}
-		var trained model.Trained
-		if err := json.Unmarshal(value, &trained); err != nil || trained.Digest == "" {
-			return "", Permanent(fmt.Errorf("%s: %.100s is not a model; pass a model name, or the unmodified model output of a step", setting.Name, value))
 		}
 		if trained.Prefix == "" || trained.Checkpoint != "" {
 			continue
@@ -67,7 +71,11 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		if err := json.Unmarshal(settings["model"], &trained); err != nil {
 			return "", Permanent(fmt.Errorf("model: %w", err))
 		}
-		data, err := tableFor(ctx, step, table, trained.Schema)
+		var against model.Trained
+		if trained.IsImported() && json.Unmarshal(settings["against"], &against) == nil && against.Digest != "" {
+			trained = against
+		}
+		data, err := tableFor(ctx, step, table, trained)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", setting.Name, err)
 		}
@@ -82,10 +90,13 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 	return string(content), err
 }
 
-// importedModelError rejects an imported model in an operator that depends on Weir's own input encoding.
-func importedModelError(setting, name, operator string) error {
-	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; export and serve it, "+
-		"then use 'weir predict', or pass its file to a command step", setting, name, operator))
+// importedModelError rejects an imported model in a training job, or in a run of an earlier edition.
+func importedModelError(setting, name string, operator *workflow.Operator) error {
+	advice := "upgrade all nodes and submit the run again"
+	if operator.Trains {
+		advice = "remove the setting to train from scratch"
+	}
+	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; %s", setting, name, operator.Name, advice))
 }
 
 // describeExported fills in t from the description file of an exported model.
@@ -102,11 +113,16 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	return nil
 }
 
-// tableFor describes a table as a dataset with a model's schema.
-func tableFor(ctx context.Context, step Step, name string, schema model.Schema) (dataloader.Dataset, error) {
+// tableFor describes a table as a dataset with a model's schema. For an imported model, whose label is known only once it
+// is loaded, the dataset just lists the files; see bindLabel.
+func tableFor(ctx context.Context, step Step, name string, trained model.Trained) (dataloader.Dataset, error) {
+	schema := trained.Schema
 	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatimColumns(schema)})
 	if err != nil {
 		return dataloader.Dataset{}, DataError(err)
+	}
+	if trained.IsImported() {
+		return dataloader.Dataset{Files: files, Schema: schema}, nil
 	}
 	data, err := dataloader.DescribeLike(ctx, step.files().Open, files, schema)
 	if err != nil {

@@ -1,6 +1,8 @@
 package operator
 
 import (
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -12,6 +14,10 @@ type ExportConfig struct {
 	Name string `json:"name"`
 	// Alias, if set, is moved to the new version.
 	Alias string `json:"alias,omitempty"`
+	// Columns, Label and Classes name what a model file lacks.
+	Columns []string `json:"columns,omitempty"`
+	Label   string   `json:"label,omitempty"`
+	Classes []string `json:"classes,omitempty"`
 }
 
 var _ = register(Operator{
@@ -22,6 +28,9 @@ var _ = register(Operator{
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats."},
 		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the model in the registry."},
 		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasDescription}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
+		Setting{Name: "columns", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "For a model file: names of the columns of its matrix input, or of its inputs, in the order of training."},
+		Setting{Name: "label", Since: edition.ImportedModels, Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
+		Setting{Name: "classes", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
 	),
 	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
 	Gang:    oneWorker, Retries: 1, rule: aliasRule,

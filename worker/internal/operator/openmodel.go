@@ -1,0 +1,107 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/model/onnx"
+)
+
+// openModel loads the value of a model setting for predictions on raw records. The caller must call stop.
+func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model, stop func(), err error) {
+	switch {
+	case t.File != "":
+		return openModelFile(ctx, step, t.File)
+	case t.Runtime != "":
+		return openImported(ctx, step, step.Store, t.Prefix)
+	}
+	bundle, layout, err := readTrained(ctx, step, t)
+	if err != nil {
+		return nil, nil, err
+	}
+	if stop, err = startProgram(ctx, step, bundle); err != nil {
+		return nil, nil, err
+	}
+	predictor, err := model.NewPredictor(bundle, layout)
+	if err != nil {
+		stop()
+		return nil, nil, Permanent(err)
+	}
+	return scoring.Native(predictor), stop, nil
+}
+
+// openModelFile is openModel for a file output of a step. It registers the file in a temporary store, so that the model
+// runs exactly as it would after an export.
+func openModelFile(ctx context.Context, step Step, path string) (m scoring.Model, stop func(), err error) {
+	dir, err := os.MkdirTemp("", "weir-model-*")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // A loaded model no longer reads the store.
+	store, err := blob.Open(ctx, blob.DirectoryURL(filepath.Join(dir, "store")))
+	if err != nil {
+		return nil, nil, err
+	}
+	file, _ := source.StoredFile(path) // resolveSettings has checked it.
+	exported, err := importFile(ctx, step, file, runtime.Names{}, store, "model")
+	if err != nil {
+		return nil, nil, err
+	}
+	return openImported(ctx, step, store, exported.Prefix)
+}
+
+// openImported is openModel for a registered imported model.
+func openImported(ctx context.Context, step Step, store blob.Store, prefix string) (m scoring.Model, stop func(), err error) {
+	d, err := foreign.Read(ctx, store, prefix)
+	if err != nil {
+		return nil, nil, CheckpointError(err)
+	}
+	if d.Runtime == foreign.Kept {
+		return nil, nil, Permanent(errors.New(d.Unserved()))
+	}
+	if err := RequireMemory(step.Spec, importedBytes(d)); err != nil {
+		return nil, nil, err
+	}
+	signature := *d.Signature
+	if file := d.Files[foreign.ONNXFile]; d.Runtime == foreign.ONNXRuntime && d.Declared == nil { // It reports no classes.
+		content, err := cas.New(store).Get(ctx, file.Digest, file.Bytes)
+		if err != nil {
+			return nil, nil, CheckpointError(err)
+		}
+		signature.Classes = onnx.Classes(content)
+	}
+	loaded, err := runtime.Load(ctx, runtime.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
+	if err != nil {
+		return nil, nil, fmt.Errorf("load the model: %w", CheckpointError(err))
+	}
+	stop = func() { _ = loaded.Close() } // No prediction is pending.
+	if m, err = scoring.Imported(loaded, &signature); err != nil {
+		stop()
+		return nil, nil, Permanent(err)
+	}
+	return m, stop, nil
+}
+
+// importedBytes estimates the memory of a step that runs an imported model.
+func importedBytes(d *foreign.Description) int64 {
+	bytes := 128<<20 + 4*d.Bytes()
+	switch d.Runtime {
+	case foreign.Torch:
+		bytes += program.FrameworkBytes
+	case foreign.ONNXRuntime:
+		bytes += 128 << 20
+	}
+	return bytes
+}
