@@ -1,0 +1,18 @@
+package forest
+
+// Imported is the content of another library's model file.
+type Imported struct {
+	Forest
+	// IsClassifier reports whether the predictions are the probabilities of classes.
+	IsClassifier bool
+	// Notes describe behavior that the model's owner may not expect.
+	Notes []string
+}
+
+// NumClasses returns the number of classes, or 0 for a model that predicts numbers.
+func (m *Imported) NumClasses() int {
+	if !m.IsClassifier {
+		return 0
+	}
+	return max(m.Outputs(), 2)
+}
