@@ -24,6 +24,7 @@ var pure = []string{
 	"internal/explain", "internal/explain/health", "internal/explain/timeline",
 	"internal/drift", "internal/drill", "internal/fault", "internal/linkfail", "internal/security/rbac",
 	"internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
+	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",
 }
 
 var (
