@@ -77,6 +77,9 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 			&weirv1.ReadFileRequest{Deployment: of.name}, &weirv1.ReadFileRequest{Artifact: of.run + "/plot.png"},
 		}
 	},
+	"PreviewTable": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.PreviewTableRequest{Run: of.run, Output: "greet.table"}}
+	},
 	"ReadStep": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ReadStepRequest{Run: of.run, Step: "greet"}}
 	},

@@ -41,6 +41,7 @@ var routes = []route{
 	{"GET", "/compare", "CompareRuns", "Compares the parameters and metrics of runs and estimates hyperparameter importance."},
 	{"GET", "/runs/{run}/times", "ShowTimes", "Returns the timeline of a run: when each step waited and ran."},
 	{"GET", "/runs/{run}/checkpoints", "ListCheckpoints", "Lists the checkpoints of a run."},
+	{"GET", "/runs/{run}/table", "PreviewTable", "Returns the first records of a table among the files of a run."},
 	{"GET", "/runs/{run}/report", "GetReport", "Returns the evaluation report of an evaluate step."},
 	{"POST", "/jobs", "SubmitJob", "Submits a batch script."},
 	{"GET", "/jobs", "ListJobs", "Lists runs as Slurm jobs."},

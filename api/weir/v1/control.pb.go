@@ -5503,7 +5503,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd86\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xa57\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5530,7 +5530,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"ExplainRun\x12\x1a.weir.v1.ExplainRunRequest\x1a\x1b.weir.v1.ExplainRunResponse\x12K\n" +
 	"\fReadLogLines\x12\x1c.weir.v1.ReadLogLinesRequest\x1a\x1d.weir.v1.ReadLogLinesResponse\x12B\n" +
 	"\tSearchLog\x12\x19.weir.v1.SearchLogRequest\x1a\x1a.weir.v1.SearchLogResponse\x12A\n" +
-	"\bReadFile\x12\x18.weir.v1.ReadFileRequest\x1a\x19.weir.v1.ReadFileResponse0\x01\x12A\n" +
+	"\bReadFile\x12\x18.weir.v1.ReadFileRequest\x1a\x19.weir.v1.ReadFileResponse0\x01\x12K\n" +
+	"\fPreviewTable\x12\x1c.weir.v1.PreviewTableRequest\x1a\x1d.weir.v1.PreviewTableResponse\x12A\n" +
 	"\bReadStep\x12\x18.weir.v1.ReadStepRequest\x1a\x19.weir.v1.ReadStepResponse0\x01\x12E\n" +
 	"\n" +
 	"ListPoints\x12\x1a.weir.v1.ListPointsRequest\x1a\x1b.weir.v1.ListPointsResponse\x12E\n" +
@@ -5754,120 +5755,122 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ExplainRunRequest)(nil),          // 118: weir.v1.ExplainRunRequest
 	(*ReadLogLinesRequest)(nil),        // 119: weir.v1.ReadLogLinesRequest
 	(*SearchLogRequest)(nil),           // 120: weir.v1.SearchLogRequest
-	(*ReadStepRequest)(nil),            // 121: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 122: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 123: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 124: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 125: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),           // 126: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),            // 127: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 128: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 129: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 130: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 131: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 132: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 133: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 134: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 135: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 136: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 137: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 138: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 139: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 140: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 141: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 142: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 143: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 144: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 145: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 146: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 147: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 148: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 149: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 150: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 151: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 152: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 153: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 154: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 155: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 156: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 157: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 158: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 159: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 160: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 161: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 162: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 163: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 164: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 165: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 166: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 167: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 168: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 169: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 170: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 171: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 172: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 173: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 174: weir.v1.ReadFilterResponse
-	(*PlanFaultsResponse)(nil),         // 175: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 176: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 177: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 178: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 179: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 180: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 181: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 182: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 183: weir.v1.SearchLogResponse
-	(*ReadStepResponse)(nil),           // 184: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 185: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 186: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 187: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 188: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 189: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 190: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 191: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 192: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 193: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 194: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 195: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 196: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 197: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 198: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 199: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 200: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 201: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 202: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 203: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 204: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 205: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 206: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 207: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 208: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 209: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 210: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 211: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 212: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 213: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 214: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 215: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 216: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 217: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 218: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 219: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 220: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 221: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 222: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 223: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 224: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 225: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 226: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 227: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 228: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 229: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 230: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 231: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 232: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 233: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 234: weir.v1.BackUpResponse
+	(*PreviewTableRequest)(nil),        // 121: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),            // 122: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 123: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 124: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 125: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 126: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),           // 127: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),            // 128: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 129: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 130: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 131: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 132: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 133: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 134: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 135: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 136: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 137: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 138: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 139: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 140: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 141: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 142: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 143: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 144: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 145: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 146: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 147: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),       // 148: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 149: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 150: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 151: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 152: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 153: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 154: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 155: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 156: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 157: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 158: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 159: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 160: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 161: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 162: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 163: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 164: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 165: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 166: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 167: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 168: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 169: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 170: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 171: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 172: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 173: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 174: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 175: weir.v1.ReadFilterResponse
+	(*PlanFaultsResponse)(nil),         // 176: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 177: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 178: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 179: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 180: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 181: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 182: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 183: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 184: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),       // 185: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),           // 186: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 187: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 188: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 189: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 190: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),          // 191: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),           // 192: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 193: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 194: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 195: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 196: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 197: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 198: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 199: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 200: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 201: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 202: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 203: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 204: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 205: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 206: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 207: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 208: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 209: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 210: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 211: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),      // 212: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 213: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 214: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 215: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 216: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 217: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 218: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 219: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 220: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 221: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 222: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 223: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 224: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 225: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 226: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 227: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 228: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 229: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 230: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 231: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 232: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 233: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 234: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 235: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 236: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5963,178 +5966,180 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	119, // 90: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
 	120, // 91: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
 	22,  // 92: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	121, // 93: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	122, // 94: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	123, // 95: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	124, // 96: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	125, // 97: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 98: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 99: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	126, // 100: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 101: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 102: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 103: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 104: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 105: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	127, // 106: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	128, // 107: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	129, // 108: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	130, // 109: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	131, // 110: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	132, // 111: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	133, // 112: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	134, // 113: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 114: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	135, // 115: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	136, // 116: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	137, // 117: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	138, // 118: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	139, // 119: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	140, // 120: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 121: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	141, // 122: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 123: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 124: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	142, // 125: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	143, // 126: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	144, // 127: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	145, // 128: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 129: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 130: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 131: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 132: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	146, // 133: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 134: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 135: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 136: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	147, // 137: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	148, // 138: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	149, // 139: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 140: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 141: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 142: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 143: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 144: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	150, // 145: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	151, // 146: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	152, // 147: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	153, // 148: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	154, // 149: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	155, // 150: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	156, // 151: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	157, // 152: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	158, // 153: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	159, // 154: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	160, // 155: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	161, // 156: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	162, // 157: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	163, // 158: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	164, // 159: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	165, // 160: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	166, // 161: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	167, // 162: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	168, // 163: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	169, // 164: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	170, // 165: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	171, // 166: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 167: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	172, // 168: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 169: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 170: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	173, // 171: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	174, // 172: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 173: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 174: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 175: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 176: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	175, // 177: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 178: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	176, // 179: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	177, // 180: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	178, // 181: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	179, // 182: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	180, // 183: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 184: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	181, // 185: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	182, // 186: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	183, // 187: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 188: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	184, // 189: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	185, // 190: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	186, // 191: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	187, // 192: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	188, // 193: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 194: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 195: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	189, // 196: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 197: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 198: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 199: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 200: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 201: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	190, // 202: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	191, // 203: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	192, // 204: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	193, // 205: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	194, // 206: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	195, // 207: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	196, // 208: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	197, // 209: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 210: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	198, // 211: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	199, // 212: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	200, // 213: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	201, // 214: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	202, // 215: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	203, // 216: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 217: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	204, // 218: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 219: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 220: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	205, // 221: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	206, // 222: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	207, // 223: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	208, // 224: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 225: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 226: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 227: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 228: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	209, // 229: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 230: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 231: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 232: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	210, // 233: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	211, // 234: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	212, // 235: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 236: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 237: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 238: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 239: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 240: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	213, // 241: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	214, // 242: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	215, // 243: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	216, // 244: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	217, // 245: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	218, // 246: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	219, // 247: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	220, // 248: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	221, // 249: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	222, // 250: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	223, // 251: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	224, // 252: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	225, // 253: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	226, // 254: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	227, // 255: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	228, // 256: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	229, // 257: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	230, // 258: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	231, // 259: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	232, // 260: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	233, // 261: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	234, // 262: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	167, // [167:263] is the sub-list for method output_type
-	71,  // [71:167] is the sub-list for method input_type
+	121, // 93: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	122, // 94: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	123, // 95: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	124, // 96: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	125, // 97: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	126, // 98: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 99: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 100: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	127, // 101: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 102: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 103: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 104: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 105: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 106: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	128, // 107: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	129, // 108: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	130, // 109: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	131, // 110: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	132, // 111: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	133, // 112: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	134, // 113: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	135, // 114: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 115: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	136, // 116: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	137, // 117: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	138, // 118: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	139, // 119: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	140, // 120: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	141, // 121: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 122: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	142, // 123: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 124: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 125: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	143, // 126: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	144, // 127: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	145, // 128: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	146, // 129: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 130: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 131: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 132: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 133: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	147, // 134: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 135: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 136: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 137: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	148, // 138: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	149, // 139: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	150, // 140: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 141: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 142: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 143: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 144: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 145: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	151, // 146: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	152, // 147: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	153, // 148: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	154, // 149: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	155, // 150: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	156, // 151: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	157, // 152: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	158, // 153: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	159, // 154: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	160, // 155: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	161, // 156: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	162, // 157: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	163, // 158: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	164, // 159: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	165, // 160: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	166, // 161: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	167, // 162: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	168, // 163: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	169, // 164: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	170, // 165: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	171, // 166: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	172, // 167: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 168: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	173, // 169: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 170: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 171: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	174, // 172: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	175, // 173: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 174: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 175: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 176: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	16,  // 177: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	176, // 178: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 179: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	177, // 180: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	178, // 181: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	179, // 182: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	180, // 183: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	181, // 184: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 185: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	182, // 186: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	183, // 187: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	184, // 188: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 189: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	185, // 190: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	186, // 191: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	187, // 192: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	188, // 193: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	189, // 194: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	190, // 195: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 196: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 197: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	191, // 198: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 199: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 200: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 201: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 202: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 203: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	192, // 204: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	193, // 205: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	194, // 206: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	195, // 207: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	196, // 208: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	197, // 209: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	198, // 210: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	199, // 211: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 212: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	200, // 213: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	201, // 214: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	202, // 215: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	203, // 216: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	204, // 217: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	205, // 218: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 219: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	206, // 220: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 221: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 222: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	207, // 223: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	208, // 224: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	209, // 225: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	210, // 226: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 227: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 228: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 229: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 230: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	211, // 231: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 232: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 233: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 234: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	212, // 235: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	213, // 236: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	214, // 237: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 238: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 239: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 240: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 241: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 242: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	215, // 243: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	216, // 244: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	217, // 245: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	218, // 246: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	219, // 247: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	220, // 248: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	221, // 249: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	222, // 250: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	223, // 251: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	224, // 252: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	225, // 253: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	226, // 254: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	227, // 255: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	228, // 256: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	229, // 257: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	230, // 258: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	231, // 259: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	232, // 260: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	233, // 261: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	234, // 262: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	235, // 263: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	236, // 264: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	168, // [168:265] is the sub-list for method output_type
+	71,  // [71:168] is the sub-list for method input_type
 	71,  // [71:71] is the sub-list for extension type_name
 	71,  // [71:71] is the sub-list for extension extendee
 	0,   // [0:71] is the sub-list for field type_name

@@ -43,6 +43,7 @@ const (
 	Control_ReadLogLines_FullMethodName       = "/weir.v1.Control/ReadLogLines"
 	Control_SearchLog_FullMethodName          = "/weir.v1.Control/SearchLog"
 	Control_ReadFile_FullMethodName           = "/weir.v1.Control/ReadFile"
+	Control_PreviewTable_FullMethodName       = "/weir.v1.Control/PreviewTable"
 	Control_ReadStep_FullMethodName           = "/weir.v1.Control/ReadStep"
 	Control_ListPoints_FullMethodName         = "/weir.v1.Control/ListPoints"
 	Control_ReadEvents_FullMethodName         = "/weir.v1.Control/ReadEvents"
@@ -167,6 +168,8 @@ type ControlClient interface {
 	SearchLog(ctx context.Context, in *SearchLogRequest, opts ...grpc.CallOption) (*SearchLogResponse, error)
 	// Downloads a file or directory that a step produced.
 	ReadFile(ctx context.Context, in *ReadFileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadFileResponse], error)
+	// Returns the first records of a table that a run has output or logged.
+	PreviewTable(ctx context.Context, in *PreviewTableRequest, opts ...grpc.CallOption) (*PreviewTableResponse, error)
 	// Downloads the settings, code, inputs or checkpoint of a step, to debug it on another machine.
 	ReadStep(ctx context.Context, in *ReadStepRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStepResponse], error)
 	// Returns the metrics of a step, one page at a time.
@@ -567,6 +570,16 @@ func (c *controlClient) ReadFile(ctx context.Context, in *ReadFileRequest, opts 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ReadFileClient = grpc.ServerStreamingClient[ReadFileResponse]
+
+func (c *controlClient) PreviewTable(ctx context.Context, in *PreviewTableRequest, opts ...grpc.CallOption) (*PreviewTableResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewTableResponse)
+	err := c.cc.Invoke(ctx, Control_PreviewTable_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *controlClient) ReadStep(ctx context.Context, in *ReadStepRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStepResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -1392,6 +1405,8 @@ type ControlServer interface {
 	SearchLog(context.Context, *SearchLogRequest) (*SearchLogResponse, error)
 	// Downloads a file or directory that a step produced.
 	ReadFile(*ReadFileRequest, grpc.ServerStreamingServer[ReadFileResponse]) error
+	// Returns the first records of a table that a run has output or logged.
+	PreviewTable(context.Context, *PreviewTableRequest) (*PreviewTableResponse, error)
 	// Downloads the settings, code, inputs or checkpoint of a step, to debug it on another machine.
 	ReadStep(*ReadStepRequest, grpc.ServerStreamingServer[ReadStepResponse]) error
 	// Returns the metrics of a step, one page at a time.
@@ -1602,6 +1617,9 @@ func (UnimplementedControlServer) SearchLog(context.Context, *SearchLogRequest) 
 }
 func (UnimplementedControlServer) ReadFile(*ReadFileRequest, grpc.ServerStreamingServer[ReadFileResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadFile not implemented")
+}
+func (UnimplementedControlServer) PreviewTable(context.Context, *PreviewTableRequest) (*PreviewTableResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewTable not implemented")
 }
 func (UnimplementedControlServer) ReadStep(*ReadStepRequest, grpc.ServerStreamingServer[ReadStepResponse]) error {
 	return status.Error(codes.Unimplemented, "method ReadStep not implemented")
@@ -2213,6 +2231,24 @@ func _Control_ReadFile_Handler(srv interface{}, stream grpc.ServerStream) error 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Control_ReadFileServer = grpc.ServerStreamingServer[ReadFileResponse]
+
+func _Control_PreviewTable_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewTableRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).PreviewTable(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_PreviewTable_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).PreviewTable(ctx, req.(*PreviewTableRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Control_ReadStep_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ReadStepRequest)
@@ -3596,6 +3632,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchLog",
 			Handler:    _Control_SearchLog_Handler,
+		},
+		{
+			MethodName: "PreviewTable",
+			Handler:    _Control_PreviewTable_Handler,
 		},
 		{
 			MethodName: "ListPoints",

@@ -458,6 +458,176 @@ func (x *DataValue) GetRecords() uint64 {
 	return 0
 }
 
+type PreviewTableRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Run id or number.
+	Run string `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// Step and output, such as predict.table, or the path of a logged artifact.
+	Output        string `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewTableRequest) Reset() {
+	*x = PreviewTableRequest{}
+	mi := &file_weir_v1_profile_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTableRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTableRequest) ProtoMessage() {}
+
+func (x *PreviewTableRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_profile_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTableRequest.ProtoReflect.Descriptor instead.
+func (*PreviewTableRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_profile_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PreviewTableRequest) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *PreviewTableRequest) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
+// PreviewTableResponse holds the start of a table: at most 200 records and 100 columns.
+type PreviewTableResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Columns []string               `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	Records []*PreviewRecord       `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
+	// The table has more records than the response.
+	MoreRecords bool `protobuf:"varint,3,opt,name=more_records,json=moreRecords,proto3" json:"more_records,omitempty"`
+	// Number of columns in the table.
+	TotalColumns  uint32 `protobuf:"varint,4,opt,name=total_columns,json=totalColumns,proto3" json:"total_columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewTableResponse) Reset() {
+	*x = PreviewTableResponse{}
+	mi := &file_weir_v1_profile_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTableResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTableResponse) ProtoMessage() {}
+
+func (x *PreviewTableResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_profile_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTableResponse.ProtoReflect.Descriptor instead.
+func (*PreviewTableResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_profile_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PreviewTableResponse) GetColumns() []string {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+func (x *PreviewTableResponse) GetRecords() []*PreviewRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *PreviewTableResponse) GetMoreRecords() bool {
+	if x != nil {
+		return x.MoreRecords
+	}
+	return false
+}
+
+func (x *PreviewTableResponse) GetTotalColumns() uint32 {
+	if x != nil {
+		return x.TotalColumns
+	}
+	return 0
+}
+
+type PreviewRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One value per column, as it is written. A value of more than 200 bytes is cut off and ends in an ellipsis.
+	Values        []string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewRecord) Reset() {
+	*x = PreviewRecord{}
+	mi := &file_weir_v1_profile_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewRecord) ProtoMessage() {}
+
+func (x *PreviewRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_profile_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewRecord.ProtoReflect.Descriptor instead.
+func (*PreviewRecord) Descriptor() ([]byte, []int) {
+	return file_weir_v1_profile_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PreviewRecord) GetValues() []string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 var File_weir_v1_profile_proto protoreflect.FileDescriptor
 
 const file_weir_v1_profile_proto_rawDesc = "" +
@@ -504,7 +674,17 @@ const file_weir_v1_profile_proto_rawDesc = "" +
 	"\x06shares\x18\x03 \x03(\x01R\x06shares\";\n" +
 	"\tDataValue\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\tR\x05value\x12\x18\n" +
-	"\arecords\x18\x02 \x01(\x04R\arecordsB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\arecords\x18\x02 \x01(\x04R\arecords\"?\n" +
+	"\x13PreviewTableRequest\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
+	"\x06output\x18\x02 \x01(\tR\x06output\"\xaa\x01\n" +
+	"\x14PreviewTableResponse\x12\x18\n" +
+	"\acolumns\x18\x01 \x03(\tR\acolumns\x120\n" +
+	"\arecords\x18\x02 \x03(\v2\x16.weir.v1.PreviewRecordR\arecords\x12!\n" +
+	"\fmore_records\x18\x03 \x01(\bR\vmoreRecords\x12#\n" +
+	"\rtotal_columns\x18\x04 \x01(\rR\ftotalColumns\"'\n" +
+	"\rPreviewRecord\x12\x16\n" +
+	"\x06values\x18\x01 \x03(\tR\x06valuesB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_profile_proto_rawDescOnce sync.Once
@@ -518,23 +698,27 @@ func file_weir_v1_profile_proto_rawDescGZIP() []byte {
 	return file_weir_v1_profile_proto_rawDescData
 }
 
-var file_weir_v1_profile_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_weir_v1_profile_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_weir_v1_profile_proto_goTypes = []any{
-	(*InspectDataRequest)(nil),  // 0: weir.v1.InspectDataRequest
-	(*InspectDataResponse)(nil), // 1: weir.v1.InspectDataResponse
-	(*DataColumn)(nil),          // 2: weir.v1.DataColumn
-	(*DataHistogram)(nil),       // 3: weir.v1.DataHistogram
-	(*DataValue)(nil),           // 4: weir.v1.DataValue
+	(*InspectDataRequest)(nil),   // 0: weir.v1.InspectDataRequest
+	(*InspectDataResponse)(nil),  // 1: weir.v1.InspectDataResponse
+	(*DataColumn)(nil),           // 2: weir.v1.DataColumn
+	(*DataHistogram)(nil),        // 3: weir.v1.DataHistogram
+	(*DataValue)(nil),            // 4: weir.v1.DataValue
+	(*PreviewTableRequest)(nil),  // 5: weir.v1.PreviewTableRequest
+	(*PreviewTableResponse)(nil), // 6: weir.v1.PreviewTableResponse
+	(*PreviewRecord)(nil),        // 7: weir.v1.PreviewRecord
 }
 var file_weir_v1_profile_proto_depIdxs = []int32{
 	2, // 0: weir.v1.InspectDataResponse.columns:type_name -> weir.v1.DataColumn
 	3, // 1: weir.v1.DataColumn.histogram:type_name -> weir.v1.DataHistogram
 	4, // 2: weir.v1.DataColumn.frequent:type_name -> weir.v1.DataValue
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	7, // 3: weir.v1.PreviewTableResponse.records:type_name -> weir.v1.PreviewRecord
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_profile_proto_init() }
@@ -549,7 +733,7 @@ func file_weir_v1_profile_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_profile_proto_rawDesc), len(file_weir_v1_profile_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -104,6 +104,7 @@ var rules = map[string]Rule{
 	weirv1.Control_ReadLogLines_FullMethodName:     readRule,
 	weirv1.Control_SearchLog_FullMethodName:        readRule,
 	weirv1.Control_ExplainRun_FullMethodName:       readRule,
+	weirv1.Control_PreviewTable_FullMethodName:     readRule,
 	weirv1.Control_ReadFile_FullMethodName:         readRule,
 	weirv1.Control_ReadStep_FullMethodName:         userRule(rbac.Submitter, scopeOwnerTeam, false), // Viewers cannot read code and inputs.
 	weirv1.Control_ListPoints_FullMethodName:       readRule,
