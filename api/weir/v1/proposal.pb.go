@@ -42,7 +42,10 @@ type ProposeWorkflowRequest struct {
 	// Overrides of the proposed settings as JSON, with keys such as "train.epochs" and "split.holdout".
 	Settings map[string]string `protobuf:"bytes,7,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Columns to treat as categorical even if their values look numeric, such as the categorical columns of a data frame.
-	Categorical   []string `protobuf:"bytes,8,rep,name=categorical,proto3" json:"categorical,omitempty"`
+	Categorical []string `protobuf:"bytes,8,rep,name=categorical,proto3" json:"categorical,omitempty"`
+	// The output of 'weir trial', which compares models on the client. The workflow then trains the best one. If empty,
+	// the model is chosen from the shape of the data.
+	Trial         string `protobuf:"bytes,9,opt,name=trial,proto3" json:"trial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -133,6 +136,13 @@ func (x *ProposeWorkflowRequest) GetCategorical() []string {
 	return nil
 }
 
+func (x *ProposeWorkflowRequest) GetTrial() string {
+	if x != nil {
+		return x.Trial
+	}
+	return ""
+}
+
 type ProposeWorkflowResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Workflow string                 `protobuf:"bytes,1,opt,name=workflow,proto3" json:"workflow,omitempty"`
@@ -208,7 +218,7 @@ var File_weir_v1_proposal_proto protoreflect.FileDescriptor
 
 const file_weir_v1_proposal_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/proposal.proto\x12\aweir.v1\"\xd2\x02\n" +
+	"\x16weir/v1/proposal.proto\x12\aweir.v1\"\xe8\x02\n" +
 	"\x16ProposeWorkflowRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\tR\x04data\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x12\n" +
@@ -217,7 +227,8 @@ const file_weir_v1_proposal_proto_rawDesc = "" +
 	"\x05class\x18\x05 \x01(\tR\x05class\x12\x1b\n" +
 	"\x06deploy\x18\x06 \x01(\tH\x00R\x06deploy\x88\x01\x01\x12I\n" +
 	"\bsettings\x18\a \x03(\v2-.weir.v1.ProposeWorkflowRequest.SettingsEntryR\bsettings\x12 \n" +
-	"\vcategorical\x18\b \x03(\tR\vcategorical\x1a;\n" +
+	"\vcategorical\x18\b \x03(\tR\vcategorical\x12\x14\n" +
+	"\x05trial\x18\t \x01(\tR\x05trial\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
