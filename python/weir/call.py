@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir import frames, task
+from weir import fitted, frames, task
 from weir.function import Function, location_of
 from weir.graph import PACKAGE
 from weir.kinds import Kind, to_builtin
@@ -80,13 +80,17 @@ def output_path(kind: Kind, name: str, path: Path) -> Path:
 
 
 def model_file(value: Any, name: str) -> Path:
-    """Return the path of a model, first writing an ONNX model object to `name`.onnx."""
+    """Return the path of a model, first writing an ONNX model object to `name`.onnx, or a fitted model to `name`.model."""
+    if fitted.is_fitted(value):
+        return fitted.save(value, Path(f"{name}.model"))
     if hasattr(value, "SerializeToString"):
         path = Path(f"{name}.onnx")
         path.write_bytes(value.SerializeToString())
         return path
     if not isinstance(value, (str, os.PathLike)):
-        raise TypeError(f"model: expected a file path or an ONNX model object from onnx or skl2onnx, got {type(value).__name__}")
+        raise TypeError(
+            f"model: expected a file path, an ONNX model object, or a LightGBM, XGBoost or scikit-learn model, got {type(value).__name__}"
+        )
     return Path(value)
 
 

@@ -9,13 +9,14 @@ import os
 import re
 import secrets
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from getpass import getuser
 from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
-from weir import aliases, context, frames, proposal, serving, source, submission
+from weir import aliases, context, fitted, frames, proposal, serving, source, submission
+from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
 from weir.run import PREFIX, Run, Runs, fetch
@@ -211,13 +212,27 @@ class Cluster:
         """
         return proposal.write(self, Path(folder), data, model, label, settings or {}, arguments)
 
-    def push(self, model: str | os.PathLike[str], name: str, *, alias: str = "", python: Mapping[str, Any] | None = None) -> str:
+    def push(
+        self,
+        model: Any,
+        name: str,
+        *,
+        alias: str = "",
+        columns: Iterable[str] = (),
+        label: str = "",
+        classes: Iterable[Any] = (),
+        python: Mapping[str, Any] | None = None,
+    ) -> str:
         """Import a model that was trained outside Weir into the model registry.
 
         Args:
-            model: A model file, such as an ONNX file, or a directory that contains one.
+            model: A model file, a directory that contains one, an ONNX model object, or a fitted LightGBM, XGBoost or
+                scikit-learn model.
             name: The model name in the registry.
             alias: An alias to point at the new version.
+            columns: The names of the model's columns in the order of training, if the model lacks them.
+            label: The column that the model predicts.
+            classes: The values of the label in the order of the model's probabilities, if the model lacks them.
             python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
 
         Returns:
@@ -226,8 +241,11 @@ class Cluster:
         Raises:
             RunFailed: The model could not be imported.
         """
-        with serving.with_lock(Path(model), python) as path:
-            run = self.submit(serving.push_workflow(path, name, alias), model=path).wait(quiet=True)
+        if isinstance(columns, str) or isinstance(classes, str):
+            raise TypeError("columns and classes: expected lists, got a string")
+        names = {"columns": [*map(str, columns)], "classes": [*map(fitted.class_name, classes)]}
+        with serving.with_lock(model_file(model, str(frames.temp_directory() / "model")), python) as path:
+            run = self.submit(serving.push_workflow(path, name, alias, label=label, **names), model=path).wait(quiet=True)
         return f"{run['export.model']['name']}@{run['export.model']['version']}"
 
     def deploy(self, /, model: str | int | Run, name: str = "", **settings: Any) -> str:

@@ -30,7 +30,10 @@ else:
         """Annotation for the path of a directory."""
 
     class Model:
-        """Annotation for a model file, such as ONNX. An operator receives a path, and returns a path or an ONNX model object."""
+        """Annotation for a model.
+
+        An operator receives a path. It returns a path, an ONNX model object, or a fitted LightGBM, XGBoost or scikit-learn model.
+        """
 
 
 @dataclass(frozen=True)

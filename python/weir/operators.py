@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import importlib.util
 import typing
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, ParamSpec, TypeVar, overload
@@ -10,6 +11,7 @@ from typing import Any, Generic, ParamSpec, TypeVar, overload
 from weir import graph
 from weir.function import Function
 from weir.graph import Expression, Reference
+from weir.kinds import Kind
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -29,6 +31,8 @@ class Operator(Function, Generic[P, R]):
         """Add a step to the current workflow and return references to its outputs."""
         bound = self.signature.bind(*args, **kwargs)
         for name, value in bound.arguments.items():
+            if self.parameters[name].name in ("table", "file") and _is_dataset(value):
+                value = bound.arguments[name] = _as_table(value)  # noqa: PLW2901
             self._check(name, value)
         step = graph.current().add(self.__name__, self.options, function=self, arguments=dict(bound.arguments))
         if self.outputs is None:
@@ -57,6 +61,17 @@ class Operator(Function, Generic[P, R]):
             )
         elif not (kind.matches(value) or kind.is_file and isinstance(value, str)):
             raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got {value!r}")
+
+
+def _is_dataset(value: Any) -> bool:
+    return isinstance(value, Reference) and graph.current().scope.kind(value).name == "dataset"
+
+
+def _as_table(dataset: Reference) -> Reference:
+    """Add a step that writes the records of a split's set, which is only a selection from files, as a table."""
+    to = "table.parquet" if importlib.util.find_spec("pyarrow") else "table.csv"
+    step = graph.current().add(f"{dataset.names[-1]}_table", {}, operator="transform", settings={"data": dataset, "to": to})
+    return Reference(step, ("table",), Kind("file"))
 
 
 @overload

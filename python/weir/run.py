@@ -216,6 +216,9 @@ class Run(Mapping[str, Any]):
     def save(self, output: str, path: str | Path = ".") -> Path:
         """Download a file output. A directory is downloaded as a tar archive.
 
+        A set of a split, such as `"split.test"`, is downloaded as a table with its original columns. The extension of `path` selects
+        its format; by default, Parquet and JSON Lines are kept, and other formats become CSV.
+
         Args:
             output: The output name, such as `"predict.table"`.
             path: The destination file, or an existing directory.
@@ -223,10 +226,13 @@ class Run(Mapping[str, Any]):
         Returns:
             The path of the downloaded file.
         """
+        if isinstance(value := self.get(output), Mapping) and {"files", "format", "schema"} <= value.keys():
+            default = value["format"] if value["format"] in ("parquet", "jsonl") else "csv"
+            output += ":" + (Path(path).name if frames.is_table(Path(path)) and not Path(path).is_dir() else default)
         return self.cluster.servers.download(f"{PREFIX}/runs/{self.id}/files/{quote(output, safe='')}", Path(path), STREAM_IDLE_TIMEOUT)
 
     def frame(self, output: str) -> pandas.DataFrame:
-        """Return a table output, such as `"predict.table"`, as a data frame.
+        """Return a table output, such as `"predict.table"` or `"split.test"`, as a data frame.
 
         Raises:
             NoTable: pandas cannot read the output as a table.

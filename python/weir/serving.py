@@ -28,16 +28,17 @@ name: push
 inputs: {{model: {{type: file}}}}
 steps:
   file: {{operator: command, with: {{command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
-  export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{alias}}}}}
+  export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{settings}}}}}
 """
 LOCK_FILE = "weir-python.lock"  # model.LockFile in Go
 POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
 
-def push_workflow(model: Path, name: str, alias: str) -> str:
-    """Return the workflow that imports a model file into the registry."""
-    return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), alias=f", alias: {json.dumps(alias)}" if alias else "")
+def push_workflow(model: Path, name: str, alias: str, **names: str | list[str]) -> str:
+    """Return the workflow that imports a model file into the registry. `names` are further settings of the export operator."""
+    settings = "".join(f", {key}: {json.dumps(value, ensure_ascii=False)}" for key, value in {"alias": alias, **names}.items() if value)
+    return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), settings=settings.replace("${", "$${"))
 
 
 @contextlib.contextmanager
