@@ -1,5 +1,10 @@
 package dataloader
 
+import (
+"context"
+"io"
+)
+
 // WithFeatures returns a table with the same labels, weights and groups, whose only inputs are the given features. It
 // is valid as long as t is.
 func (t *Table) WithFeatures(features []float32) *Table {
@@ -8,4 +13,48 @@ func (t *Table) WithFeatures(features []float32) *Table {
 	derived.numCategories, derived.categories, derived.bagOffsets, derived.keys = 0, nil, nil, nil
 	derived.numRaw, derived.prefetcher = 0, nil
 	return &derived
+}
+
+// WriteTable writes the dataset's records with their original columns and values, in the format of a file name; see
+// CheckWritable. A file that is one record is represented by its path. The same dataset always yields the same bytes.
+func (d Dataset) WriteTable(ctx context.Context, open Opener, name string, w io.Writer) error {
+	source := d.Source()
+	names, err := source.Names(ctx, open)
+	if err != nil {
+		return err
+	}
+	if d.Files[0].IsRecord() {
+		names = names[1:]
+	}
+	fields := make([]Field, len(names))
+	for i, name := range names {
+		fields[i] = Field{Name: name, Storage: StoreText}
+	}
+	if NeedsFields(name) {
+		if fields, err = source.Fields(ctx, open, names); err != nil {
+			return err
+		}
+	}
+	encoder, err := NewEncoder(name, fields, source.Markers())
+	if err != nil {
+		return err
+	}
+	write := func(content []byte, err error) error {
+		if err == nil {
+			_, err = w.Write(content)
+		}
+		return err
+	}
+	if err := source.Read(ctx, open, names, func(record []string, _ *Place) error {
+		if err := encoder.Add(record); err != nil || !encoder.IsFull() {
+			return err
+		}
+		return write(encoder.Section())
+	}); err != nil {
+		return err
+	}
+	if err := write(encoder.Section()); err != nil {
+		return err
+	}
+	return write(encoder.End())
 }

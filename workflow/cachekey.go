@@ -38,7 +38,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
 		settings, _ = cachekey.WithTrees(settings, run.Inputs, files).(map[string]any)
 	}
-	if op := OperatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(op.Settings, settings, files) {
+	if op := OperatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
 		return "" // The client did not record the content of the files.
 	}
 	for _, name := range sortedKeys(settings) {
@@ -92,14 +92,17 @@ func isExecutionSetting(setting string) bool {
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.
-func readsUnrecordedFiles(t Type, value any, files map[string]*weirv1.InputFile) bool {
+func readsUnrecordedFiles(e edition.Edition, t Type, value any, files map[string]*weirv1.InputFile) bool {
 	switch value := value.(type) {
 	case string:
+		if t.Table && e.Has(edition.ImportedModels) && strings.HasPrefix(value, `{"`) {
+			return false // A dataset has the digests of its files.
+		}
 		return (t.Kind == File || t.Kind == Records) && !strings.Contains(value, `"$file"`) && len(cachekey.FilesNamed(value, files)) == 0
 	case []any:
-		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(*t.Items, item, files) })
+		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(e, *t.Items, item, files) })
 	case map[string]any:
-		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(s.Type, value[s.Name], files) })
+		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(e, s.Type, value[s.Name], files) })
 	}
 	return false
 }

@@ -21,6 +21,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/transfer"
@@ -265,9 +266,13 @@ func newRunFetchCommand() *cobra.Command {
 'weir run show' lists the outputs of a run. If a command step or a workflow outputs a
 value instead of a file, such as a long list, the value is saved as JSON.
 
+A set of a split, such as split.test, is saved as a table with its original columns. The
+format is CSV, unless PATH ends in .parquet, .jsonl or .tsv.
+
 Existing files are never overwritten. If PATH is -, the content is written to stdout.`,
 		Example: `  weir run fetch last predict.table
   weir run fetch 12 predict.table monday.csv
+  weir run fetch 12 split.test test.parquet
   weir run fetch 12 predict.table - | head`,
 		Args: cobra.RangeArgs(2, 3),
 		RunE: cmdline.Connected(fetchOutput),
@@ -275,7 +280,14 @@ Existing files are never overwritten. If PATH is -, the content is written to st
 }
 
 func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	file, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
+	format := "csv"
+	if name := filepath.Base(args[len(args)-1]); len(args) > 2 && dataloader.CheckWritable(name) == nil {
+		format = name // Its extensions select the format.
+	}
+	file, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1] + ":" + format})
+	if status.Code(err) == codes.NotFound { // The output is not a dataset.
+		file, content, err = transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
+	}
 	if err != nil {
 		return err
 	}

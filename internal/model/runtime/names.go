@@ -139,7 +139,10 @@ func nameClasses(s *model.Signature, classes []string) error {
 	case len(s.Classes) > 0 && len(s.Classes) != len(classes):
 		return fmt.Errorf("the model has %d classes, but there are %d names", len(s.Classes), len(classes))
 	}
-	err := cmp.Or(checkDistinct(classes), checkNotMoved(s.Classes, classes))
+	err := checkDistinct(classes)
+	if slices.Equal(slices.Sorted(slices.Values(s.Classes)), slices.Sorted(slices.Values(classes))) { // 0, 1 may become 1, 2.
+		err = checkNotMoved(s.Classes, classes)
+	}
 	s.Classes = classes
 	return err
 }

@@ -1,23 +1,46 @@
 package operator
 
 import (
-	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
-// isDataset reports whether the value of a file setting is a set of a split instead of a file name.
-func isDataset(value json.RawMessage) bool { return bytes.HasPrefix(value, []byte("{")) }
+// isDataset reports whether the value of a table setting is a set of a split, as JSON, instead of a file name.
+func isDataset(value string) bool { return strings.HasPrefix(value, `{"`) }
 
-// decodeDataset decodes a file setting for which isDataset holds. hasOptions reports that the step sets header or read.
-func decodeDataset(setting string, value json.RawMessage, hasOptions bool) (data dataloader.Dataset, err error) {
-	if err := json.Unmarshal(value, &data); err != nil || len(data.Files) == 0 {
-		return data, fmt.Errorf("%s: %.100s is neither a file nor a dataset", setting, value)
+// decodeDataset decodes a value for which isDataset holds. p has the step's options for reading it.
+func decodeDataset(value string, p dataloader.Preparation) (data dataloader.Dataset, err error) {
+	if err := json.Unmarshal([]byte(value), &data); err != nil || len(data.Files) == 0 {
+		return data, fmt.Errorf("data: %.100s is neither a file nor a dataset", value)
 	}
-	if hasOptions {
-		return data, fmt.Errorf("%s: a dataset is read with the options of its split; remove 'header' and 'read'", setting)
+	if p.Header != nil || p.ReadOptions != (dataloader.ReadOptions{}) {
+		return data, errors.New("data: a dataset is read with the options of its split; remove 'header' and 'read'")
 	}
 	return data, nil
+}
+
+// storeDataset writes the records of a dataset to the blob store, and returns the path of that table.
+func (step Step) storeDataset(ctx context.Context, value string, p dataloader.Preparation) (string, error) {
+	data, err := decodeDataset(value, p)
+	if err != nil {
+		return "", err
+	}
+	file := cas.File{Name: "dataset.csv"}
+	if data.Format == "parquet" || data.Format == "jsonl" { // CSV would lose their types.
+		file.Name = "dataset." + data.Format
+	}
+	writer := cas.New(step.Store).Writer(ctx)
+	if err := data.WriteTable(ctx, step.files().Of(data), file.Name, writer); err != nil {
+		return "", fmt.Errorf("data: %w", err)
+	}
+	ref, err := writer.Close()
+	file.Digest = ref.Digest
+	return source.PathOf(file), err
 }

@@ -141,11 +141,17 @@ func (step Step) files() *source.Files {
 	return source.New(step.Store, step.Spec.GetFiles())
 }
 
-// resolve returns the data files that a name refers to (see source.Files.Table), and warns of anything skipped or
-// inferred.
+// resolve returns the data files that a name refers to (see source.Files.Table), or a copy of a dataset's records. It
+// warns of anything skipped or inferred.
 func (step Step) resolve(ctx context.Context, data string, p dataloader.Preparation) ([]dataloader.File, error) {
 	if data == "" {
 		return nil, errors.New("data: a file path is missing")
+	}
+	if isDataset(data) {
+		var err error
+		if data, err = step.storeDataset(ctx, data, p); err != nil {
+			return nil, err
+		}
 	}
 	table, err := step.files().Table(ctx, edition.Edition(step.Spec.GetEdition()), p, data)
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"reflect"
 	"runtime"
 	"slices"
 	"strconv"
@@ -28,13 +27,7 @@ const maxProbabilities = 100
 // Predict implements the "predict" operator, which appends a model's prediction to each record of a table.
 var Predict = define("predict", runPredict)
 
-// predictSettings are the settings of predict, whose data is a file name or a dataset.
-type predictSettings struct {
-	workflow.PredictConfig
-	Data json.RawMessage `json:"data"`
-}
-
-func runPredict(ctx context.Context, step Step, config predictSettings) (map[string]any, error) {
+func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
 	m, stop, err := openModel(ctx, step, config.Model)
 	if err != nil {
 		return nil, err
@@ -85,21 +78,20 @@ func runPredict(ctx context.Context, step Step, config predictSettings) (map[str
 }
 
 // predictionSource returns the records of a dataset, of a table or, for a model that takes files, of a directory.
-func predictionSource(ctx context.Context, step Step, config predictSettings, info scoring.Info) (source dataloader.Source, open dataloader.Opener, err error) {
-	var name string
-	if json.Unmarshal(config.Data, &name) != nil {
-		data, err := decodeDataset("data", config.Data, config.Header != nil || !reflect.ValueOf(config.Read).IsZero())
+func predictionSource(ctx context.Context, step Step, config workflow.PredictConfig, info scoring.Info) (source dataloader.Source, open dataloader.Opener, err error) {
+	schema := config.Model.Schema
+	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
+	if isDataset(config.Data) {
+		data, err := decodeDataset(config.Data, preparation)
 		if err == nil && data.Records == 0 {
 			err = errNoRecords
 		}
 		return data.Source(), step.files().Of(data), err
 	}
-	schema := config.Model.Schema
-	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
 	var files []dataloader.File
 	if !info.TakesFiles {
-		files, err = step.resolve(ctx, name, preparation)
-	} else if files, err = step.resolveRecords(ctx, name, "", preparation); err == nil && !files[0].IsRecord() {
+		files, err = step.resolve(ctx, config.Data, preparation)
+	} else if files, err = step.resolveRecords(ctx, config.Data, "", preparation); err == nil && !files[0].IsRecord() {
 		err = fmt.Errorf("data: the model was trained on files, but the data is read as the table %s; specify a directory of such files, "+
 			"and move any table out of it", path.Base(files[0].Path))
 	}
@@ -110,7 +102,7 @@ func predictionSource(ctx context.Context, step Step, config predictSettings, in
 }
 
 // fingerprintOf hashes everything that determines the content of the output table.
-func fingerprintOf(config predictSettings, fields []dataloader.Field, files []dataloader.File) (string, error) {
+func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
 	parts := []any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files}
 	if isDataset(config.Data) {
 		parts = append(parts, config.Data)

@@ -254,7 +254,7 @@ func (t *transformation) plan(ctx context.Context) error {
 	t.addTable(ctx, t.source, t.columns)
 	for _, config := range t.config.Join {
 		if err := t.addJoin(ctx, config); err != nil {
-			return fmt.Errorf("join: %s: %w", config.Data, err)
+			return fmt.Errorf("join: %.200s: %w", config.Data, err)
 		}
 	}
 	if err := t.planColumns(); err != nil {

@@ -31,7 +31,7 @@ var _ = register(Operator{
 	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
 		Setting{Name: "expect", Type: Type{Kind: List, Items: &formulaType, AtMost: 1000}, Doc: "Conditions to check. A condition applies either to every record ('age in 0..120', 'city in [\"Rome\", \"Oslo\"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md."},

@@ -43,6 +43,9 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 	case loc.Early && target.SameRun:
 		c.Report(n.At, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 		return nil, false
+	case t.Table && (target.Kind == Dataset || target.Kind == "" && target.isComposite()):
+		c.MinEdition = max(c.MinEdition, edition.ImportedModels)
+		return forceString(n), true
 	case !t.Kind.Accepts(target.Kind):
 		c.Report(n.At, "%s must be %s, but %s is %s", loc.Path, t.Expectation(), strings.Join(r.Path, "."), WithArticle(target.Kind))
 		return nil, false

@@ -8,7 +8,7 @@ import (
 
 // PredictConfig holds the settings of the predict operator.
 type PredictConfig struct {
-	// Data is a file, directory or glob.
+	// Data is a file, directory or glob, or a dataset as JSON.
 	Data string `json:"data"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
@@ -28,7 +28,7 @@ var _ = register(Operator{
 	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles + " Columns are matched by name. The label column is optional."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles + " Columns are matched by name. The label column is optional."},
 		headerSetting,
 		readSetting,
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model that makes the predictions."},

@@ -88,6 +88,8 @@ type Type struct {
 	Pattern, Form string
 	// JSON lets a string setting take a list or mapping from another step, encoded as JSON.
 	JSON bool
+	// Table lets a file setting take a dataset, encoded as JSON, in place of the files of a table.
+	Table bool
 	// Range bounds numbers and sizes.
 	Range Range
 	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value: the replicated state

@@ -104,7 +104,7 @@ var keyType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
 }}
 
 var joinType = ObjectOf(
-	Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: "Table to join. Its keys and the added columns are held in memory."},
+	Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "Table to join. Its keys and the added columns are held in memory."},
 	readSetting,
 	Setting{Name: "on", Required: true, Type: keyType, Doc: "Join key: a column that both tables have, such as 'id'. If the names differ, write 'customer = id', where 'id' is the column of the joined table. Separate several columns with commas. The key must be unique in the joined table. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
 	Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the joined table to add. Default: all."},
@@ -118,7 +118,7 @@ var _ = register(Operator{
 	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: File}, Doc: tableFiles},
+		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
 		Setting{Name: "sample", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to keep, sampled with the workflow's seed."},

@@ -35,7 +35,7 @@ import (
 const fileChunkBytes = 1 << 20
 
 // ReadFile streams a run's output file, a model or a request log, because clients have no credentials for the blob
-// store.
+// store. An output such as split.test:csv requests the records of a dataset in that format.
 func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control_ReadFileServer) error {
 	ctx := stream.Context()
 	if own := auth.CallOf(ctx).OwnRun; own != "" {
@@ -49,6 +49,12 @@ func (h Handler) ReadFile(request *weirv1.ReadFileRequest, stream weirv1.Control
 	}
 	if request.GetDeployment() != "" {
 		return h.readRequests(request.GetDeployment(), request.GetSince().AsTime(), stream)
+	}
+	if output, format, ok := strings.Cut(request.GetOutput(), ":"); ok {
+		// A logged artifact may also have a colon in its name.
+		if err := h.readDataset(request.GetRun(), output, format, stream); status.Code(err) != codes.NotFound {
+			return err
+		}
 	}
 	file, content, err := h.openOutput(ctx, request)
 	if err != nil {
