@@ -5,10 +5,12 @@ import (
 	"slices"
 
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/internal/model/forest"
 )
 
-// forest is an ensemble of decision trees.
-type forest struct {
+// ensemble is a tree operator. nodes, roots and leaves are its decoded attributes, from which predictor is compiled.
+type ensemble struct {
 	nodes   []treeNode
 	roots   []int32
 	leaves  []weight // the weights of all leaves, concatenated
@@ -17,9 +19,12 @@ type forest struct {
 	// average divides by the number of trees.
 	average  bool
 	features int // minimum number of features per record
+
+	predictor *forest.Predictor
+	columns   []int // the input column of each of the predictor's features
 }
 
-// treeNode is a split or a leaf. A leaf's weights are forest.leaves[low:high].
+// treeNode is a split or a leaf. A leaf's weights are ensemble.leaves[low:high].
 type treeNode struct {
 	value                 float64
 	feature               int32
@@ -55,8 +60,8 @@ func modeOf(name string) mode {
 	return mode(i)
 }
 
-// forest decodes a tree ensemble. kind, "target" or "class", is the prefix of the weight attributes.
-func (n *node) forest(kind string, targets int) *forest {
+// ensemble decodes a tree ensemble. kind, "target" or "class", is the prefix of the weight attributes.
+func (n *node) ensemble(kind string, targets int) *ensemble {
 	trees, ids := n.ints("nodes_treeids"), n.ints("nodes_nodeids")
 	features, modes := n.ints("nodes_featureids"), n.strs("nodes_modes")
 	trueIDs, falseIDs, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
@@ -64,9 +69,9 @@ func (n *node) forest(kind string, targets int) *forest {
 	if count := len(ids); len(trees) != count || len(features) != count || len(modes) != count || len(trueIDs) != count || len(falseIDs) != count || len(thresholds) != count {
 		fail("its node attributes have different lengths")
 	}
-	f := &forest{nodes: make([]treeNode, len(ids)), targets: targets, average: n.str("aggregate_function", "SUM") == "AVERAGE"}
+	e := &ensemble{nodes: make([]treeNode, len(ids)), targets: targets, average: n.str("aggregate_function", "SUM") == "AVERAGE"}
 	for _, x := range n.float64s("base_values") {
-		f.base = append(f.base, float32(x))
+		e.base = append(e.base, float32(x))
 	}
 	if a := n.str("aggregate_function", "SUM"); a != "SUM" && a != "AVERAGE" {
 		fail("unknown aggregate_function %s", a)
@@ -78,8 +83,8 @@ func (n *node) forest(kind string, targets int) *forest {
 	if len(positions) != len(ids) {
 		n.unsupported("duplicate node ids")
 	}
-	if len(f.base) != 0 && len(f.base) != targets && (kind != "class" || targets != 2) {
-		n.unsupported("%d base values for %d outputs", len(f.base), targets)
+	if len(e.base) != 0 && len(e.base) != targets && (kind != "class" || targets != 2) {
+		n.unsupported("%d base values for %d outputs", len(e.base), targets)
 	}
 	// A node can have several parents: LightGBM writes a split on a set of categories as a chain of tests.
 	parents := make([]int, len(ids))
@@ -94,17 +99,17 @@ func (n *node) forest(kind string, targets int) *forest {
 	for i := range ids {
 		b := treeNode{value: thresholds[i], feature: int32(features[i]), mode: modeOf(modes[i]), missing: len(missing) > i && missing[i] != 0}
 		if b.mode != leaf {
-			if f.features = max(f.features, features[i]+1); features[i] < 0 {
+			if e.features = max(e.features, features[i]+1); features[i] < 0 {
 				fail("invalid feature index %d", features[i])
 			}
 			b.trueChild, b.falseChild = child(i, trueIDs[i]), child(i, falseIDs[i])
 		}
-		f.nodes[i] = b
+		e.nodes[i] = b
 	}
 	var rootTrees []int
 	for i, count := range parents {
 		if count == 0 {
-			f.roots, rootTrees = append(f.roots, int32(i)), append(rootTrees, trees[i])
+			e.roots, rootTrees = append(e.roots, int32(i)), append(rootTrees, trees[i])
 		}
 		if isFirst := i == 0 || trees[i] != trees[i-1]; isFirst != (count == 0) { // onnxruntime starts at the first node.
 			n.unsupported("a tree that has unreachable nodes or does not begin with its root")
@@ -113,18 +118,19 @@ func (n *node) forest(kind string, targets int) *forest {
 	if hasDuplicates(rootTrees) {
 		n.unsupported("a tree that has several roots")
 	}
-	if f.hasCycle(parents) {
+	if e.hasCycle(slices.Clone(parents)) {
 		fail("a tree has a cycle")
 	}
-	f.readLeaves(n, kind, positions)
-	return f
+	e.readLeaves(n, kind, positions)
+	e.compile(parents)
+	return e
 }
 
 // hasCycle detects cycles by topological sort. parents holds each node's in-degree and is overwritten.
-func (f *forest) hasCycle(parents []int) bool {
-	sorted := slices.Clone(f.roots)
+func (e *ensemble) hasCycle(parents []int) bool {
+	sorted := slices.Clone(e.roots)
 	for i := 0; i < len(sorted); i++ {
-		if b := &f.nodes[sorted[i]]; b.mode != leaf {
+		if b := &e.nodes[sorted[i]]; b.mode != leaf {
 			for _, child := range [2]int32{b.trueChild, b.falseChild} {
 				if parents[child]--; parents[child] == 0 {
 					sorted = append(sorted, child)
@@ -132,22 +138,22 @@ func (f *forest) hasCycle(parents []int) bool {
 			}
 		}
 	}
-	return len(sorted) < len(f.nodes)
+	return len(sorted) < len(e.nodes)
 }
 
 // alwaysScored returns the number of targets for which some tree has a weight in every leaf.
-func (f *forest) alwaysScored() int {
+func (e *ensemble) alwaysScored() int {
 	scored := make(map[int32]bool)
-	for i, root := range f.roots {
-		end := int32(len(f.nodes))
-		if i+1 < len(f.roots) {
-			end = f.roots[i+1]
+	for i, root := range e.roots {
+		end := int32(len(e.nodes))
+		if i+1 < len(e.roots) {
+			end = e.roots[i+1]
 		}
 		leaves, weights := 0, make(map[int32]int)
-		for _, b := range f.nodes[root:end] {
+		for _, b := range e.nodes[root:end] {
 			if b.mode == leaf {
 				leaves++
-				for _, w := range f.leaves[b.low:b.high] {
+				for _, w := range e.leaves[b.low:b.high] {
 					weights[w.target]++
 				}
 			}
@@ -161,7 +167,7 @@ func (f *forest) alwaysScored() int {
 	return len(scored)
 }
 
-func (f *forest) readLeaves(n *node, kind string, positions map[[2]int]int32) {
+func (e *ensemble) readLeaves(n *node, kind string, positions map[[2]int]int32) {
 	trees, ids, targets, values := n.ints(kind+"_treeids"), n.ints(kind+"_nodeids"), n.ints(kind+"_ids"), n.float64s(kind+"_weights")
 	if len(ids) != len(trees) || len(targets) != len(trees) || len(values) != len(trees) {
 		fail("its weight attributes have different lengths")
@@ -169,19 +175,19 @@ func (f *forest) readLeaves(n *node, kind string, positions map[[2]int]int32) {
 	order := make([]int, len(ids))
 	for i := range order {
 		order[i] = i
-		if _, known := positions[[2]int{trees[i], ids[i]}]; !known || targets[i] < 0 || targets[i] >= f.targets {
+		if _, known := positions[[2]int{trees[i], ids[i]}]; !known || targets[i] < 0 || targets[i] >= e.targets {
 			fail("a weight refers to node %d of tree %d and output %d, which do not exist", ids[i], trees[i], targets[i])
 		}
 	}
 	pos := func(i int) int32 { return positions[[2]int{trees[i], ids[i]}] }
 	slices.SortStableFunc(order, func(a, b int) int { return int(pos(a)) - int(pos(b)) })
 	for _, i := range order {
-		b := &f.nodes[pos(i)]
+		b := &e.nodes[pos(i)]
 		if b.high == 0 {
-			b.low = int32(len(f.leaves))
+			b.low = int32(len(e.leaves))
 		}
-		f.leaves = append(f.leaves, weight{int32(targets[i]), float32(values[i])})
-		b.high = int32(len(f.leaves))
+		e.leaves = append(e.leaves, weight{int32(targets[i]), float32(values[i])})
+		b.high = int32(len(e.leaves))
 	}
 }
 
@@ -194,77 +200,46 @@ func (n *node) float64s(name string) []float64 {
 }
 
 // sums returns the total leaf weight per record and target, and the number of records.
-func (f *forest) sums(in tensor.Tensor) (sums []float64, count int) {
+func (e *ensemble) sums(in tensor.Tensor) (sums []float64, count int) {
 	width := in.Shape()[in.Dims()-1]
-	if f.features > width {
-		fail("the input has %d features, but the trees use feature %d", width, f.features)
+	if e.features > width {
+		fail("the input has %d features, but the trees use feature %d", width, e.features)
 	}
 	if in.Dtype() == tensor.Int64 { // onnxruntime compares integers as float32.
 		in = cast(in, tensor.Float32)
 	}
 	x := values[float64](cast(in, tensor.Float64))
 	count = len(x) / width
-	sums = make([]float64, count*f.targets)
-	for _, root := range f.roots { // Iterate over trees in the outer loop, so that each stays in the CPU cache.
-		for r := range count {
-			record, b := x[r*width:(r+1)*width], &f.nodes[root]
-			for b.mode != leaf {
-				next := b.falseChild
-				if value := record[b.feature]; b.mode == lessOrEqual && value == value {
-					if value <= b.value { // fast path for the most common mode
-						next = b.trueChild
-					}
-				} else if b.matches(value) {
-					next = b.trueChild
-				}
-				b = &f.nodes[next]
-			}
-			for _, w := range f.leaves[b.low:b.high] {
-				sums[r*f.targets+int(w.target)] += float64(w.value)
-			}
+	rows := make([]float64, 0, count*len(e.columns))
+	for record := range slices.Chunk(x, width) {
+		for _, column := range e.columns {
+			rows = append(rows, record[column])
 		}
 	}
-	if f.average {
+	sums = make([]float64, count*e.targets)
+	e.predictor.Raw(sums, rows)
+	if e.average {
 		for i := range sums {
-			sums[i] /= float64(len(f.roots))
+			sums[i] /= float64(len(e.roots))
 		}
 	}
 	return sums, count
 }
 
-func (n *treeNode) matches(x float64) bool {
-	if x != x {
-		return n.missing || n.mode == notEqual
-	}
-	switch n.mode {
-	case lessOrEqual:
-		return x <= n.value
-	case less:
-		return x < n.value
-	case greaterOrEqual:
-		return x >= n.value
-	case greater:
-		return x > n.value
-	case equal:
-		return x == n.value
-	}
-	return x != n.value
-}
-
 func treeRegressor(n *node) opFunc {
-	f := n.forest("target", max(n.int("n_targets", 1), 1))
-	transform := n.regressorTransform(f.targets)
-	if f.targets > 1 && len(f.base) > 0 && f.alwaysScored() < f.targets { // onnxruntime drops their base values.
+	e := n.ensemble("target", max(n.int("n_targets", 1), 1))
+	transform := n.regressorTransform(e.targets)
+	if e.targets > 1 && len(e.base) > 0 && e.alwaysScored() < e.targets { // onnxruntime drops their base values.
 		n.unsupported("base values when some targets may have no score")
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		sums, count := f.sums(in[0])
+		sums, count := e.sums(in[0])
 		for i := range sums {
-			if len(f.base) > 0 {
-				sums[i] += float64(forColumn(f.base, i%f.targets))
+			if len(e.base) > 0 {
+				sums[i] += float64(forColumn(e.base, i%e.targets))
 			}
 		}
-		return dense([]int{count, f.targets}, postTransform(transform, convert[float32](sums), f.targets))
+		return dense([]int{count, e.targets}, postTransform(transform, convert[float32](sums), e.targets))
 	})
 }
 
@@ -274,28 +249,28 @@ func treeRegressor(n *node) opFunc {
 func treeClassifier(n *node) opFunc {
 	labels := n.labels()
 	classes := labels.size()
-	f := n.forest("class", classes)
+	e := n.ensemble("class", classes)
 	transform := n.str("post_transform", "NONE")
 	single, positive := classes == 2, true
-	for _, w := range f.leaves {
-		single = single && w.target == f.leaves[0].target
+	for _, w := range e.leaves {
+		single = single && w.target == e.leaves[0].target
 		positive = positive && w.value >= 0
 	}
 	// The standard does not define these cases, and the results of onnxruntime follow no simple rule.
 	switch {
 	case classes < 2:
 		n.unsupported("one class")
-	case classes == 2 && (!single || len(f.base) > 1 || len(f.leaves) == 0 || f.leaves[0].target != 0):
+	case classes == 2 && (!single || len(e.base) > 1 || len(e.leaves) == 0 || e.leaves[0].target != 0):
 		n.unsupported("a binary classifier that has weights or base values for its second class")
-	case classes > 2 && !positive && len(f.base) == 0 && f.alwaysScored() < classes:
+	case classes > 2 && !positive && len(e.base) == 0 && e.alwaysScored() < classes:
 		n.unsupported("negative weights when some classes may have no score")
 	}
 	return func(in []tensor.Tensor) []tensor.Tensor {
-		sums, count := f.sums(in[0])
+		sums, count := e.sums(in[0])
 		if !single {
 			for i := range sums {
-				if len(f.base) > 0 {
-					sums[i] += float64(forColumn(f.base, i%classes))
+				if len(e.base) > 0 {
+					sums[i] += float64(forColumn(e.base, i%classes))
 				}
 			}
 			scores := convert[float32](sums)
@@ -304,8 +279,8 @@ func treeClassifier(n *node) opFunc {
 		scores, predicted := make([]float32, 2*count), make([]int, count)
 		for i := range count {
 			s := sums[2*i] + sums[2*i+1] // One of them is 0.
-			if len(f.base) > 0 {
-				s += float64(f.base[len(f.base)-1])
+			if len(e.base) > 0 {
+				s += float64(e.base[len(e.base)-1])
 			}
 			low, high := -s, s
 			switch {
