@@ -23,7 +23,8 @@ import (
 )
 
 // Versions of the description format. Releases that support only native models reject format, and those that would
-// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names reject formatTables.
+// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names, or lack Trees,
+// reject formatTables.
 const (
 	format       = 3
 	formatLock   = 5
@@ -34,6 +35,8 @@ const (
 const (
 	// ONNX is the built-in interpreter of package onnx, which runs in the serving process.
 	ONNX = "onnx"
+	// Trees evaluates LightGBM and XGBoost files, also in the serving process.
+	Trees = "trees"
 	// ONNXRuntime and Torch run as Python subprocesses.
 	ONNXRuntime = "onnxruntime"
 	Torch       = "torch"
@@ -42,7 +45,7 @@ const (
 )
 
 // Runtimes lists the runtimes that can serve predictions.
-var Runtimes = []string{ONNX, ONNXRuntime, Torch}
+var Runtimes = []string{ONNX, ONNXRuntime, Torch, Trees}
 
 // ONNXFile is the name of the main file of an ONNX model. Weights may be in other files.
 const ONNXFile = "model.onnx"
@@ -138,7 +141,7 @@ func (d *Description) Marshal() ([]byte, error) {
 	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
 	}
-	if d.Declared != nil {
+	if d.Runtime == Trees || d.Declared != nil {
 		d.Format = formatTables
 	}
 	return json.MarshalIndent(d, "", "  ")

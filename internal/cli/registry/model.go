@@ -243,15 +243,17 @@ func newModelPushCommand() *cobra.Command {
 	var opts modelPushOptions
 	cmd := &cobra.Command{
 		Use:   "push NAME FILE|DIR",
-		Short: "Import a model trained elsewhere, such as in PyTorch or scikit-learn",
-		Long: `Register an ONNX model as a new model version. Create the file with torch.onnx.export or
-skl2onnx.to_onnx; external weight files next to it are uploaded too.
+		Short: "Import a model trained elsewhere, such as in LightGBM, XGBoost or PyTorch",
+		Long: `Register a model file as a new model version. It is a LightGBM or XGBoost file written by
+save_model, or an ONNX file written by torch.onnx.export or skl2onnx.to_onnx; external weight
+files next to it are uploaded too.
 
-The model is first tested on synthetic records, and is rejected if it cannot be served.
+The model is checked first, and is rejected if it cannot be served.
 
 If the file does not name them, specify --columns, --label and --classes. The model then takes
 named columns and returns label and probabilities, or prediction, like a model that Weir trained.`,
 		Example: `  weir model push digits digits.onnx
+  weir model push churn model.txt --label churn --classes no,yes
   weir model push churn churn.onnx --columns age,visits --label churn --classes no,yes
   weir deploy digits`,
 		Args: cobra.ExactArgs(2),
@@ -316,6 +318,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	if found.Fallback != nil && !isLocked {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)
 	}
+	for _, note := range found.Notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+	}
 	if found.Coupled {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", runtime.CoupledNote)
 	}
@@ -356,8 +361,8 @@ func newModelPullCommand() *cobra.Command {
 		Long: `Download the files of a model version into a new directory. VERSION is a number, an alias
 or "latest" (the default). docs/guides/models.md describes the files.
 
-For a model trained by Weir, '--format onnx' also writes model.onnx, which you can run in
-other runtimes or import again with 'weir model push'.`,
+For a model trained by Weir, LightGBM or XGBoost, '--format onnx' also writes model.onnx,
+which you can run in other runtimes or import again with 'weir model push'.`,
 		Example: `  weir model pull digits
   weir model pull digits@champion digits --format onnx`,
 		Args: cobra.RangeArgs(1, 2),
@@ -412,7 +417,7 @@ func writeONNX(dir string) error {
 	}
 	weights, err := os.ReadFile(filepath.Join(dir, model.WeightsFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("downloaded the model to %s, but an imported model cannot be converted to ONNX", dir)
+		return writeImportedONNX(dir, description)
 	}
 	if err != nil {
 		return err
@@ -437,4 +442,21 @@ func writeONNX(dir string) error {
 		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)
 	}
 	return os.WriteFile(file, content, 0o644)
+}
+
+// writeImportedONNX is writeONNX for an imported model in another format.
+func writeImportedONNX(dir string, description []byte) error {
+	d, err := foreign.Parse(description)
+	if err != nil || d.Runtime != foreign.Trees {
+		return fmt.Errorf("downloaded the model to %s, but an imported model cannot be converted to ONNX unless it is from LightGBM or XGBoost", dir)
+	}
+	trees, err := runtime.ReadTrees(d, func(name string) ([]byte, error) { return os.ReadFile(filepath.Join(dir, name)) })
+	if err != nil {
+		return err
+	}
+	content, err := onnx.WriteTrees(&trees.Forest, d.Signature)
+	if err != nil {
+		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)
+	}
+	return os.WriteFile(filepath.Join(dir, foreign.ONNXFile), content, 0o644)
 }

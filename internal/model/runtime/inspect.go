@@ -38,6 +38,8 @@ type Found struct {
 	Fallback error
 	// Coupled is set if the output for one record depends on the other records of a request.
 	Coupled bool
+	// Notes describe behavior of the model that its owner may not expect.
+	Notes []string
 
 	examples map[string][]byte // see probe
 	outputs  []protocol.Tensor // for synthetic records
@@ -61,6 +63,16 @@ func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, err
 	}
 	if info, err := os.Stat(filepath.Join(path, TorchFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Torch) {
 		return inspectTorch(ctx, path, lock)
+	}
+	switch file, format, err := findTrees(path, runtime); {
+	case err != nil:
+		return nil, err
+	case format != nil && cmp.Or(runtime, foreign.Trees) != foreign.Trees:
+		return nil, fmt.Errorf("%s: runtime %s cannot serve a LightGBM or XGBoost model; use runtime %s", file, runtime, foreign.Trees)
+	case format != nil:
+		return inspectTrees(ctx, file, format)
+	case runtime == foreign.Trees:
+		return nil, fmt.Errorf("%s: runtime %s needs a file written by save_model of LightGBM or XGBoost", path, runtime)
 	}
 	file, err := findModel(path)
 	if err != nil {
@@ -350,11 +362,12 @@ func findModel(path string) (string, error) {
 			return path, nil
 		case ".pt", ".pth", ".pkl", ".pickle", ".joblib":
 			return "", fmt.Errorf("%s is a pickle, which is executable code and cannot be imported; export the model to "+
-				"ONNX with torch.onnx.export or skl2onnx.to_onnx", path)
+				"ONNX with torch.onnx.export or skl2onnx.to_onnx, or call save_model of LightGBM or XGBoost", path)
 		case ".data":
 			return "", fmt.Errorf("%s contains only the weights; specify %s", path, strings.TrimSuffix(path, ".data"))
 		}
-		return "", fmt.Errorf("%s is not an ONNX model: the file name must end in .onnx", path)
+		return "", fmt.Errorf("%s: unknown model format; specify an ONNX file whose name ends in .onnx, or a file written by "+
+			"save_model (not dump_model) of LightGBM, or of XGBoost as .json or .ubj", path)
 	}
 	files := glob.In(path, "*.onnx")
 	if len(files) != 1 {

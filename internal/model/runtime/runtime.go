@@ -1,8 +1,9 @@
 // Package runtime executes imported models for a serving process, which remains responsible for the listener, queue,
 // batching, deadlines and versions.
 //
-// ONNX models that use common operators run in-process. All others run in a separate runtime process, using the
-// protocol in docs/guides/plugins.md. Start with Load, or with Inspect for a model that is not yet registered.
+// LightGBM and XGBoost models, and ONNX models that use common operators, run in-process. All others run in a separate
+// runtime process, using the protocol in docs/guides/plugins.md. Start with Load, or with Inspect for a model that is
+// not yet registered.
 package runtime
 
 import (
@@ -54,20 +55,24 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 	}
 	signature := d.Signature
 	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
+	read := func(name string) ([]byte, error) {
+		file, known := d.Files[name]
+		if !known {
+			return nil, fmt.Errorf("the model has no file %s", name)
+		}
+		return cas.New(cfg.Store).Get(ctx, file.Digest, file.Bytes)
+	}
 	var m Model
 	var declared int
 	switch d.Runtime {
 	case foreign.Kept:
 		return nil, errors.New(d.Unserved())
+	case foreign.Trees:
+		if m, err = loadTrees(d, signature.Inputs, read); err != nil {
+			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
+		}
 	case foreign.ONNX:
-		objects := cas.New(cfg.Store)
-		n, err := openNative(func(name string) ([]byte, error) {
-			file, known := d.Files[name]
-			if !known {
-				return nil, fmt.Errorf("the model has no file %s", name)
-			}
-			return objects.Get(ctx, file.Digest, file.Bytes)
-		})
+		n, err := openNative(read)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
 		}

@@ -119,7 +119,7 @@ func TestInspectErrorsSuggestFixes(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		write("last.pt", "x"):                     "export the model to ONNX",
-		write("notes.txt", "x"):                   "is not an ONNX model",
+		write("notes.txt", "x"):                   "unknown model format",
 		write("broken.onnx", "x"):                 "not an ONNX model",
 		write("no-weights.onnx", string(content)): "cannot read its external weights file",
 		write("other.onnx.data", "shr"):           "contains only the weights",

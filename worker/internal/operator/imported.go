@@ -81,6 +81,9 @@ func importFile(ctx context.Context, step Step, file cas.File, names runtime.Nam
 	if err != nil {
 		return model.Exported{}, Permanent(err)
 	}
+	for _, note := range found.Notes {
+		step.Logger.Warn(note, "model", name)
+	}
 	if found.Coupled {
 		step.Logger.Warn(runtime.CoupledNote, "model", name)
 	}

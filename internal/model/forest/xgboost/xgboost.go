@@ -17,13 +17,16 @@ import (
 
 const byteOrderMark = "\ufeff"
 
-// Detect reports whether a file that begins with prefix is an XGBoost model: an object whose first key is "learner" or,
-// if another tool has reordered the keys, "version".
-func Detect(prefix []byte) bool {
+// DetectUBJSON reports whether a file that begins with prefix is a model in UBJSON.
+func DetectUBJSON(prefix []byte) bool {
+	p := &parser{data: prefix}
+	return p.accept('{') && p.binaryString() == "learner"
+}
+
+// DetectJSON reports whether a file that begins with prefix is a model in JSON: an object whose first key is "learner"
+// or, if another tool has reordered the keys, "version".
+func DetectJSON(prefix []byte) bool {
 	p := &parser{data: bytes.TrimPrefix(prefix, []byte(byteOrderMark))}
-	if isUBJSON(p.data) {
-		return p.accept('{') && p.binaryString() == "learner"
-	}
 	if !p.acceptToken('{') || !p.acceptToken('"') {
 		return false
 	}
