@@ -17,7 +17,7 @@ const (
 	// DescriptionFile holds the bundle without its parameters, as JSON.
 	DescriptionFile = "model.json"
 	// WeightsFile holds the tensors in the order of the flat vector, then the keys and rows of the embedding table, if
-	// any.
+	// any. For trees it holds the serialized forest.
 	WeightsFile = "weights.safetensors"
 	// NetworkFile holds the ONNX graph of a program's model, if Weir can execute it. The tensors of WeightsFile are
 	// inputs of the graph.
@@ -35,15 +35,20 @@ const (
 )
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
-// because they ignore the edition, programs, the base, Processing or the lock. Version 3 is that of imported models.
+// because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees.
+// Versions 3, 5 and 6 are those of imported models.
 const (
 	formatFirst    = 1
 	formatEditions = 2
 	formatBase     = 4
+	formatTrees    = 7
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if b.Spec.Trees != nil {
+		return formatTrees
+	}
 	if p := b.Spec.Program; p.Base().Digest != "" || p != nil && (p.Lock != "" || p.Layout != nil && p.Layout.Processing != nil) {
 		return formatBase
 	}
@@ -83,7 +88,7 @@ type Bundle struct {
 	Lock []byte `json:"-"`
 	// Frozen is the content of the model's Base, if it has one.
 	Frozen []byte `json:"-"`
-	// Network executes a program's model with these parameters.
+	// Network executes a program's model with these parameters, or holds the forest of trees; see TakeTrees.
 	Network Network `json:"-"`
 }
 
@@ -96,6 +101,10 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 	m.checkLength("bundle", len(b.Parameters), m.size)
 	if description, err = b.Describe(); err != nil {
 		return nil, nil, err
+	}
+	if m.hasTrees {
+		weights, err = b.marshalTrees()
+		return description, weights, err
 	}
 	values, err := binary.Append(make([]byte, 0, 4*m.size), binary.LittleEndian, b.Parameters)
 	if err != nil {
@@ -144,8 +153,8 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatBase)
+	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase && b.Format != formatTrees {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatTrees)
 	}
 	m, err := New(b.Spec, b.Schema)
 	return b, m, err
@@ -156,6 +165,9 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	tensors, _, err := safetensors.Decode(weights)
 	if err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
+	}
+	if m.hasTrees {
+		return b.takeTreeTensors(m, tensors)
 	}
 	if b.Rows, tensors, err = m.extractRows(tensors); err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
@@ -171,6 +183,9 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 
 // MemoryBytes estimates the memory of a loaded bundle from the size of its WeightsFile.
 func (m *Model) MemoryBytes(weightsFile int64) int64 {
+	if m.hasTrees {
+		return treeMemoryFactor * weightsFile
+	}
 	if m.Tables() == nil {
 		return weightsFile
 	}

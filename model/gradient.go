@@ -16,10 +16,11 @@ type Workspace struct {
 	parts   []*Workspace // for the micro-batches in flight in a pipeline
 	outputs []float32    // of one micro-batch
 
-	// For a program's model:
+	// For a program's model, or trees:
 	network        Network
 	networkOutputs []float32
 	embedded       []Embedded // embedding outputs for the network
+	treeScores     []float64
 
 	// For a model with an embedding table:
 	inputs []float32 // features and factors for the first layer; in a pipeline, the previous stage's outputs

@@ -39,6 +39,7 @@ type Model struct {
 	link         *Link   // see setOutputs
 	group        int     // index of the category within which records are compared, or -1
 	hasGroups    bool    // the data has Batch.Groups
+	hasTrees     bool    // a forest replaces the layers
 	layers       []layer // in forward order
 	firstLayer   int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
 	stage        *stage  // nil unless the model is a pipeline stage
@@ -82,7 +83,7 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	if err := schema.checkRaw(spec.Program); err != nil {
 		return nil, err
 	}
-	if err := schema.checkImputed(); err != nil {
+	if err := schema.checkImputed(); err != nil && spec.Trees == nil {
 		return nil, err
 	}
 	m := &Model{
@@ -92,6 +93,12 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	}
 	if err := m.setGroup(spec, schema); err != nil {
 		return nil, err
+	}
+	if spec.Trees != nil {
+		if err := m.useTrees(spec, schema); err != nil {
+			return nil, err
+		}
+		return m, nil
 	}
 	m.setOutputs(spec.Program != nil)
 	if spec.Program != nil {
@@ -213,10 +220,10 @@ func (m *Model) Tensors() []Tensor { return m.tensors }
 // NumParameters returns the length of the flat vector.
 func (m *Model) NumParameters() int { return m.size }
 
-// NumActivations returns the total number of layer outputs per record. For a program, whose layers are unknown, it
-// counts only the final outputs.
+// NumActivations returns the total number of layer outputs per record. For a program or trees, it counts only the final
+// outputs.
 func (m *Model) NumActivations() int {
-	if m.isProgram() {
+	if len(m.layers) == 0 {
 		return m.outputs
 	}
 	n := 0

@@ -40,6 +40,9 @@ func (m *Model) infer(ws *Workspace, params []float32, b Batch) ([]float32, erro
 	if ws.network == nil && len(m.layers) == 0 {
 		return nil, ErrNoNetwork
 	}
+	if n, ok := ws.network.(*treeNetwork); ok {
+		return m.inferTrees(ws, n.predictor, b), nil
+	}
 	if ws.network == nil {
 		return m.forward(ws, params, m.gather(ws, b), false), nil
 	}

@@ -247,7 +247,7 @@ func (m *Model) TrainedEnds() (ends []int) {
 }
 
 // isProgram reports whether a program computes the model.
-func (m *Model) isProgram() bool { return len(m.layers) == 0 }
+func (m *Model) isProgram() bool { return len(m.layers) == 0 && !m.hasTrees }
 
 // layout returns the Layout of a program's tensors.
 func (m *Model) layout() *Layout {

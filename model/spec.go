@@ -45,6 +45,9 @@ type Spec struct {
 	// Group is a category within which records are ranked; it requires two classes. The ranking loss compares only
 	// records of the same group, and the metric group_auc does so for any loss.
 	Group string `json:"group,omitempty"`
+	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson" and
+	// "quantile". The schema of such a model is Unscaled.
+	Trees *Trees `json:"trees,omitempty"`
 	// Program, if non-nil, replaces the layers. Its settings are inlined in JSON.
 	*Program
 }
@@ -114,6 +117,12 @@ var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs'
 // Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
 // data.
 func (s Spec) Validate() error {
+	if s.Trees != nil {
+		return s.validateTrees()
+	}
+	if isTreeLoss(s.Loss) {
+		return fmt.Errorf("model: loss %q applies only to trees; add 'trees: {}', or use mse", s.Loss)
+	}
 	if s.Loss != "" && LossNamed(s.Loss) == nil {
 		return fmt.Errorf("model: unknown loss %q (available: %s)", s.Loss, strings.Join(LossNames(), ", "))
 	}

@@ -29,6 +29,9 @@ func (m *Model) Tables() []Table {
 }
 
 func (m *Model) dimension() int {
+	if m.hasTrees {
+		return 1
+	}
 	if m.embeddings != nil {
 		return m.rowWidth
 	}

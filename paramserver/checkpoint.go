@@ -72,7 +72,7 @@ func (p *partition) releaseFrozen(committed uint64) {
 // until ctx is canceled: training can continue without a checkpoint, but cannot finish without one.
 func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
 	start := time.Now()
-	_, first, _ := shard.Cut(s.spec.Division.Ends(), int(a.GetPartitions()), int(p.index))
+	_, first, _ := shard.Cut(s.spec.Ends(), int(a.GetPartitions()), int(p.index))
 	live := p.live(f.Frozen)
 	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,

@@ -102,6 +102,8 @@ type Contribution struct {
 	Records  int
 	Loss     float64
 	Gradient []float32
+	// Integers replaces Gradient in a job that trains trees. It has one payload for each partition.
+	Integers [][]int64
 	// Tables has one entry for each embedding table.
 	Tables []shard.RowGradients
 	// Control is nil unless the job has the rule edition.TensorControl, which implies that its servers support it.

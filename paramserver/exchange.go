@@ -44,6 +44,9 @@ func (x *exchange) isLarge() bool {
 	for i := range x.contributions {
 		c := &x.contributions[i]
 		sent += len(c.Gradient)
+		for _, integers := range c.Integers {
+			sent += 2 * len(integers)
+		}
 		for j := range c.Tables {
 			sent += len(c.Tables[j].Values)
 		}

@@ -88,6 +88,9 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 		}
 		return from, nil
 	}
+	if s.spec.Trees != nil {
+		return stateSource{initialize: func(dst []float32, _ int, _ uint64) { clear(dst) }}, nil
+	}
 	from.initialize = s.spec.Division.Initialize
 	if s.spec.Config.Model.Program != nil {
 		initial, err := s.initialModel()

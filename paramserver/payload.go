@@ -17,6 +17,8 @@ type payload struct {
 	keyParts   []int // indices of the parts with keys
 	valueParts []int // indices of the parts with unencoded row gradients
 	offsets    []uint64
+
+	numIntegers [1]uint64
 }
 
 // keys builds the payload of a pull, and records the requested rows in s.
@@ -38,7 +40,13 @@ func (p *payload) keys(tables []Rows, s *partitionView) [][]byte {
 // gradients builds the payload of a push. It reports whether the rows are those pulled last, in which case the keys can
 // be omitted (W4).
 func (p *payload) gradients(c *Contribution, dimensions []int, s *partitionView) (parts [][]byte, reuseKeys bool) {
-	p.parts = p.encoder.append(p.parts[:0], p.encoder.codec, c.Gradient[s.shardOffset:][:s.end-s.first], s.first)
+	if c.Integers != nil {
+		integers := c.Integers[s.partition]
+		p.numIntegers[0] = uint64(len(integers))
+		p.parts = append(p.parts[:0], wire.Bytes(p.numIntegers[:]), wire.Bytes(integers))
+	} else {
+		p.parts = p.encoder.append(p.parts[:0], p.encoder.codec, c.Gradient[s.shardOffset:][:s.end-s.first], s.first)
+	}
 	p.keyParts, p.valueParts = p.keyParts[:0], p.valueParts[:0]
 	if len(c.Tables) == 0 {
 		return p.parts, false

@@ -311,6 +311,9 @@ func (r *reader) readLookup(p *partition) error {
 // push reads the gradient of a contribution and adds it. control is the encoded optim.Control, or nil.
 func (r *reader) push(p *partition, control []byte) error {
 	h := &r.frame.Header
+	if r.host.spec.Trees != nil {
+		return r.pushIntegers(p)
+	}
 	tables := r.host.spec.Tables
 	r.decoder.codec = r.host.spec.Codec
 	dense := r.decoder.codec.Bytes(p.length)

@@ -38,6 +38,8 @@ type Spec struct {
 	Division *model.Division
 	Codec    codec.Codec
 	Guard    shard.Guard
+	// Trees is nil unless the job trains gradient-boosted trees.
+	Trees *Trees
 	// Tables describes the model's embedding tables.
 	Tables []shard.Table
 	// Optimizer runs on the servers. In Local mode the workers run the configured optimizer, and this one averages
@@ -57,11 +59,19 @@ func NewSpec(config Config, seed, updates uint64) (*Spec, error) {
 		Guard: shard.Guard{ClipNorm: config.ClipNorm, SkipNonFinite: config.NonFinite == "skip"},
 	}
 	var err error
-	if s.Model, err = model.New(config.Model, config.Data.Schema); err != nil {
+	if config.Model.Trees != nil {
+		if s.Trees, err = NewTrees(&s.Config, seed); err != nil {
+			return nil, err
+		}
+	}
+	if s.Model, err = model.New(config.Model, s.Config.Data.Schema); err != nil {
 		return nil, err
 	}
 	if s.Division, err = s.Model.Divide(config.ModelParallel, config.Model); err != nil {
 		return nil, err
+	}
+	if s.Trees != nil {
+		return s, s.useTrees()
 	}
 	if s.Codec, err = codec.Parse(config.Codec); err != nil {
 		return nil, err
@@ -103,17 +113,29 @@ func (s *Spec) Deterministic() bool {
 	return p == nil || p.Layout.Repeatable
 }
 
+// Ends returns the end of each model-parallel shard in the dense vector.
+func (s *Spec) Ends() []int {
+	if s.Trees != nil {
+		return []int{s.Trees.DenseLen()}
+	}
+	return s.Division.Ends()
+}
+
 // Shard returns the configuration of partition p in an assignment.
 func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 	partitions := int(a.GetPartitions())
-	_, first, end := shard.Cut(s.Division.Ends(), partitions, p)
-	return shard.Config{
+	_, first, end := shard.Cut(s.Ends(), partitions, p)
+	cfg := shard.Config{
 		Partition: p, Partitions: partitions, First: first, End: end, Replicas: int(a.GetReplicas()),
 		Averages:  min(max(end-s.Model.NumParameters()+s.Averages, 0), end-first),
 		Ends:      s.Model.TrainedEnds(),
 		Optimizer: s.Optimizer, Tables: s.Tables, Guard: s.Guard, Async: s.Mode == Async, Nondeterministic: !s.Deterministic(),
 		VerifyVersions: s.Config.VerifyVersions,
 	}
+	if s.Trees != nil {
+		cfg.Reducer, cfg.Averages = s.Trees.search, 0
+	}
+	return cfg
 }
 
 // Validate returns an error for settings that cannot be combined.

@@ -120,7 +120,7 @@ func (t *trainer) history(version uint64) model.History {
 	return t.warmStart.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
 }
 
-// finishMetrics stores the last points and compacts the series.
+// finishMetrics collects and stores the last points.
 func (t *trainer) finishMetrics(ctx context.Context, client *paramserver.Client) error {
 	if t.series == nil {
 		return nil
@@ -128,6 +128,11 @@ func (t *trainer) finishMetrics(ctx context.Context, client *paramserver.Client)
 	if err := t.series.collect(&t.objective, client); err != nil {
 		return err
 	}
+	return t.storeMetrics(ctx)
+}
+
+// storeMetrics stores the pending points and compacts the series.
+func (t *trainer) storeMetrics(ctx context.Context) error {
 	if err := t.series.writeWithRetry(ctx); err != nil {
 		return err
 	}

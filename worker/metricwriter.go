@@ -95,6 +95,18 @@ func (o *objective) versionOf(step uint64) uint64 {
 
 // load reads and returns the stored series, and prepares to append to it under an assignment.
 func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignment) (*series.Series, error) {
+	curve, err := w.open(ctx, a, o.stepOf(a.GetRestore().GetVersion()))
+	if err != nil {
+		return nil, err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.collected = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion())
+	return curve, nil
+}
+
+// open is load for a lineage that began after baseStep.
+func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep uint64) (*series.Series, error) {
 	if err := w.acquire(ctx); err != nil {
 		return nil, err
 	}
@@ -109,9 +121,9 @@ func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignm
 	if err != nil {
 		return nil, err
 	}
-	w.lineage, w.baseStep = a.GetLineage(), o.stepOf(a.GetRestore().GetVersion())
+	w.lineage, w.baseStep = a.GetLineage(), baseStep
 	curve.StartLineage(w.lineage, w.baseStep)
-	w.collected, w.lastTimed, w.pending = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion()), series.Point{}, nil
+	w.lastTimed, w.pending = series.Point{}, nil
 	return curve, nil
 }
 
@@ -160,6 +172,13 @@ func (w *metricWriter) addScores(o *objective, version uint64, values map[string
 	defer w.mu.Unlock()
 	w.pending = append(w.pending, series.Point{Step: o.stepOf(version), Time: time.Now(), Values: values})
 	w.collected = max(w.collected, version)
+}
+
+// add queues a point.
+func (w *metricWriter) add(step uint64, values map[string]float64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pending = append(w.pending, series.Point{Step: step, Time: time.Now(), Values: values})
 }
 
 // write stores the pending points and the goodput ledger. On failure the points stay pending.

@@ -80,33 +80,35 @@ func (p *progressReporter) recordVersion(client *paramserver.Client, version uin
 	if s.Records > 0 {
 		p.loss = s.Loss / float64(s.Records)
 	}
-	elapsed := time.Since(p.windowStart)
-	if time.Since(p.lastReport) < progressInterval && version < p.objective.versions() {
+	if !p.isDue(version >= p.objective.versions()) {
 		return nil
 	}
+	return p.send(client, &weirv1.Progress{
+		Version: version, TotalVersions: p.objective.versions(), Epoch: uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1,
+	})
+}
+
+func (p *progressReporter) isDue(isLast bool) bool {
+	return isLast || time.Since(p.lastReport) >= progressInterval
+}
+
+// send completes and sends a report, in which the caller has set the position of the job.
+func (p *progressReporter) send(client *paramserver.Client, report *weirv1.Progress) error {
+	elapsed := time.Since(p.windowStart)
 	counts, err := client.Counts()
 	if err != nil {
 		return err
 	}
 	p.counts = counts
-	total := maps.Clone(p.pastCounts)
+	report.Contributions = maps.Clone(p.pastCounts)
 	for worker, leaves := range counts {
-		total[worker] += leaves
+		report.Contributions[worker] += leaves
 	}
-	p.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: &weirv1.Progress{
-		Step:              path.Base(p.assignment.GetTraining()),
-		Version:           version,
-		TotalVersions:     p.objective.versions(),
-		Epoch:             uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1,
-		Loss:              p.loss,
-		ExamplesPerSecond: float64(p.records) / max(elapsed.Seconds(), 1e-9),
-		Contributions:     total,
-		Fence:             p.assignment.GetFence(),
-		ScoreName:         p.metric,
-		Score:             p.score,
-		BestScore:         p.best,
-		Ledger:            p.goodput.report(),
-	}}})
+	report.Step, report.Fence, report.Ledger = path.Base(p.assignment.GetTraining()), p.assignment.GetFence(), p.goodput.report()
+	report.Loss, report.ExamplesPerSecond = p.loss, float64(p.records)/max(elapsed.Seconds(), 1e-9)
+	report.ScoreName, report.Score, report.BestScore = p.metric, p.score, p.best
+	version := report.Version // The session owns the report from here on.
+	p.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: report}})
 	p.faults.At(fault.ProgressTold, version)
 	p.lastReport = time.Now()
 	p.windowStart, p.records = p.lastReport, 0

@@ -31,6 +31,9 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
+	if config.Model.Trees != nil {
+		return nil, errors.New("single-process training does not support trees")
+	}
 	step.Cache = nil                        // The table is then garbage collected with the Single.
 	config.ModelParallel = model.Parallel{} // Sharding does not affect the result.
 	o, err := openObjective(ctx, step, &config)

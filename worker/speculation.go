@@ -46,7 +46,7 @@ type speculator struct {
 // startSpeculator starts a speculator in running, until ctx is done. It returns nil if the job does not support
 // speculation or this worker has no peers.
 func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, assigned []uint32) *speculator {
-	if t.async || t.isSharded() || t.scripts != nil || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
+	if t.async || t.isSharded() || t.scripts != nil || t.trees != nil || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
 		return nil
 	}
 	sp := &speculator{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, offset: int(assigned[0]), wakeup: make(chan struct{}, 1)}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/treelog"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -30,6 +31,7 @@ type trainer struct {
 	warmStart  *warmstart.Model // the model to warm start from, if any
 	pool       *processPool     // nil unless the model is a user's program
 	scripts    *scriptPool      // nil unless the operator is replicate
+	trees      *treeTrainer     // nil unless the model has trees
 	progress   *progressReporter
 	series     *metricWriter  // nil in editions without metric series
 	validator  *validator     // nil unless this worker scores versions
@@ -77,6 +79,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if p := t.config.Model.Program; step.Spec.GetResources().GetGpus() > 0 && (p == nil || p.Class != "") && moduleGPUs(step.Spec, &t.config) == 0 {
 		step.Notes.Notef("%s", workflow.UnusedGPUs)
 	}
+	if t.config.Model.Trees != nil {
+		return t.trainTrees(ctx)
+	}
 	if t.pool, err = openProcessPool(ctx, cfg, step, session, &t.config, t.warmStart); err != nil {
 		return nil, err
 	}
@@ -102,7 +107,7 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 	return t
 }
 
-// start runs the job once t.config and t.objective are set.
+// start warns of ineffective settings and runs the job, once t.config and t.objective are set.
 func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	step := t.step
 	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
@@ -114,8 +119,14 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	if t.scripts == nil && t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
 		step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; increase 'batch', or use layer_norm")
 	}
+	t.scoreEvery = t.config.ScoreEvery()
+	return t.runJob(ctx)
+}
+
+// runJob runs the job, and waits for its background reports.
+func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	goodput := newGoodputRecorder(t)
-	t.progress, t.series, t.scoreEvery = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput), t.config.ScoreEvery()
+	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
 	t.progress.faults = t.cfg.Faults
 	defer func() {
 		if t.validator != nil {
@@ -133,6 +144,9 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 // join connects to the servers and trains the assigned replicas. The buffers are shared with the servers until it
 // returns.
 func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *speculator) (map[string]any, error) {
+	if t.trees != nil {
+		return t.trees.join(ctx, taskCtx, assigned)
+	}
 	client, err := t.connect(ctx, t.assignment)
 	if err != nil {
 		return nil, err
@@ -183,9 +197,13 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 		dimensions = append(dimensions, table.Dimension)
 	}
 	first, last := t.shards(t.assignedIndices(a))
+	size, ends := t.model.NumParameters(), t.division.Ends()
+	if t.trees != nil {
+		size, ends, dimensions = len(t.parameters), nil, []int{treelog.Width}
+	}
 	return paramserver.ClientConfig{
-		TaskID: t.cfg.TaskID, NumParameters: t.model.NumParameters(), Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
-		Ends: t.division.Ends(), First: first, Last: last,
+		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
+		Ends: ends, First: first, Last: last,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,
 	}
@@ -348,8 +366,7 @@ func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) 
 		return true, nil // It may be the best one.
 	}
 	interval := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
-	wanted := (version%interval == 0 && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
-	wanted = wanted || t.orders.preempted.Load() && !t.async
+	wanted := t.isCheckpointDue(version%interval == 0, now) || t.orders.preempted.Load() && !t.async
 	if !t.isSharded() {
 		return wanted, nil
 	}
@@ -357,6 +374,11 @@ func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) 
 		return false, nil // All workers with shards of replica 0 must reach agreeOnCheckpoint at the same versions.
 	}
 	return s.agreeOnCheckpoint(version-1, wanted)
+}
+
+// isCheckpointDue reports whether the configured or the adaptive interval asks for a checkpoint, and none is in progress.
+func (t *trainer) isCheckpointDue(atInterval bool, now time.Time) bool {
+	return (atInterval && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
 }
 
 // agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.

@@ -25,7 +25,12 @@ func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client
 	if t.async {
 		return t.yieldAsync(ctx, taskCtx, client, s, version)
 	}
-	if !s.isLead() || t.orders.committed() < version && (!checkpointStarted || t.abandonedCheckpoint.Load() == version) {
+	return t.yieldSync(ctx, s.isLead(), version, checkpointStarted)
+}
+
+// yieldSync is yield for the synchronous modes.
+func (t *trainer) yieldSync(ctx context.Context, isLead bool, version uint64, checkpointStarted bool) error {
+	if !isLead || t.orders.committed() < version && (!checkpointStarted || t.abandonedCheckpoint.Load() == version) {
 		return nil
 	}
 	if err := t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {

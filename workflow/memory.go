@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"encoding/json"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -8,10 +9,16 @@ import (
 )
 
 // memoryDependsOnModel reports whether the default memory of a step may be too small for its model: the step trains
-// with PyTorch, or loads a trained model. Deployments are sized by their serving pool.
+// with PyTorch or trains trees, or loads a trained model. Deployments are sized by their serving pool.
 func memoryDependsOnModel(op *operator.Operator, step *weirv1.Step) bool {
 	if op.Trains {
-		return pythonProcesses(step) > 0
+		return pythonProcesses(step) > 0 || trainsTrees(step)
 	}
 	return !op.Outlives && slices.ContainsFunc(op.Settings.Settings, func(s Setting) bool { return s.Type.Kind == Model })
+}
+
+// trainsTrees reports whether a compiled step trains gradient-boosted trees.
+func trainsTrees(step *weirv1.Step) bool {
+	var config struct{ Model struct{ Trees any } }
+	return json.Unmarshal([]byte(step.GetConfig()), &config) == nil && config.Model.Trees != nil
 }

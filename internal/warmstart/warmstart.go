@@ -119,6 +119,9 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 
 // adaptConfig adapts config to the base model and decides whether to inherit the optimizer state.
 func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
+	if w.base.Spec.Trees != nil {
+		return errors.New("the earlier model consists of trees, from which training cannot continue; remove 'from'")
+	}
 	if w.model, err = model.New(w.base.Spec, w.base.Schema); err != nil {
 		return err
 	}

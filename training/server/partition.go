@@ -100,6 +100,8 @@ type Frame struct {
 type Payload struct {
 	// Dense has a gradient, or a part of one.
 	Dense []float32
+	// Integers replaces Dense in a push to a partition with a shard.Reducer.
+	Integers []int64
 	// Rows has the row gradients of each table.
 	Rows []shard.RowGradients
 	// Borrowed means that the sender owns the gradient. It is valid until Handle returns or, if Release is set, until
@@ -236,7 +238,9 @@ func (p *Partition) PushBuffer(dense bool) (payload Payload) {
 	if p.state == nil {
 		return Payload{Dense: make([]float32, p.length()), Rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}
 	}
-	if dense {
+	if p.cfg.Shard.Reducer != nil {
+		payload.Integers = p.state.IntegerBuffer()
+	} else if dense {
 		payload.Dense = p.state.Buffer()
 	}
 	payload.Rows = p.state.TableBuffer()
@@ -253,7 +257,9 @@ func (p *Partition) drop(f *Frame) {
 		}
 		return
 	}
-	p.state.Drop(&shard.Contribution{Gradient: f.Payload.Dense, Borrowed: f.Payload.Borrowed, Release: f.Payload.Release, Tables: f.Payload.Rows})
+	p.state.Drop(&shard.Contribution{
+		Gradient: f.Payload.Dense, Integers: f.Payload.Integers, Borrowed: f.Payload.Borrowed, Release: f.Payload.Release, Tables: f.Payload.Rows,
+	})
 }
 
 // Handle processes a frame from a worker. After an error the connection must be closed; shard.ErrMismatch, ErrNotFinite
@@ -360,6 +366,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		},
 		Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
 		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
+		Integers: payload.Integers,
 	}
 	if p.async() {
 		err := p.pushAsync(c, out)
@@ -374,6 +381,11 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		return err
 	}
 	u := p.state.Reduce()
+	if p.cfg.Shard.Reducer != nil {
+		if err := p.state.Combine(&u); err != nil {
+			return err
+		}
+	}
 	if p.cfg.Shard.Guard.Active() {
 		p.state.Sum(&u)
 		if len(u.Contributions) == 1 {

@@ -125,7 +125,7 @@ func (a *adder) subtree(s Subtree, sum []float32, depth int) {
 		copy(sum, gradient)
 		return
 	}
-	left, right := s.split()
+	left, right := s.Split()
 	a.subtree(left, sum, depth)
 	gradient := a.take(right, len(sum))
 	if gradient == nil {

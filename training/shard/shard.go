@@ -51,6 +51,8 @@ type Config struct {
 	// Replicas is the number of logical workers, R.
 	Replicas  int
 	Optimizer optim.Optimizer
+	// Reducer is nil unless the job trains trees.
+	Reducer Reducer
 	// Tables are the embedding tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
@@ -116,6 +118,8 @@ type Contribution struct {
 	Freeze bool
 	// Gradient has End-First values. Add takes ownership of it.
 	Gradient []float32
+	// Integers replaces Gradient if the partition has a Reducer. Add takes ownership of it.
+	Integers []int64
 	// Borrowed means that the caller keeps ownership of Gradient. The partition uses it until Add returns or, if that
 	// completes the step, until Apply returns. If Release is set, the partition uses it until it calls Release.
 	Borrowed bool
@@ -201,6 +205,9 @@ type Partition struct {
 
 	freeTables [][]RowGradients // buffers for row gradients
 	merged     [][]RowGradients // intermediate sums of the current update
+
+	freeIntegers [][]int64 // buffers for Contribution.Integers
+	integers     [][]int64 // argument of the Reducer
 
 	adder  adder
 	sum    []float32   // buffer of Update.Gradient, until it is applied
@@ -351,7 +358,7 @@ func (p *Partition) check(c *Contribution) error {
 	if !c.isNode(p.cfg.Replicas) {
 		return fmt.Errorf("invalid replica range [%d, %d): not a subtree of the reduction tree for %d replicas", c.Lo, c.Hi, p.cfg.Replicas)
 	}
-	if len(c.Gradient) != p.Len() {
+	if p.cfg.Reducer == nil && len(c.Gradient) != p.Len() {
 		return fmt.Errorf("the gradient has %d values, expected %d", len(c.Gradient), p.Len())
 	}
 	return p.checkTables(c.Tables)
@@ -493,7 +500,12 @@ func (p *Partition) Apply(u Update) error {
 	}
 	next := p.allocValues()
 	next.Version, next.Records, next.Loss, next.Frozen = u.Version, u.Records, u.Loss, u.Freeze
-	p.advance(&u, next.Data, scale)
+	if p.cfg.Reducer != nil {
+		scale = 1 // Rows are not averaged either.
+		u.assign(next.Data)
+	} else {
+		p.advance(&u, next.Data, scale)
+	}
 	p.tensors.Count(u.Control, p.cfg.First, p.cfg.End, 1, scale == 0)
 	if skip {
 		for i, table := range p.tables {

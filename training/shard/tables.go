@@ -135,7 +135,9 @@ func (p *Partition) copyBorrowed(c *Contribution) {
 
 // Drop releases all memory of a contribution.
 func (p *Partition) Drop(c *Contribution) {
-	if !c.Borrowed {
+	if p.cfg.Reducer != nil {
+		p.freeIntegers = append(p.freeIntegers, c.Integers)
+	} else if !c.Borrowed {
 		p.Recycle(c.Gradient)
 	} else if c.Release != nil {
 		c.Release()

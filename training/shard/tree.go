@@ -22,8 +22,8 @@ func (s Subtree) numLeaves() int { return s.Hi - s.Lo }
 
 func (s Subtree) contains(t Subtree) bool { return s.Lo <= t.Lo && t.Hi <= s.Hi }
 
-// split returns the halves of a node with at least two replicas.
-func (s Subtree) split() (left, right Subtree) {
+// Split returns the halves of a node with at least two replicas.
+func (s Subtree) Split() (left, right Subtree) {
 	middle := s.Lo + 1<<(bits.Len(uint(s.numLeaves()-1))-1)
 	return Subtree{s.Lo, middle}, Subtree{middle, s.Hi}
 }
@@ -35,7 +35,7 @@ func (s Subtree) isNode(replicas int) bool {
 	}
 	node := Subtree{0, replicas}
 	for node != s {
-		left, right := node.split()
+		left, right := node.Split()
 		switch {
 		case left.contains(s):
 			node = left
@@ -58,7 +58,7 @@ func Cover(replicas int, owned func(replica int) bool) []Subtree {
 		if s.numLeaves() == 1 {
 			return owned(s.Lo)
 		}
-		left, right := s.split()
+		left, right := s.Split()
 		startLen := len(cover)
 		wholeLeft := visit(left)
 		if wholeLeft {
@@ -90,7 +90,7 @@ func Fold[T any](s Subtree, find func(Subtree) (T, bool), add func(left, right T
 	if s.numLeaves() == 1 {
 		panic(fmt.Sprintf("shard: no entry for %v", s))
 	}
-	left, right := s.split()
+	left, right := s.Split()
 	// Only the shape of the tree affects the result, not the order of these calls.
 	sum := Fold(left, find, add)
 	return add(sum, Fold(right, find, add))

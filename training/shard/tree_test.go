@@ -11,7 +11,7 @@ func nodes(replicas int) []Subtree {
 	list := []Subtree{{0, replicas}}
 	for i := 0; i < len(list); i++ {
 		if list[i].numLeaves() > 1 {
-			left, right := list[i].split()
+			left, right := list[i].Split()
 			list = append(list, left, right)
 		}
 	}

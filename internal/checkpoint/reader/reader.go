@@ -96,6 +96,9 @@ func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, 
 // ReadAfter is like Read, but reuses unchanged rows from earlier, the table of another checkpoint of the same job,
 // which may be nil. It returns the new table, or nil if the model has none.
 func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table) (table *Table, err error) {
+	if b.Spec.Trees != nil {
+		return nil, readTrees(ctx, store, manifest, b, m)
+	}
 	if n := manifest.NumParameters(); n != m.NumParameters() {
 		return nil, fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
 	}

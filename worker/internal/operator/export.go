@@ -64,7 +64,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	}
 	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
-		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 	})
 	if err != nil {
 		return nil, err
@@ -164,7 +164,7 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 		return false, nil // The file is damaged, so its original content is unknown.
 	}
 	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
-	existing.Parallel = b.Parallel
+	existing.Parallel, existing.Network = b.Parallel, b.Network
 	encoded, _, err := existing.Marshal()
 	if err != nil {
 		return false, nil // The file is from a later edition, or is not a model description.

@@ -243,7 +243,7 @@ func (c *Checker) checkObject(t Type, n *syntax.Node, loc Location) (any, bool) 
 	for _, setting := range t.Settings {
 		switch {
 		case c.Recheck || setting.spelling(n) != "" || slices.Contains(misspelled, setting.PreferredName()):
-		case setting.Required:
+		case setting.Required, setting.requiredUnless != nil && !setting.requiredUnless(values, n):
 			hint := firstSentence(setting.Doc)
 			if len(setting.Type.Choices) > 0 {
 				hint += " (" + humanize.List(setting.Type.Choices, "or") + ")"

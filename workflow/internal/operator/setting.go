@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // Kind is the type of a setting, an input or an output.
@@ -136,6 +137,9 @@ type Setting struct {
 	Type  Type
 	// Required settings have no default.
 	Required bool
+	// requiredUnless, if not nil, makes the setting required unless it returns true for the object, given as checked
+	// so far and as written.
+	requiredUnless func(values map[string]any, written *syntax.Node) bool
 	// Default applies if the spec omits the setting; nil leaves it unset. An object has only the defaults of its
 	// fields.
 	Default any

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
@@ -16,7 +17,8 @@ var modelType = ObjectOf(
 	Setting{Name: "image", Type: Type{Kind: List, Items: &Type{Kind: Integer, Range: Between(1, 1<<14)}, AtMost: 3}, Doc: "For image layers: height and width of an image, followed by the number of channels if there is more than one."},
 	Setting{Name: "factors", Type: Type{Kind: Integer, Range: Between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."},
 	Setting{Name: "pairs", Type: Type{Kind: Boolean}, Doc: "Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."},
-	Setting{Name: "loss", Type: OneOf(model.LossNames()...), Doc: lossDoc()},
+	Setting{Name: "loss", Type: OneOf(append(model.LossNames(), boost.Poisson, boost.Quantile)...), Doc: lossDoc()},
+	Setting{Name: "trees", Since: edition.Trees, Optional: true, Type: treesType, Doc: "Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."},
 	Setting{Name: "class", Since: edition.Programs, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
 	Setting{Name: "command", Since: edition.Programs, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1}, Doc: "Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."},
 	Setting{Name: "arguments", Since: edition.Programs, Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."},
@@ -130,5 +132,5 @@ func lossDoc() string {
 		}
 	}
 	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
-	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Default: cross_entropy or mse, depending on the label."
+	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, and 'quantile'. Default: cross_entropy or mse, depending on the label."
 }

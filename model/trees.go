@@ -1,0 +1,221 @@
+package model
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/model/safetensors"
+)
+
+// A model of trees has no flat vector. Its forest takes the place of the layers, as the Network of a program does. The
+// features of the forest are those of the schema, followed by its categories. The embedding table has one value per
+// row: the code of the category value plus 1, so that a value without a row reads as 0.
+
+// Trees configures gradient-boosted trees. A zero field means the default.
+type Trees = boost.Params
+
+// treesTensor names the only tensor in the WeightsFile of trees: the bytes of the serialized forest.
+const treesTensor = "trees"
+
+// isTreeLoss reports whether only trees can be trained with a loss. Such a model is evaluated like one with mse.
+func isTreeLoss(name string) bool { return name == boost.Poisson || name == boost.Quantile }
+
+// validateTrees is Validate for a spec with Trees.
+func (s Spec) validateTrees() error {
+	for _, other := range []struct {
+		name  string
+		isSet bool
+	}{
+		{"layers", len(s.Layers) > 0}, {"image", len(s.Image) > 0}, {"factors", s.Factors != 0}, {"pairs", s.Pairs != nil}, {"group", s.Group != ""},
+	} {
+		if other.isSet {
+			return fmt.Errorf("model: '%s' does not apply to trees; remove it, or remove 'trees'", other.name)
+		}
+	}
+	switch {
+	case s.Program != nil:
+		return errors.New("model: 'trees' cannot be combined with 'class', 'command', 'arguments' or 'code'; remove one of them")
+	case s.Loss != "" && s.Loss != boost.CrossEntropy && s.Loss != boost.MSE && !isTreeLoss(s.Loss):
+		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson or quantile", s.Loss)
+	case s.Trees.Quantile != 0 && s.Loss != boost.Quantile:
+		return errors.New("model: trees: quantile applies only to the quantile loss; remove it, or set 'loss: quantile'")
+	}
+	if err := s.Trees.Validate(); err != nil {
+		return fmt.Errorf("model: %w", err)
+	}
+	return nil
+}
+
+// useTrees completes a model of trees.
+func (m *Model) useTrees(spec Spec, schema Schema) error {
+	if isTreeLoss(spec.Loss) && !schema.IsNumber() {
+		return fmt.Errorf("model: the %s loss needs a numeric label, but label column %q has classes; set 'predict: number' in the split step", spec.Loss, schema.Label)
+	}
+	categories, err := schema.ParseCategories(schema.Categories)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(categories, Category.IsList); i >= 0 {
+		return fmt.Errorf("model: trees need one value per record, but category %q is a list; remove it from the split step, or train a network", categories[i])
+	}
+	m.hasTrees, m.outputs, m.link = true, m.NumOutputs(), m.loss.link
+	if m.classes == 2 {
+		m.outputs, m.link = 1, SigmoidLink
+	}
+	return nil
+}
+
+// treeNetwork is the Network of a model of trees.
+type treeNetwork struct {
+	predictor *forest.Predictor
+	encoded   []byte
+}
+
+// Outputs fails, because Arrays has no category codes. Model.infer calls inferTrees instead.
+func (*treeNetwork) Outputs(Arrays, []float32) error {
+	return errors.New("model: trees can be evaluated only through their Model")
+}
+
+// inferTrees returns the logits of a classifier, or the predicted numbers.
+func (m *Model) inferTrees(ws *Workspace, trees *forest.Predictor, b Batch) []float32 {
+	ws.treeScores = sparse.Resize(ws.treeScores, b.Rows*m.outputs)
+	if rows := m.treeRows(ws, b); m.classes > 0 {
+		trees.Raw32(ws.treeScores, rows)
+	} else {
+		trees.Predict32(ws.treeScores, rows)
+	}
+	outputs := resize(&ws.networkOutputs, len(ws.treeScores))
+	for i, score := range ws.treeScores {
+		outputs[i] = float32(score)
+	}
+	return outputs
+}
+
+// treeRows returns the input of the forest. A category value without a code is passed as a missing value.
+func (m *Model) treeRows(ws *Workspace, b Batch) []float32 {
+	m.checkLength("features", len(b.Features), b.Rows*m.features)
+	if m.categories == 0 {
+		return b.Features
+	}
+	rows := resize(&ws.inputs, b.Rows*(m.features+m.categories))[:0]
+	for r := range b.Rows {
+		rows = append(rows, b.Features[r*m.features:(r+1)*m.features]...)
+		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
+			code := b.Table[index] - 1
+			if code < 0 {
+				code = float32(math.NaN())
+			}
+			rows = append(rows, code)
+		}
+	}
+	return rows
+}
+
+// TreesDigest returns the model digest of a serialized forest, which is its SHA-256.
+func TreesDigest(encoded []byte) string {
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:])
+}
+
+// Trees returns the bundle's forest, or nil for any other kind of model.
+func (b *Bundle) Trees() *forest.Predictor {
+	if n, ok := b.Network.(*treeNetwork); ok {
+		return n.predictor
+	}
+	return nil
+}
+
+// TakeTrees loads a serialized forest into the bundle and verifies its digest. The bundle takes ownership of encoded.
+func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
+	if digest := TreesDigest(encoded); digest != b.Digest {
+		return fmt.Errorf("model: digest mismatch: the trees have digest %s, but %s is expected", digest, b.Digest)
+	}
+	f := new(forest.Forest)
+	if err := f.UnmarshalBinary(encoded); err != nil {
+		return fmt.Errorf("model: %w", err)
+	}
+	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs {
+		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d", len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
+	}
+	predictor, err := f.Compile()
+	if err != nil {
+		return fmt.Errorf("model: trees: %w", err)
+	}
+	b.Network = &treeNetwork{predictor, encoded}
+	if m.categories == 0 {
+		return nil
+	}
+	codes := make(map[uint64]float32)
+	for _, category := range f.Features[m.features:] {
+		for code, key := range category.Keys {
+			codes[key] = float32(code + 1)
+		}
+	}
+	keys, values := slices.Sorted(maps.Keys(codes)), make([]float32, 0, len(codes))
+	for _, key := range keys {
+		values = append(values, codes[key])
+	}
+	b.Rows, err = m.NewRows(keys, values)
+	return err
+}
+
+// marshalTrees returns the WeightsFile of trees.
+func (b *Bundle) marshalTrees() ([]byte, error) {
+	n, ok := b.Network.(*treeNetwork)
+	if !ok {
+		return nil, fmt.Errorf("model: the trees of %s are not loaded", b.Name)
+	}
+	tensor := safetensors.Tensor{Name: treesTensor, DType: "U8", Shape: []int{len(n.encoded)}, Data: n.encoded}
+	return safetensors.Encode([]safetensors.Tensor{tensor}, map[string]string{"model_digest": b.Digest})
+}
+
+// takeTreeTensors is TakeWeights for trees.
+func (b *Bundle) takeTreeTensors(m *Model, tensors []safetensors.Tensor) error {
+	if len(tensors) != 1 || tensors[0].Name != treesTensor {
+		return fmt.Errorf("model: %s: expected only the tensor %q", WeightsFile, treesTensor)
+	}
+	return b.TakeTrees(m, tensors[0].Data)
+}
+
+// treeMemoryFactor is the size of a loaded forest relative to its serialization.
+const treeMemoryFactor = 10
+
+// TreeFeatures returns the names of the features of a forest that is trained with this schema.
+func (s Schema) TreeFeatures() (names []string) {
+	for _, f := range s.Numeric() {
+		names = append(names, f.Name)
+	}
+	return append(names, s.Categories...)
+}
+
+// Contributions returns the SHAP values of one record, for a model of trees. For each raw output there is one value for
+// each of Schema.TreeFeatures, followed by the bias. They add up to the raw output: the logit of the second of two
+// classes, the logit of each of more classes, the logarithm of a Poisson mean, or else the prediction.
+func (p *Predictor) Contributions(r Records, record int) ([]float64, error) {
+	trees := p.Bundle.Trees()
+	if trees == nil {
+		return nil, errors.New("model: only trees can explain a prediction")
+	}
+	c := p.scratch.Get().(*scratch)
+	defer p.scratch.Put(c)
+	if c.keys != nil {
+		if _, err := p.lookupRows(c, r, record, record+1); err != nil {
+			return nil, err
+		}
+	}
+	b := c.batch
+	b.Rows, b.Features = 1, r.Features[record*len(p.Numeric):][:len(p.Numeric)]
+	var row []float64
+	for _, x := range p.Model.treeRows(c.workspace, b) {
+		row = append(row, float64(x))
+	}
+	return trees.Contributions(row)
+}

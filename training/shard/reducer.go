@@ -1,0 +1,38 @@
+package shard
+
+import "fmt"
+
+// Reducer replaces the mean gradient and the optimizer of the dense values (GB2). Contributions then carry integers
+// instead of a gradient, and the reducer sets dst, the partition's next values, from the integers of a complete step.
+// The result must not depend on how the replicas are grouped into contributions. It may modify the integers.
+type Reducer func(dst []float32, integers [][]int64) error
+
+// Combine computes u.Gradient with the Reducer, for the update that Reduce has just returned. An error wraps
+// ErrMismatch, because the workers disagree about what the step computes.
+func (p *Partition) Combine(u *Update) error {
+	p.integers = p.integers[:0]
+	for i := range p.contributions {
+		p.integers = append(p.integers, p.contributions[i].Integers)
+	}
+	u.Gradient = p.Buffer()
+	p.sum = u.Gradient
+	if err := p.cfg.Reducer(u.Gradient, p.integers); err != nil {
+		return fmt.Errorf("training step %d, partition %d: %w: %w", p.current.Version, p.cfg.Partition, ErrMismatch, err)
+	}
+	return nil
+}
+
+// assign sets next to the result of the Reducer.
+func (u *Update) assign(next []float32) {
+	if copy(next, u.Gradient); u.OnBlock != nil {
+		u.OnBlock(0, u.Gradient)
+	}
+}
+
+// IntegerBuffer returns a buffer for Contribution.Integers, of any length. Pass it back through Add or Drop.
+func (p *Partition) IntegerBuffer() (b []int64) {
+	if n := len(p.freeIntegers); n > 0 {
+		b, p.freeIntegers = p.freeIntegers[n-1], p.freeIntegers[:n-1]
+	}
+	return b
+}

@@ -1,0 +1,104 @@
+package operator
+
+import (
+	"fmt"
+
+	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+var (
+	treeDefaults = boost.Params{}.WithDefaults()
+	fraction     = Type{Kind: Number, Range: Range{Low: 0, High: 1, HasLow: true, HasHigh: true, AboveLow: true}}
+)
+
+// treesType is the type of the setting "model.trees".
+var treesType = ObjectOf(
+	Setting{Name: "rounds", Default: treeDefaults.Rounds, Type: Type{Kind: Integer, Range: Between(1, boost.MaxRounds)}, Doc: "Maximum number of boosting rounds. A round adds one tree, or one per class if there are more than two."},
+	Setting{Name: "learning_rate", Default: treeDefaults.LearningRate, Type: fraction, Doc: "Factor by which the values of each tree are scaled. A lower rate needs more rounds and usually generalizes better."},
+	Setting{Name: "leaves", Default: treeDefaults.Leaves, Type: Type{Kind: Integer, Range: Between(2, boost.MaxLeaves)}, Doc: "Maximum number of leaves of a tree."},
+	Setting{Name: "min_leaf_rows", Default: treeDefaults.MinLeafRows, Type: Type{Kind: Integer, Range: Between(1, 1<<31-1)}, Doc: "Minimum number of training records in a leaf."},
+	Setting{Name: "feature_fraction", Default: treeDefaults.FeatureFraction, Type: fraction, Doc: "Fraction of the features that each round samples."},
+	Setting{Name: "row_fraction", Default: treeDefaults.RowFraction, Type: fraction, Doc: "Fraction of the training records that each round samples."},
+	Setting{Name: "l2", Default: 0, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "L2 penalty on the values of the leaves."},
+	Setting{Name: "bins", Default: treeDefaults.Bins, Type: Type{Kind: Integer, Range: Between(2, boost.MaxBins)}, Doc: "Maximum number of bins of a feature. A categorical feature distinguishes this many of its most frequent values."},
+	Setting{Name: "quantile", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For 'loss: quantile': the quantile to predict. Default: 0.5, the median."},
+)
+
+// hasTrees reports whether the settings of train declare trees. config lacks a model that is invalid.
+func hasTrees(config map[string]any, with *syntax.Node) bool {
+	model, _ := config["model"].(map[string]any)
+	return model["trees"] != nil || with.Get("model").Get("trees") != nil
+}
+
+// notForTrees lists the settings of train that trees cannot honor, with advice.
+var notForTrees = []struct{ setting, advice string }{
+	{"optimizer", "set learning_rate under model.trees instead"},
+	{"batch", "set row_fraction under model.trees instead"},
+	{"epochs", "set rounds under model.trees instead"},
+	{"from", "trees cannot be warm started, so train on all the data"},
+	{"validate_every", "every round is validated"},
+	{"score", "the best round is the one with the lowest validation loss"},
+	{"order", ""},
+	{"table", ""},
+	{"codec", ""},
+	{"model_parallel", ""},
+	{"clip_norm", ""},
+	{"non_finite", ""},
+	{"double_after", ""},
+	{"average_every", ""},
+	{"staleness", ""},
+	{"optimizer_state", ""},
+	{"again", ""},
+}
+
+// Defaults of a job that trains trees. One worker and one server are fastest for a small table, because the histograms
+// of a step have the same size for any number of rows. Replicas and partitions do not affect the result, and only leave
+// room for 'weir run scale'.
+const (
+	defaultTreePatience   = 50
+	defaultTreeReplicas   = 8
+	defaultTreePartitions = 2
+)
+
+// treesRule is trainRule for trees. It removes the defaults of the settings that do not apply.
+func treesRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	for _, s := range notForTrees {
+		if with.Get(s.setting) != nil {
+			name := Named("train").Settings.SettingNamed(s.setting).PreferredName()
+			if s.advice == "" {
+				return s.setting, fmt.Sprintf("'%s' does not apply to trees; remove it", name)
+			}
+			return s.setting, fmt.Sprintf("'%s' does not apply to trees; remove it: %s", name, s.advice)
+		}
+		delete(config, s.setting)
+	}
+	if mode := config["mode"]; mode != training.ModeSync {
+		return "mode", fmt.Sprintf("trees require mode 'sync', got '%v'; remove 'mode'", mode)
+	}
+	if setting, problem := modelRule(config["model"]); problem != "" {
+		return setting, problem
+	}
+	if setting, problem := trainEnvironmentRule(config); problem != "" {
+		return setting, problem
+	}
+	if config["validation"] == nil {
+		if setting, problem := scoreRule(config); problem != "" {
+			return setting, problem
+		}
+	} else if config["patience"] == nil {
+		config["patience"] = defaultTreePatience
+	}
+	setDefault := func(setting string, value uint64) {
+		if with.Get(setting) == nil {
+			config[setting] = value
+		}
+	}
+	setDefault("workers", 1)
+	setDefault("servers", max(syntax.ToUint64(config["copies"]), 1))
+	_, workers := processRange(config["workers"])
+	setDefault("replicas", max(workers, defaultTreeReplicas))
+	setDefault("partitions", max(syntax.ToUint64(config["servers"]), defaultTreePartitions))
+	return gangRule(config, with, syntax.ToUint64(config["replicas"]), "replicas")
+}
