@@ -31,6 +31,8 @@ type builder struct {
 	features   column[float32]
 	labels     column[int32]   // empty if the label is numeric
 	targets    column[float32] // empty if the label is a class
+	weights    column[float32] // empty without Schema.Weight
+	groups     column[uint64]  // empty without Schema.Group
 	categories column[uint32]  // indexes into keys
 	bagOffsets column[uint32]  // see Table.bagOffsets
 	bagEnd     uint32          // last value of bags
@@ -54,7 +56,10 @@ func newBuilder(d Dataset) (*builder, error) {
 }
 
 // readFiles decodes all records of the dataset, except for their raw values; see readRaw.
-func (b *builder) readFiles(ctx context.Context, open Opener) error {
+func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
+	if b.dataset, err = b.dataset.assigned(ctx, open); err != nil {
+		return err
+	}
 	if hasLists(b.categoryDefs) {
 		if _, err := b.bagOffsets.extend(1); err != nil { // The first bag starts at offset 0.
 			return err
@@ -92,6 +97,7 @@ func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 	return func(l *tabular.Layout) error {
 		l.Threshold, l.Classify, l.Bad, l.Optional = schema.Threshold, b.classify, bad, optional
 		l.Classes, l.Quantities = schema.Classes, schema.Quantities
+		l.Weight, l.Group = schema.Weight, schema.Group
 		l.NumericLabels = slices.Contains(schema.Quantities, schema.Label)
 		return errors.Join(l.Bind(schema.Label, schema.IsNumber(), names), l.BindCategories(b.categoryDefs))
 	}
@@ -119,7 +125,7 @@ func (b *builder) add(block *tabular.Block) error {
 	if err := b.addNumbers(block); err != nil {
 		return err
 	}
-	if err := b.addBags(block.Counts); err != nil {
+	if err := errors.Join(b.weights.add(block.Weights), b.groups.add(block.Groups), b.addBags(block.Counts)); err != nil {
 		return err
 	}
 	return b.addKeys(block.Keys)
@@ -128,11 +134,9 @@ func (b *builder) add(block *tabular.Block) error {
 // addNumbers normalizes and appends the features and the label.
 func (b *builder) addNumbers(decoded *tabular.Block) error {
 	schema := &b.dataset.Schema
-	labels, err := b.labels.extend(len(decoded.Classes))
-	if err != nil {
+	if err := b.labels.add(decoded.Classes); err != nil {
 		return err
 	}
-	copy(labels, decoded.Classes)
 	features, err := b.features.extend(decoded.Rows * len(schema.Features))
 	if err != nil {
 		return err
@@ -229,6 +233,12 @@ func (b *builder) reserve() {
 	b.features.values = make([]float32, 0, records*len(schema.Features))
 	b.categories.values = make([]uint32, 0, records*len(schema.Categories))
 	b.raw.values = make([]uint8, 0, b.dataset.rawBytes())
+	if schema.Weight != "" {
+		b.weights.values = make([]float32, 0, records)
+	}
+	if schema.Group != "" {
+		b.groups.values = make([]uint64, 0, records)
+	}
 	if schema.IsNumber() {
 		b.targets.values = make([]float32, 0, records)
 	} else {
@@ -246,6 +256,10 @@ var errEnough = errors.New("enough records")
 // Head returns the features, raw values and labels of at most the first n records of a dataset. It stops decoding
 // once it has them and, unlike Open, does not verify the remaining files.
 func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, error) {
+	d, err := d.assigned(ctx, open)
+	if err != nil {
+		return model.Batch{}, err
+	}
 	b, err := newBuilder(d)
 	if err != nil {
 		return model.Batch{}, err
@@ -284,7 +298,7 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 
 // DescribeLike returns a dataset of all records in files, using the schema of a trained model. The files need not be
 // part of the model's split. It reads them once to count the records, and fails on any record that the model could not
-// accept.
+// accept. The result has the schema's weight and group only if the files have their columns.
 func DescribeLike(ctx context.Context, open Opener, files []File, schema model.Schema) (Dataset, error) {
 	if len(files) == 0 {
 		return Dataset{}, errors.New("data: no files to read")
@@ -295,6 +309,9 @@ func DescribeLike(ctx context.Context, open Opener, files []File, schema model.S
 	}
 	d := Dataset{Files: files, Schema: schema}
 	if d.Format, err = commonFormat(files); err != nil {
+		return Dataset{}, err
+	}
+	if err := d.dropAbsentRoles(ctx, open); err != nil {
 		return Dataset{}, err
 	}
 	b, err := newBuilder(d)

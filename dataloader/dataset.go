@@ -38,7 +38,14 @@ type Dataset struct {
 
 // TableBytes returns the memory that Open needs for the records.
 func (d Dataset) TableBytes() int64 {
-	return int64(d.Records)*recordBytes(len(d.Schema.Features), len(d.Schema.Categories)) + d.rawBytes()
+	size := recordBytes(len(d.Schema.Features), len(d.Schema.Categories))
+	if d.Schema.Weight != "" {
+		size += 4
+	}
+	if d.Schema.Group != "" {
+		size += 8
+	}
+	return int64(d.Records)*size + d.rawBytes()
 }
 
 // Chunk returns the number of records that a Plan should read together. It is 0 for data that fits in the memory of
@@ -80,7 +87,8 @@ type File struct {
 }
 
 // Selection assigns each record to the training, validation or test set, by a keyed hash of its index or by the index
-// itself. The sets of a split are therefore disjoint without a stored list of records.
+// itself. If it depends on all records, every reader derives the same assignment from the files. The sets of a split
+// are therefore disjoint without a stored list of records.
 type Selection struct {
 	Seed uint64 `json:"seed"`
 	// Holdout is the fraction of records in the test set, in (0, 1). It is 0 if the test set has separate files.
@@ -91,13 +99,25 @@ type Selection struct {
 	// validation set, which precedes the test set. If either is set, Seed and the fractions are ignored.
 	From   uint64 `json:"from,omitempty"`
 	Middle uint64 `json:"middle,omitempty"`
+	// Stratify preserves the share of each class, or of each quantile range of a numeric label.
+	Stratify bool `json:"stratify,omitempty"`
+	// Group names the column of the groups that stay together, or that are each split if Within is set. Last holds out
+	// the last groups, or the last records of each.
+	Group  string `json:"group,omitempty"`
+	Within bool   `json:"within,omitempty"`
+	Last   bool   `json:"last,omitempty"`
+	// Folds, if not 0, is the number of folds, and Fold the one that is the test set, from 1. Holdout is then 1/Folds.
+	Folds int `json:"folds,omitempty"`
+	Fold  int `json:"fold,omitempty"`
 	// Test selects the test set and Validates the validation set. The default is the training set.
 	Test      bool `json:"test"`
 	Validates bool `json:"validates,omitempty"`
+
+	sets *[]subset // the set of each record; see Dataset.assigned
 }
 
 // subset is one of the sets into which a Selection divides the records.
-type subset int
+type subset uint8
 
 const (
 	trainingSet subset = iota
@@ -121,6 +141,12 @@ func (s *Selection) contains(record uint64) bool {
 }
 
 func (s *Selection) subsetOf(record uint64) subset {
+	if s.DependsOnAllRecords() {
+		if record >= uint64(len(*s.sets)) {
+			return trainingSet // A file has changed, which the reader reports at its end.
+		}
+		return (*s.sets)[record]
+	}
 	if s.From > 0 || s.Middle > 0 {
 		switch {
 		case s.From > 0 && record >= s.From:
@@ -194,7 +220,7 @@ func (d Dataset) Covered() []int {
 }
 
 // Without returns the dataset without the first skip[i] records of each file i. The other records stay in the same set
-// of the split. It requires File.Records.
+// of the split. It requires File.Records, and a selection that does not depend on all records.
 func (d Dataset) Without(skip []int) Dataset {
 	d.Files, d.Records = slices.Clone(d.Files), 0
 	first := uint64(0)

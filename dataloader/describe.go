@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,8 +52,8 @@ type Description struct {
 	Categories []string
 	// Text lists the columns that are kept as raw text.
 	Text []string
-	// Missing specifies, by column, how to impute missing numbers: "mean" for the mean of the training set, or a
-	// number. With "fail", the default, a record with a missing number is invalid. The key AllColumns applies to the
+	// Missing specifies, by column, how to impute missing numbers: "mean" for the mean of the training set, a
+	// number, or "keep" for none. With "fail", the default, a record with a missing number is invalid. The key AllColumns applies to the
 	// columns that are not listed.
 	Missing map[string]string
 	// MissingValues, if not nil, replaces the default strings that denote a missing value; see model.Markers.
@@ -73,7 +74,17 @@ type Description struct {
 	// HoldOut selects the held-out records: "random" (the default), or "last" for data in chronological order. With
 	// "last", the validation set precedes the test set.
 	HoldOut string
-	Seed    uint64
+	// Stratify gives each class its exact share of every set. A numeric label is stratified by its deciles.
+	Stratify bool
+	// Folds, if not 0, divides the records into that many folds of equal size. Fold, from 1, is the test set, and Holdout
+	// is ignored.
+	Folds, Fold int
+	// Weight is the column or formula that gives each record's weight. A plain column is not a numeric feature.
+	Weight string
+	// Group is the column that identifies a record's group. It is not a numeric feature. GroupSplit is "together" (the
+	// default: a group is in one set), "within" (every group is split) or "none" (groups do not affect the split).
+	Group, GroupSplit string
+	Seed              uint64
 	// BadRecords is the number of invalid records that may be skipped. LeftOut, if not nil, is called for each.
 	BadRecords int
 	LeftOut    func(error)
@@ -107,7 +118,7 @@ func (d Description) validate() error {
 		return errors.New("label: a column name is required")
 	case d.BadRecords < 0:
 		return fmt.Errorf("'bad_records' must be at least 0, got %d", d.BadRecords)
-	case len(d.Test) == 0 && !(d.Holdout > 0 && d.Holdout < 1) && !d.hasNoTest(): // also rejects NaN
+	case len(d.Test) == 0 && d.Folds == 0 && !(d.Holdout > 0 && d.Holdout < 1) && !d.hasNoTest(): // also rejects NaN
 		return fmt.Errorf("'holdout' must be between 0 and 1, got %v", d.Holdout)
 	case !(d.Validation >= 0 && d.Validation+d.holdout() < 1):
 		return fmt.Errorf("'validation' must be at least 0, and the sum of 'validation' and 'holdout' must be below 1, got %v", d.Validation)
@@ -122,18 +133,21 @@ func (d Description) validate() error {
 	case !slices.Contains([]string{"", normalizeStandard, normalizeTogether, normalizeRobust, "none"}, d.Normalize):
 		return fmt.Errorf("unknown 'normalize' value %q (available: standard, together, none, robust)", d.Normalize)
 	}
-	return d.validateClasses()
+	return cmp.Or(d.validateAssignment(), d.validateClasses())
 }
 
 // hasNoTest reports whether the test set is intentionally empty.
 func (d Description) hasNoTest() bool {
-	return len(d.Test) == 0 && d.Holdout == 0 && d.Edition.Has(edition.IncrementalData)
+	return len(d.Test) == 0 && d.Folds == 0 && d.Holdout == 0 && d.Edition.Has(edition.IncrementalData)
 }
 
 // holdout returns the fraction of the records in Files that belongs to the test set.
 func (d Description) holdout() float64 {
 	if len(d.Test) > 0 {
 		return 0
+	}
+	if d.Folds > 0 {
+		return 1 / float64(d.Folds)
 	}
 	return d.Holdout
 }
@@ -143,6 +157,8 @@ type Parts struct {
 	Train, Test Dataset
 	// Validation is nil unless Description.Validation is set.
 	Validation *Dataset
+	// MeanWeight is the mean weight of the training records, or 0 without Description.Weight.
+	MeanWeight float64
 }
 
 // Describe is Divide for data without a validation set.
@@ -216,11 +232,13 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, err
 	}
 	if len(testFiles) == 0 || d.Validation > 0 {
-		s.training = &Selection{Seed: d.Seed, Holdout: d.holdout(), Validation: d.Validation}
-		if d.HoldOut == "last" {
-			if err := s.selectLast(ctx, open, files); err != nil {
-				return Parts{}, err
-			}
+		if s.training = d.newSelection(); s.training.DependsOnAllRecords() {
+			err = s.training.assign(ctx, open, files, s.rules(), s.extraPass())
+		} else if d.HoldOut == "last" {
+			err = s.selectLast(ctx, open, files)
+		}
+		if err != nil {
+			return Parts{}, err
 		}
 	}
 	listed := make(map[string]bool, len(all))
@@ -262,8 +280,11 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err := s.finishImputation(); err != nil {
 		return Parts{}, err
 	}
+	if s.training != nil {
+		s.training.sets = nil // Readers must derive them, as they do after the dataset has been stored.
+	}
 	train := Dataset{Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords}
-	parts := Parts{Train: train, Test: train}
+	parts := Parts{Train: train, Test: train, MeanWeight: s.trainWeight / float64(s.trainRecords)}
 	parts.Test.Records = s.records - s.trainRecords - s.validationRecords
 	if len(testFiles) > 0 {
 		parts.Test.Files, parts.Test.Selection = all[len(files):], nil
@@ -306,9 +327,11 @@ type splitter struct {
 	columns           []moments // over the training set: each feature, then a numeric label
 	extents           []extent  // parallel to columns
 	classes           *classIndex
-	seen              []bool   // by class or spelling: whether a valid record has it
-	perClass          []int    // parallel to seen: records in the training set
-	classNames        []string // set after all records have been read
+	seen              []bool    // by class or spelling: whether a valid record has it
+	perClass          []int     // parallel to seen: records in the training set
+	classWeights      []float64 // parallel to seen: total weight in the training set
+	trainWeight       float64   // of the whole training set
+	classNames        []string  // set after all records have been read
 
 	file      *tabular.Layout             // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
@@ -319,18 +342,24 @@ type splitter struct {
 func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *tabular.BadRecords) *splitter {
 	return &splitter{
 		Description: d, categories: categories, numericLabels: numericLabels, badRecords: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
-		perClass:  make([]int, len(d.Classes)),
+		perClass: make([]int, len(d.Classes)), classWeights: make([]float64, len(d.Classes)),
 		spellings: make(map[string]*model.Spellings),
 	}
+}
+
+// extraPass returns the function that binds each file in another pass over the records. That pass skips the same
+// records, but neither reports them nor changes the statistics.
+func (s *splitter) extraPass() func(*tabular.Layout) error {
+	other := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
+	other.discovered, other.unusable, other.raw, other.Unused = s.discovered, s.unusable, s.raw, nil
+	return other.bindLayout
 }
 
 // selectLast assigns the last records to the test set, and the records before them to the validation set.
 func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) error {
 	bind := func(*tabular.Layout) error { return nil } // Counting records needs no columns.
 	if s.BadRecords > 0 {                              // Which records are invalid does depend on the columns.
-		counter := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-		counter.discovered, counter.unusable, counter.raw = s.discovered, s.unusable, s.raw
-		bind = counter.bindLayout
+		bind = s.extraPass()
 	}
 	records := 0
 	for _, f := range files {
@@ -358,6 +387,9 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if s.features, err = l.NumericColumns(s.Label, s.Ignore, s.categories); err != nil {
 			return err
 		}
+		if err := s.removeRoleColumns(l); err != nil {
+			return err
+		}
 		if len(s.features) == 0 && len(s.categories) == 0 && len(s.raw) == 0 {
 			return fmt.Errorf("%s has no features: all columns except the label %q are ignored", l.Name, s.Label)
 		}
@@ -379,6 +411,7 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 	}
 	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.badRecords, s.optional
 	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
+	l.Weight, l.Group = s.Weight, s.Group
 	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindCategories(s.categories)); err != nil {
 		return err
 	}
@@ -415,6 +448,11 @@ func (s *splitter) add(b *tabular.Block) error {
 	for _, class := range b.Classes {
 		s.perClass[class]++
 	}
+	for row, weight := range b.Weights {
+		if s.trainWeight += float64(weight); len(b.Classes) > 0 {
+			s.classWeights[b.Classes[row]] += float64(weight)
+		}
+	}
 	width := len(b.Features) / max(b.Rows, 1)
 	for row := range b.Rows {
 		s.trainRecords++
@@ -445,7 +483,9 @@ func (s *splitter) check() error {
 	case len(s.Test) > 0 && (s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records):
 		return errors.New("data: the training files or the test files contain no records")
 	case s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records && !s.hasNoTest():
-		return fmt.Errorf("%d records are too few for 'holdout: %v'; the training set or the test set would be empty", s.records, s.Holdout)
+		return fmt.Errorf("%d records are too few for 'holdout: %v'; the training set or the test set would be empty", s.records, s.holdout())
+	case s.Weight != "" && s.trainWeight == 0:
+		return fmt.Errorf("weight: %s is 0 for all %d training records, so there is nothing to learn", s.Weight, s.trainRecords)
 	}
 	if s.hasConstantLabel() && s.ConstantLabel != nil {
 		s.ConstantLabel()
@@ -463,7 +503,7 @@ func (s *splitter) hasConstantLabel() bool {
 func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
 		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories, Raw: s.raw,
-		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(),
+		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(), Weight: s.Weight, Group: s.Group,
 	}
 	if s.Normalize == normalizeTogether {
 		s.poolMoments()
@@ -481,6 +521,9 @@ func (s *splitter) schema() model.Schema {
 	}
 	if s.Edition.Has(edition.InformedStart) && !schema.IsNumber() {
 		schema.ClassRecords = s.classRecords()
+	}
+	if s.Weight != "" && !schema.IsNumber() {
+		schema.ClassWeights = sumByClass(s, s.classWeights)
 	}
 	schema.Baseline = s.baseline(&schema)
 	return schema

@@ -25,9 +25,19 @@ type groupOrder struct {
 	ends   []uint32 // cumulative record counts of the groups in this order
 }
 
-// GroupBy groups the records by a category, which must have exactly one value per record.
+// GroupBy groups the records by a category, which must have exactly one value per record. The category -1 stands for
+// model.Schema.Group.
 func (t *Table) GroupBy(category int) *Groups {
+	var roles numbering[uint64]
+	if category < 0 {
+		for _, key := range t.groups {
+			roles.add(key)
+		}
+	}
 	valueOf := func(record int) uint32 {
+		if category < 0 {
+			return uint32(roles.numbers[record])
+		}
 		i := record*t.numCategories + category
 		if t.bagOffsets != nil {
 			i = int(t.bagOffsets[i])
@@ -36,7 +46,7 @@ func (t *Table) GroupBy(category int) *Groups {
 	}
 	// Groups are numbered in the order of their first records.
 	const unseen = ^uint32(0)
-	groupIDs := slices.Repeat([]uint32{unseen}, len(t.keys))
+	groupIDs := slices.Repeat([]uint32{unseen}, max(len(t.keys), len(roles.known)))
 	var sizes []uint32
 	for r := range t.records {
 		groupID := &groupIDs[valueOf(r)]

@@ -3,6 +3,7 @@ package dataloader
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -75,7 +76,8 @@ func (s *splitter) maxSpellings() int {
 
 func (s *splitter) addClass(class string) int32 {
 	number := int32(len(s.seen))
-	s.classes.byName[strings.Clone(class)], s.seen, s.perClass = number, append(s.seen, false), append(s.perClass, 0)
+	s.classes.byName[strings.Clone(class)], s.seen = number, append(s.seen, false)
+	s.perClass, s.classWeights = append(s.perClass, 0), append(s.classWeights, 0)
 	return number
 }
 
@@ -103,17 +105,20 @@ func (s *splitter) collectClasses() []string {
 }
 
 // classRecords returns the number of training records in each class.
-func (s *splitter) classRecords() []int {
+func (s *splitter) classRecords() []int { return sumByClass(s, s.perClass) }
+
+// sumByClass adds up the values of each class's spellings, in a fixed order.
+func sumByClass[T int | float64](s *splitter, bySpelling []T) []T {
 	if s.Classes != nil {
-		return s.perClass
+		return bySpelling
 	}
-	records, classes := make([]int, len(s.classNames)), newClassIndex(s.Edition, s.classNames)
-	for text, number := range s.classes.byName {
+	sums, classes := make([]T, len(s.classNames)), newClassIndex(s.Edition, s.classNames)
+	for _, text := range slices.Sorted(maps.Keys(s.classes.byName)) {
 		if class, found := classes.find(text); found {
-			records[class] += s.perClass[number]
+			sums[class] += bySpelling[s.classes.byName[text]]
 		}
 	}
-	return records
+	return sums
 }
 
 // checkClasses rejects labels that are unlikely to be meant as classes, unless Predict or Classes is set.

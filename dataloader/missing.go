@@ -17,12 +17,14 @@ const AllColumns = "*"
 const (
 	missingFails = "fail"
 	missingMean  = "mean"
+	missingKeep  = "keep"
 )
 
 // imputation specifies how a feature's missing values are filled in.
 type imputation struct {
 	allowed bool // The value may be missing.
 	isMean  bool
+	isKept  bool // The value stays NaN.
 	number  float32
 }
 
@@ -32,10 +34,12 @@ func parseImputation(text string) (r imputation, err error) {
 		return imputation{}, nil
 	case missingMean:
 		return imputation{allowed: true, isMean: true}, nil
+	case missingKeep:
+		return imputation{allowed: true, isKept: true}, nil
 	}
 	r.allowed = true
 	if r.number, err = tabular.ParseNumber(text); err != nil {
-		return imputation{}, fmt.Errorf("%s must be 'fail', 'mean' or a number", tabular.Excerpt(text))
+		return imputation{}, fmt.Errorf("%s must be 'fail', 'mean', 'keep' or a number", tabular.Excerpt(text))
 	}
 	return r, nil
 }
@@ -100,7 +104,9 @@ func (s *splitter) finishImputation() error {
 // addFeatures appends a column's feature, and its missing indicator if any, to the schema.
 func (s *splitter) addFeatures(schema *model.Schema, column int) {
 	f := s.feature(s.features[column], column)
-	if r := s.imputations[column]; r.allowed {
+	if r := s.imputations[column]; r.isKept {
+		f.KeepMissing = true
+	} else if r.allowed {
 		f.Missing = &r.number
 	}
 	schema.Features = append(schema.Features, f)

@@ -97,7 +97,7 @@ func TestImputationErrors(t *testing.T) {
 		`a.csv:5: column x: "inf" is not a finite`:            {AllColumns: "0"},
 		`a.csv has no numeric feature "xx" (did you me`:       {"xx": "mean"},
 		`column "city" is categorical`:                        {"city": "mean"},
-		`column x: "median" must be 'fail', 'mean' or a num`:  {"x": "median"},
+		`column x: "median" must be 'fail', 'mean', 'keep'`:   {"x": "median"},
 		`column "empty" is missing in all 3 training records`: {AllColumns: "mean"},
 	} {
 		content := "x,z,empty,label\n1,1,,a\n,,,b\n3,1,,a\n4,1,,b\n"

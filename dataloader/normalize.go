@@ -143,8 +143,7 @@ func (e *extent) setClip(u typicalRange, low, high float32, isClipped [2]bool) {
 
 // tallyTails fills in the tallies of columns by reading the training set again.
 func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, columns []tails) error {
-	secondPass := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
-	secondPass.discovered, secondPass.unusable = s.discovered, s.unusable
+	bind := s.extraPass()
 	first := uint64(0)
 	visit := func(b *tabular.Block) error {
 		rows := uint64(b.Rows)
@@ -167,7 +166,7 @@ func (s *splitter) tallyTails(ctx context.Context, open Opener, files []File, co
 		return nil
 	}
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), secondPass.bindLayout, visit); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), bind, visit); err != nil {
 			return err
 		}
 	}

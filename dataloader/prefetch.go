@@ -48,6 +48,8 @@ func (p *prefetcher) prefetch(t *Table, chunk int) {
 	fetchPart(p, t.features, first*t.width, end*t.width)
 	fetchPart(p, t.labels, first, min(end, len(t.labels)))
 	fetchPart(p, t.targets, first, min(end, len(t.targets)))
+	fetchPart(p, t.weights, first, min(end, len(t.weights)))
+	fetchPart(p, t.groups, first, min(end, len(t.groups)))
 	first, end = first*t.numCategories, end*t.numCategories
 	if t.bagOffsets != nil {
 		fetchPart(p, t.bagOffsets, first, end+1)

@@ -246,6 +246,14 @@ func (d Dataset) rawBytes() int64 {
 
 // FileOf returns the path of the record with the given index. ok is false unless each file is one record.
 func (d Dataset) FileOf(record int) (name string, ok bool) {
+	if len(d.Files) == 0 || !d.Files[0].IsRecord() {
+		return "", false
+	}
+	// Labels are in the files' options, so only empty files are opened; see withoutContent.
+	d, err := d.assigned(context.Background(), func(context.Context, string) (Input, error) { return memoryInput{bytes.NewReader(nil)}, nil })
+	if err != nil {
+		return "", false
+	}
 	index := uint64(0)
 	for _, f := range d.Files {
 		if f.IsRecord() && f.Records > f.Skip && d.Selection.contains(index) {

@@ -17,6 +17,10 @@ import (
 // Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
 // digests.
 func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
+	d, err := d.assigned(ctx, open)
+	if err != nil {
+		return err
+	}
 	markers := d.Schema.Markers()
 	inNumbers := make([]bool, len(columns))
 	for i, name := range columns {

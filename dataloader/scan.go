@@ -26,7 +26,7 @@ func scan(ctx context.Context, open Opener, f File, rules tabular.Rules, bind fu
 		return File{}, err
 	}
 	defer in.close()
-	failure := in.decode(ctx, bind, visit)
+	failure := in.decode(ctx, open, f, bind, visit)
 	if ctx.Err() != nil {
 		return File{}, context.Cause(ctx)
 	}
@@ -146,7 +146,7 @@ func (in *input) open() (tabular.Reader, error) {
 }
 
 // decode passes all records of the file to visit.
-func (in *input) decode(ctx context.Context, bind func(*tabular.Layout) error, visit visitor) error {
+func (in *input) decode(ctx context.Context, open Opener, f File, bind func(*tabular.Layout) error, visit visitor) error {
 	r, err := in.newReader()
 	if r == nil {
 		return err
@@ -154,12 +154,23 @@ func (in *input) decode(ctx context.Context, bind func(*tabular.Layout) error, v
 	if err := bind(r.Columns()); err != nil {
 		return err
 	}
+	var roles *roleReader
+	if l := r.Columns(); l.Weight != "" || l.Group != "" {
+		if roles, err = openRoles(ctx, open, f, l); err != nil {
+			return err
+		}
+		defer roles.in.close()
+	}
 	var b tabular.Block
 	for index := 0; ; index += b.Rows {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+		b.Weights, b.Groups = b.Weights[:0], b.Groups[:0]
 		err := r.ReadBlock(&b)
+		if err == nil && roles != nil {
+			err = roles.complete(&b)
+		}
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

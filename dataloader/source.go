@@ -122,7 +122,11 @@ func (s Source) Read(ctx context.Context, open Opener, columns []string, visit f
 
 // readSelected is Read for the Source of a dataset.
 func (s Source) readSelected(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
-	d, index, records := s.dataset, uint64(0), 0
+	d, err := s.dataset.assigned(ctx, open)
+	if err != nil {
+		return err
+	}
+	index, records := uint64(0), 0
 	for _, f := range s.Files {
 		if f.IsRecord() && (f.Records == 0 || !d.Selection.contains(index)) {
 			index += uint64(f.Records)

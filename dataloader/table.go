@@ -15,6 +15,8 @@ type Table struct {
 	features []float32
 	labels   []int32   // empty if the label is numeric
 	targets  []float32 // empty if the label is a class
+	weights  []float32 // nil without Schema.Weight
+	groups   []uint64  // nil without Schema.Group
 
 	numCategories int      // per record
 	categories    []uint32 // indexes into keys
@@ -43,7 +45,7 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 		return nil, err
 	}
 	return &Table{
-		numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values,
+		numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values, weights: b.weights.values, groups: b.groups.values,
 		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values,
 		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys,
 	}, nil
@@ -83,6 +85,15 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 	} else {
 		b.Labels, b.Targets = gather(b.Labels, t.labels, records, 1), b.Targets[:0]
 	}
+	b.Weights, b.Groups = gatherRole(b.Weights, t.weights, records), gatherRole(b.Groups, t.groups, records)
+}
+
+// gatherRole is gather for an optional column. It returns nil if the table lacks the column.
+func gatherRole[T number](dst, column []T, records []int) []T {
+	if column == nil {
+		return nil
+	}
+	return gather(dst, column, records, 1)
 }
 
 // gatherLists is gather for categories with a variable number of keys.
@@ -99,7 +110,7 @@ func (t *Table) gatherLists(records []int, b *model.Batch) {
 }
 
 // gather overwrites dst with the given records of a column that has width values per record.
-func gather[T float32 | int32 | uint32](dst, column []T, records []int, width int) []T {
+func gather[T number](dst, column []T, records []int, width int) []T {
 	dst = sparse.Resize(dst, len(records)*width)
 	if width == 0 {
 		return dst
@@ -129,7 +140,7 @@ func gather[T float32 | int32 | uint32](dst, column []T, records []int, width in
 // touch loads the first and the last value of each record. It returns their sum so that the compiler keeps the loads.
 //
 //go:noinline
-func touch[T float32 | int32 | uint32](column []T, records []int, width int) (sum T) {
+func touch[T number](column []T, records []int, width int) (sum T) {
 	for _, r := range records {
 		sum += column[r*width] + column[(r+1)*width-1]
 	}
@@ -168,6 +179,12 @@ func (t *Table) Block(first, end int) model.Batch {
 		b.Targets = t.targets[first:end]
 	} else {
 		b.Labels = t.labels[first:end]
+	}
+	if t.weights != nil {
+		b.Weights = t.weights[first:end]
+	}
+	if t.groups != nil {
+		b.Groups = t.groups[first:end]
 	}
 	return b
 }

@@ -40,6 +40,13 @@ func (c *column[T]) extend(n int) ([]T, error) {
 	return c.values[length:], nil
 }
 
+// add appends values.
+func (c *column[T]) add(values []T) error {
+	added, err := c.extend(len(values))
+	copy(added, values)
+	return err
+}
+
 // flush writes the buffered values to the file, if there is one.
 func (c *column[T]) flush() error {
 	if c.file == nil {

@@ -12,15 +12,16 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// tableHeader is the start of a table file. It is followed by seven sections, each aligned to 64 bytes and laid out as
-// in Table: features, labels or targets, bags, categories, keys, raw offsets and raw values. The file ends with Magic
-// again. All numbers are little-endian.
+// tableHeader is the start of a table file. It is followed by the sections, each aligned to 64 bytes and laid out as
+// in Table. The file ends with Magic again. All numbers are little-endian.
 type tableHeader struct {
 	Magic      [8]byte
 	IsNumber   uint64 // 1 if the label is numeric, else 0
 	Records    uint64
 	Features   uint64 // per record
 	Categories uint64 // per record
+	Weights    uint64 // per record: 0 or 1
+	Groups     uint64 // per record: 0 or 1
 	Bags       uint64 // values in the bags section
 	Indexes    uint64 // values in the categories section
 	Keys       uint64
@@ -30,26 +31,39 @@ type tableHeader struct {
 	Sum        uint32              // CRC-32C of the preceding header bytes
 }
 
+// The sections of a table file, in order.
 const (
-	numSections      = 7
+	featuresSection = iota
+	labelsSection   // or targets
+	weightsSection
+	groupsSection
+	bagsSection
+	categoriesSection
+	keysSection
+	rawOffsetsSection
+	rawSection
+	numSections
+)
+
+const (
 	sectionAlignment = 64
 	maxTableValues   = maxTableBytes / 4
 )
 
 // tableMagic ends in the format version. Increment that for any change that yields a different table from the same
 // files: to this layout, to the derivation of keys, or to number parsing.
-var tableMagic = [8]byte([]byte("weirtab3"))
+var tableMagic = [8]byte([]byte("weirtab4"))
 
 var errCorruptTable = errors.New("the table file is damaged")
 
 // sections returns the offset and size of each section. The extra offset is the end of the last section.
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
-		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys),
-		0, int64(h.RawBytes),
+		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Records*h.Weights), 8 * int64(h.Records*h.Groups),
+		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 0, int64(h.RawBytes),
 	}
 	if h.Raw > 0 {
-		sizes[5] = 8 * int64(h.Records*h.Raw+1)
+		sizes[rawOffsetsSection] = 8 * int64(h.Records*h.Raw+1)
 	}
 	offsets[0] = align(int64(binary.Size(h)))
 	for i, size := range sizes {
@@ -93,33 +107,42 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if hasLists(b.categoryDefs) {
 		h.Bags = h.Records*h.Categories + 1
 	}
+	if d.Schema.Weight != "" {
+		h.Weights = 1
+	}
+	if d.Schema.Group != "" {
+		h.Groups = 1
+	}
 	// Only the sizes of the last sections depend on the data, and those sections are written one after the other.
 	offsets, _ := h.sections()
-	b.features.file, b.features.offset = file, offsets[0]
-	b.labels.file, b.labels.offset = file, offsets[1]
-	b.targets.file, b.targets.offset = file, offsets[1]
-	b.bagOffsets.file, b.bagOffsets.offset = file, offsets[2]
-	b.categories.file, b.categories.offset = file, offsets[3]
+	b.features.file, b.features.offset = file, offsets[featuresSection]
+	b.labels.file, b.labels.offset = file, offsets[labelsSection]
+	b.targets.file, b.targets.offset = file, offsets[labelsSection]
+	b.weights.file, b.weights.offset = file, offsets[weightsSection]
+	b.groups.file, b.groups.offset = file, offsets[groupsSection]
+	b.bagOffsets.file, b.bagOffsets.offset = file, offsets[bagsSection]
+	b.categories.file, b.categories.offset = file, offsets[categoriesSection]
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
 	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
 	h.Raw = uint64(len(d.Schema.Raw))
 	offsets, _ = h.sections()
-	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[5]
-	b.raw.file, b.raw.offset = file, offsets[6]
+	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[rawOffsetsSection]
+	b.raw.file, b.raw.offset = file, offsets[rawSection]
 	if err := b.readRaw(ctx, open, d.Records); err != nil {
 		return err
 	}
 	h.RawBytes = b.rawEnd
 	offsets, _ = h.sections()
-	keys := column[uint64]{values: b.keys, file: file, offset: offsets[4]}
-	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.bagOffsets.flush(), keys.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
+	keys := column[uint64]{values: b.keys, file: file, offset: offsets[keysSection]}
+	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.weights.flush(), b.groups.flush(),
+		b.bagOffsets.flush(), keys.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
 		return err
 	}
-	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.bagOffsets.sum, b.categories.sum, keys.sum, b.rawOffsets.sum, b.raw.sum}
+	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, keys.sum, b.rawOffsets.sum, b.raw.sum}
 	if d.Schema.IsNumber() {
-		h.IsNumber, h.Sums[1] = 1, b.targets.sum
+		h.IsNumber, h.Sums[labelsSection] = 1, b.targets.sum
 	}
 	content, err := binary.Append(nil, binary.LittleEndian, h)
 	if err != nil {
@@ -151,7 +174,7 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 			return h, errCorruptTable
 		}
 	}
-	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, 1) {
+	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, 1) || h.Weights > 1 || h.Groups > 1 {
 		return h, errCorruptTable
 	}
 	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
@@ -174,17 +197,23 @@ func Map(content []byte) (*Table, error) {
 	offsets, sizes := h.sections()
 	section := func(i int) []byte { return content[offsets[i]:][:sizes[i]:sizes[i]] }
 	t := &Table{
-		records: int(h.Records), width: int(h.Features), features: valuesIn[float32](section(0)),
-		numCategories: int(h.Categories), categories: valuesIn[uint32](section(3)), keys: valuesIn[uint64](section(4)),
-		numRaw: int(h.Raw), rawOffsets: valuesIn[uint64](section(5)), raw: section(6),
+		records: int(h.Records), width: int(h.Features), features: valuesIn[float32](section(featuresSection)),
+		numCategories: int(h.Categories), categories: valuesIn[uint32](section(categoriesSection)), keys: valuesIn[uint64](section(keysSection)),
+		numRaw: int(h.Raw), rawOffsets: valuesIn[uint64](section(rawOffsetsSection)), raw: section(rawSection),
 	}
 	if h.IsNumber == 1 {
-		t.targets = valuesIn[float32](section(1))
+		t.targets = valuesIn[float32](section(labelsSection))
 	} else {
-		t.labels = valuesIn[int32](section(1))
+		t.labels = valuesIn[int32](section(labelsSection))
 	}
 	if h.Bags > 0 {
-		t.bagOffsets = valuesIn[uint32](section(2))
+		t.bagOffsets = valuesIn[uint32](section(bagsSection))
+	}
+	if h.Weights > 0 {
+		t.weights = valuesIn[float32](section(weightsSection))
+	}
+	if h.Groups > 0 {
+		t.groups = valuesIn[uint64](section(groupsSection))
 	}
 	return t, nil
 }

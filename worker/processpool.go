@@ -313,7 +313,8 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
 	m, input := pool.objective.model, r.current.batch
 	b := program.Batch{
-		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets, Draws: pool.objective.randomKey(r, t),
+		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
+		Weights: input.Weights, Draws: pool.objective.randomKey(r, t),
 	}
 	if len(m.Embeddings()) > 0 {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)

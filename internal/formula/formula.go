@@ -93,8 +93,11 @@ func Parse(e edition.Edition, text string) (*Formula, error) { return parse(e, t
 // ParseNumber parses a formula whose result is a number or a boolean (1 or 0). A column that is only passed through is
 // read as a number. It uses the first edition, because deployments have no edition and their gateways may run different
 // releases.
-func ParseNumber(text string) (*Formula, error) {
-	f, err := parse(edition.First, text, Number)
+func ParseNumber(text string) (*Formula, error) { return ParseNumberIn(edition.First, text) }
+
+// ParseNumberIn is ParseNumber by the rules of edition e.
+func ParseNumberIn(e edition.Edition, text string) (*Formula, error) {
+	f, err := parse(e, text, Number)
 	if err == nil && f.kind == Text {
 		return nil, fmt.Errorf("the result is %s, but must be %s or %s", Text, Number, Truth)
 	}

@@ -98,6 +98,11 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	}
 	switch {
 	case config.Again:
+	case len(seen) == len(data.Files) && data.Selection.DependsOnAllRecords():
+		return errAlreadyTrained(seen)
+	case len(seen) > 0 && data.Selection.DependsOnAllRecords():
+		return fmt.Errorf("the model was already trained on %s, and new files move records between the sets of a stratified, grouped "+
+			"or cross-validation split; pass only the new files to the split step, or use a random split", listNames(seen))
 	case len(seen) > 0:
 		rest := data.Without(skip)
 		if rest.Records == 0 {

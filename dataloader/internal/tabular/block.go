@@ -17,6 +17,8 @@ type Block struct {
 	Keys     []uint64  // the keys of each category of each record
 	Counts   []uint32  // number of keys per category and record; empty if that is always one
 	Classes  []int32   // class indexes from Layout.Classify; empty if the label is numeric
+	Weights  []float32 // empty without Layout.Weight
+	Groups   []uint64  // empty without Layout.Group
 }
 
 // Filter removes, in place, the records for which keep returns false.
@@ -25,7 +27,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 		return
 	}
 	width, numCounts, numClasses := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows
-	numKeys := len(b.Keys) / b.Rows
+	numKeys, numWeights, numGroups := len(b.Keys)/b.Rows, len(b.Weights)/b.Rows, len(b.Groups)/b.Rows
 	kept, from, to := 0, 0, 0 // records kept; read and write offsets in Keys
 	for row := range b.Rows {
 		if numCounts > 0 {
@@ -39,6 +41,8 @@ func (b *Block) Filter(keep func(row int) bool) {
 				copyRow(b.Features, kept, row, width)
 				copyRow(b.Counts, kept, row, numCounts)
 				copyRow(b.Classes, kept, row, numClasses)
+				copyRow(b.Weights, kept, row, numWeights)
+				copyRow(b.Groups, kept, row, numGroups)
 				copy(b.Keys[to:to+numKeys], b.Keys[from:])
 			}
 			kept++
@@ -48,6 +52,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 	}
 	b.Rows, b.Features, b.Keys = kept, b.Features[:kept*width], b.Keys[:to]
 	b.Counts, b.Classes = b.Counts[:kept*numCounts], b.Classes[:kept*numClasses]
+	b.Weights, b.Groups = b.Weights[:kept*numWeights], b.Groups[:kept*numGroups]
 }
 
 // copyRow copies row from over row to.

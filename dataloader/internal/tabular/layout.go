@@ -45,13 +45,15 @@ type Layout struct {
 	aboveClass string      // class name for the other numbers
 	// Classify returns the index of a class. It can reject a single record with an ordinary error, or the whole read
 	// with a ClassError. It is called at least once for each class that a record has, and for no others.
-	Classify   func(class string) (int32, error)
-	Bad        *BadRecords // policy for invalid records; nil makes them fatal
-	Features   []int       // column index of each feature
-	Optional   []bool      // features that may be missing, and are then NaN; nil for none
-	Categories *model.Keys
-	Keys       []uint64 // category keys of the last record
-	caches     []*Cache // for each categorical column; nil where parsing is as fast as a lookup
+	Classify func(class string) (int32, error)
+	Bad      *BadRecords // policy for invalid records; nil makes them fatal
+	Features []int       // column index of each feature
+	Optional []bool      // features that may be missing, and are then NaN; nil for none
+	// Weight and Group are the roles of model.Schema. Readers ignore them; package dataloader adds them to each block.
+	Weight, Group string
+	Categories    *model.Keys
+	Keys          []uint64 // category keys of the last record
+	caches        []*Cache // for each categorical column; nil where parsing is as fast as a lookup
 	// Markers are the strings that denote a missing value. Quantities are the categorical columns that hold only
 	// numbers or times, in which placeholders such as "?" are missing too. NumericLabels means that the same applies to
 	// the label, except for the strings in Classes.

@@ -64,6 +64,9 @@ type description struct {
 // request.
 func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	schema := &p.cfg.Schema
+	if schema.Weight != "" && p.cfg.Program.Class == "" {
+		return nil, &Fault{p.cfg.Program.Title(), "the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step"}
+	}
 	r := describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
 		Features: len(schema.Features), Outputs: max(len(schema.Classes), 1), Label: schema.Label, Classes: len(schema.Classes),

@@ -16,6 +16,8 @@ type Batch struct {
 	// Labels holds each record's class. For regression, Targets is set instead.
 	Labels  []int32
 	Targets []float32
+	// Weights is as in model.Batch. Only PyTorch modules support it.
+	Weights []float32
 	// Draws is the key of the random stream, distinct for each training step and replica.
 	Draws random.Key
 	// Step counts the preceding training steps, including those of base models. It is nil before edition.TensorControl.
@@ -31,6 +33,7 @@ type request struct {
 	Inputs     []plugin.Tensor `json:"inputs"`
 	Raw        *plugin.Region  `json:"raw,omitempty"` // see rawRegion
 	Target     *plugin.Tensor  `json:"target,omitempty"`
+	Weights    *plugin.Tensor  `json:"weights,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
 	Step           *uint64          `json:"step,omitempty"`
@@ -65,6 +68,9 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		target.Region = p.inputRegion(raw.Bytes(b.Labels))
 	}
 	r.Target, r.Step = &target, b.Step
+	if b.Weights != nil {
+		r.Weights = &plugin.Tensor{Datatype: "FP32", Shape: target.Shape, Region: p.inputRegion(raw.Bytes(b.Weights))}
+	}
 	r.Seed = random.Uint64(b.Draws, 0) >> 11 // 53 bits are exact in any language's JSON parser.
 	copies := []func(){copyBack}
 	for i, g := range b.EmbeddedGradients {

@@ -123,17 +123,18 @@ class TrainedModule:
             "notes": check.notes if check else [],
         }
 
-    def backward(self, inputs: list[Any], target: torch.Tensor) -> torch.Tensor:
+    def backward(self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None) -> torch.Tensor:
         """Return the loss of a batch, and leave the gradients in the parameters' `grad` attributes."""
         if not self.module.training:
             self.module.train()
         self.values.clear_gradients()
-        weight = 1.0
+        factor = 1.0
         if self.has_batch_norm and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
-            inputs, target, weight = [processing.doubled(part) for part in inputs], torch.cat([target, target]), 0.5
-        loss = self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target)
-        if weight != 1:
-            loss = loss * weight
+            inputs, target, factor = [processing.doubled(part) for part in inputs], torch.cat([target, target]), 0.5
+            weights = None if weights is None else torch.cat([weights, weights])
+        loss = self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target, weights)
+        if factor != 1:
+            loss = loss * factor
         loss.backward()
         return loss
 
@@ -150,7 +151,7 @@ class TrainedModule:
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.seed_generators(seed)
             step.begin()
-            loss = self.backward(self._inputs(step.inputs, step.raw), step.target)
+            loss = self.backward(self._inputs(step.inputs, step.raw), step.target, step.weights)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break

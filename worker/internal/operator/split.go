@@ -13,6 +13,9 @@ import (
 // maxLoggedRecords is the number of invalid records that are logged individually.
 const maxLoggedRecords = 20
 
+// maxMeanWeight is the factor by which the mean weight may differ from 1 without a warning.
+const maxMeanWeight = 10.0
+
 // Split implements the "split" operator, which validates a table and splits it into a training set, a test set and
 // optionally a validation set.
 var Split = define("split", runSplit)
@@ -64,6 +67,12 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		MissingIndicator: config.MissingIndicator,
 		Holdout:          config.Holdout,
 		Validation:       config.Validation,
+		Stratify:         config.Stratify,
+		Folds:            config.Folds,
+		Fold:             config.Fold,
+		Weight:           config.Weight,
+		Group:            config.Group,
+		GroupSplit:       config.GroupSplit,
 		Seed:             step.Spec.GetSeed(),
 		BadRecords:       config.BadRecords,
 		LeftOut:          onSkipped,
@@ -112,6 +121,10 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
 		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; check whether the records are sorted by class, or the class is spelled differently in the test set",
 			train.Records, train.Schema.Classes[absent])
+	}
+	if mean := parts.MeanWeight; mean > 0 && (mean < 1/maxMeanWeight || mean > maxMeanWeight) {
+		step.Notes.Notef("the mean weight is %.3g, and weights scale the loss and its gradient; if training is slow or diverges, set 'weight: (%s) / %.3g'",
+			mean, train.Schema.Weight, mean)
 	}
 	step.Logger.Info("data split", "files", len(files), "train", train.Records, "test", test.Records, "bad", bad,
 		"features", len(train.Schema.Features), "classes", len(train.Schema.Classes))

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/formula"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/expression"
@@ -39,6 +41,16 @@ type SplitConfig struct {
 	HoldOut string `json:"hold_out,omitempty"`
 	// Validation is the fraction of the records that forms the validation set; 0 for none.
 	Validation float64 `json:"validation,omitempty"`
+	// Stratify preserves the distribution of the label in every set.
+	Stratify bool `json:"stratify,omitempty"`
+	// Folds is the number of folds of a cross-validation, and Fold the one that forms the test set, from 1.
+	Folds int `json:"folds,omitempty"`
+	Fold  int `json:"fold,omitempty"`
+	// Weight is the column or formula that gives each record's weight.
+	Weight string `json:"weight,omitempty"`
+	// Group is the column that identifies a record's group. GroupSplit is "together", "within" or "none".
+	Group      string `json:"group,omitempty"`
+	GroupSplit string `json:"group_split,omitempty"`
 	// Threshold converts a numeric label into two classes.
 	Threshold *float32 `json:"threshold,omitempty"`
 	// Ignore lists the columns that are not features.
@@ -82,12 +94,18 @@ var _ = register(Operator{
 		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
 		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: OneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
 		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "stratify", Since: edition.Folds, Type: Type{Kind: Boolean}, Doc: "Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md."},
+		Setting{Name: "folds", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(2, dataloader.MaxFolds)}, Doc: "Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted."},
+		Setting{Name: "fold", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(1, dataloader.MaxFolds)}, Doc: "Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}."},
+		Setting{Name: "weight", Since: edition.ColumnRoles, Type: Type{Kind: Text}, Doc: "Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1."},
+		Setting{Name: "group", Since: edition.ColumnRoles, Type: Type{Kind: Text}, Doc: "Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid."},
+		Setting{Name: "group_split", Since: edition.ColumnRoles, Type: OneOf("together", "within", "none"), Doc: "How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together."},
 		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
 		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md."},
 		Setting{Name: "text", Since: edition.RawRecords, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 100}, Doc: "Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md."},
 		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
-		Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
+		Setting{Name: "missing", Type: Type{Kind: Map, Items: &imputationType, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail."},
 		Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
 		Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
 		Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: Between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
@@ -136,6 +154,9 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem = missingRule(config); problem != "" {
 		return setting, problem
 	}
+	if setting, problem = assignmentRule(config, with); problem != "" {
+		return setting, problem
+	}
 	if config["normalize"] == "robust" {
 		delete(config, "normalize")
 		config["robust"] = true
@@ -155,6 +176,34 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 		}
 		delete(config, setting)
 	}
+	return "", ""
+}
+
+// assignmentRule rejects contradictory settings for stratification, groups and folds. The step checks the values that
+// come from other steps.
+func assignmentRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	hasFolds, isStratified := config["folds"] != nil, config["stratify"] == true
+	folds, _ := strconv.Atoi(fmt.Sprint(config["folds"])) // 0 for a reference
+	fold, _ := strconv.Atoi(fmt.Sprint(config["fold"]))
+	switch {
+	case config["group_split"] != nil && config["group"] == nil:
+		return "group_split", "'group_split' requires 'group'; name the column that identifies a record's group"
+	case isStratified && config["group_split"] == "within":
+		return "stratify", "'stratify' conflicts with 'group_split: within', which keeps the share of each group instead of each class; remove one of them"
+	case (hasFolds || isStratified) && config["hold_out"] == "last":
+		return "hold_out", "'folds' and 'stratify' sample at random, which conflicts with 'holdout_rows: last'; remove one of them"
+	case !hasFolds && config["fold"] != nil:
+		return "fold", "'fold' requires 'folds'; set the number of folds"
+	case !hasFolds:
+		return "", ""
+	case config["fold"] == nil:
+		return "folds", "'folds' requires 'fold', which selects the test set; to run all folds, use a loop (see docs/guides/splits.md)"
+	case folds > 0 && fold > folds:
+		return "fold", fmt.Sprintf("'fold' must be between 1 and %d, got %d", folds, fold)
+	case config["test"] != nil || with.Get("holdout") != nil:
+		return "folds", "'folds' makes one fold the test set; remove 'holdout' and 'test'"
+	}
+	delete(config, "holdout")
 	return "", ""
 }
 
@@ -208,16 +257,25 @@ var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "
 	return edition.First
 }}
 
-// checkSplitColumns reports unknown columns in the label, ignore, categories and text of a split step.
+// imputationType is the type of the values of the setting "missing".
+var imputationType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
+	if text == "keep" {
+		return edition.KeptMissing
+	}
+	return edition.First
+}}
+
+// checkSplitColumns reports unknown columns in the settings of a split step.
 func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string) {
 	var settings struct {
-		Data, Label string
-		Header      []string
-		Read        any
-		Ignore      []string
-		Categories  []string
-		Text        []string
-		Missing     map[string]string
+		Data, Label   string
+		Weight, Group string
+		Header        []string
+		Read          any
+		Ignore        []string
+		Categories    []string
+		Text          []string
+		Missing       map[string]string
 	}
 	// Decoding fails if a list is still a reference to another step. Such a step is not checked.
 	if json.Unmarshal([]byte(config), &settings) != nil || !hasFixedColumns(settings.Data) || settings.Read != nil {
@@ -239,6 +297,16 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		}
 	}
 	check(with.Get("label"), settings.Label)
+	check(with.Get("group"), settings.Group)
+	if found, _ := expression.References(settings.Weight); with.Get("weight") != nil && len(found) == 0 && !slices.Contains(known, settings.Weight) {
+		if f, err := formula.ParseNumberIn(edition.ColumnRoles, settings.Weight); err != nil {
+			p.Report(with.Get("weight").At, "weight: %q is neither a column nor a valid formula: %v", settings.Weight, err)
+		} else {
+			for _, column := range f.Columns() {
+				check(with.Get("weight"), column.Name)
+			}
+		}
+	}
 	for name, list := range map[string][]string{"ignore": settings.Ignore, "categories": settings.Categories, "text": settings.Text} {
 		for i, text := range list {
 			n := with.Get(name)
