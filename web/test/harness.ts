@@ -3,7 +3,8 @@
 //   page       a logged-in browser page
 //   weir       runs the CLI and returns its output: await weir('submit', 'examples/hello/hello.yaml', '--watch')
 //   write      writes a temporary file and returns its path: await write('train.yaml', text)
-//   checkPage  runs axe and saves screenshots to test/screenshots, in both themes and two widths: await checkPage('home')
+//   checkPage  runs axe in both themes and two widths: await checkPage('home'). With WEIR_TEST_SCREENSHOTS=1, it also
+//              saves screenshots to test/screenshots.
 import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -22,6 +23,14 @@ export async function weir(...args: string[]): Promise<string> {
   const { stdout } = await run(process.env.WEIR ?? 'weir', args, { cwd: root, encoding: 'utf8' })
   return stdout
 }
+
+/** The variants of a page, with the axe rules to check if not all. The themes differ only in their colors. */
+const variants: { colorScheme: 'light' | 'dark'; width: number; rules?: string[] }[] = [
+  { colorScheme: 'light', width: 390 },
+  { colorScheme: 'dark', width: 390, rules: [] },
+  { colorScheme: 'light', width: 1280 },
+  { colorScheme: 'dark', width: 1280, rules: ['color-contrast', 'link-in-text-block'] },
+]
 
 interface Fixtures {
   weir: typeof weir
@@ -46,21 +55,19 @@ export const test = base.extend<Fixtures>({
     })
   },
   checkPage: async ({ page }, use) => {
-    mkdirSync(screenshots, { recursive: true })
     await use(async (name) => {
-      for (const colorScheme of ['light', 'dark'] as const) {
+      for (const { colorScheme, width, rules } of variants) {
+        if (rules?.length === 0 && !process.env.WEIR_TEST_SCREENSHOTS) continue
         await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' })
-        for (const [width, height] of [
-          [1280, 800],
-          [390, 800],
-        ] as const) {
-          await page.setViewportSize({ width, height })
-          await page.screenshot({ path: join(screenshots, `${name}-${colorScheme}-${width}.png`) })
-          if (colorScheme === 'dark' && width < 1000) continue // Dark colors and the narrow layout were each checked already.
-          const { violations } = await new AxeBuilder({ page }).analyze()
-          const found = violations.map((v) => `${v.id}: ${v.help}\n${v.nodes.map((n) => `  ${n.target}: ${n.failureSummary}`).join('\n')}`)
-          expect(found.join('\n'), `axe, ${name}, ${colorScheme}, ${width} pixels wide`).toBe('')
-        }
+        await page.setViewportSize({ width, height: 800 })
+        await page.evaluate(() => new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn))))
+        if (process.env.WEIR_TEST_SCREENSHOTS) await page.screenshot({ path: join(screenshots, `${name}-${colorScheme}-${width}.png`) })
+        if (rules?.length === 0) continue
+        // The default mode opens a second page for each analysis, which only pages with frames need.
+        const axe = new AxeBuilder({ page }).setLegacyMode().options({ resultTypes: ['violations'] })
+        const { violations } = await (rules ? axe.withRules(rules) : axe).analyze()
+        const found = violations.map((v) => `${v.id}: ${v.help}\n${v.nodes.map((n) => `  ${n.target}: ${n.failureSummary}`).join('\n')}`)
+        expect(found.join('\n'), `axe, ${name}, ${colorScheme}, ${width} pixels wide`).toBe('')
       }
       await page.emulateMedia({ colorScheme: null })
       await page.setViewportSize({ width: 1280, height: 800 })

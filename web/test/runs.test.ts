@@ -38,6 +38,15 @@ test('runs can be filtered, selected and compared', async ({ page, weir, write, 
   await expect(page.getByRole('checkbox', { checked: true })).toHaveCount(2)
   await expect(page.getByRole('region', { name: 'Selected runs' })).toBeVisible()
   await checkPage('runs')
+
+  // The tag dialog stays open to show an error.
+  await page.getByRole('button', { name: 'Add tag' }).click()
+  await page.getByLabel('Tag (name=value)').fill(`${'n'.repeat(1000)}=v`)
+  await page.keyboard.press('Enter')
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText(/^run \d+: /)
+  await page.keyboard.press('Escape')
+  await expect(page.getByRole('dialog')).toHaveCount(0)
+
   await page.keyboard.press('c')
   await expect(page).toHaveURL(/\/compare\?runs=\d+,\d+/)
 })

@@ -56,6 +56,26 @@ test('the model page predicts an example record and sets an alias', async ({ pag
   await checkPage('model')
 })
 
+test('the report of a version is compared with another, and leads to its evaluate step', async ({ page, checkPage }) => {
+  await page.goto('/models/fruit')
+  const report = page.getByRole('region', { name: 'Evaluation' })
+  const accuracy = report.getByRole('table', { name: 'Metrics' }).getByRole('row', { name: /^Accuracy/ })
+  await expect(accuracy).toHaveText(/^Accuracy1\.00000\.\d{4}\+0\.\d{4} better$/)
+  await expect(report.getByRole('table', { name: 'Confusion matrix' }).getByRole('row', { name: /^apple \d+ 0$/ })).toBeVisible()
+  await expect(report.getByLabel('Permutation importance')).toContainText('weight')
+
+  await report.getByLabel('Compare with').selectOption('fruit@1')
+  await expect(report.getByRole('table', { name: /^Confusion matrix of version/ })).toHaveCount(2)
+  await expect(report.getByText('not comparable')).toHaveCount(0)
+  const roc = report.getByRole('slider', { name: /^ROC/ })
+  await roc.press('End')
+  await expect(roc).toHaveAttribute('aria-valuetext', /^version 2 1\.00 at false positive rate 1,.* version 1 1\.00 at/)
+  await checkPage('model-compare')
+
+  await report.getByRole('link', { name: /^run/ }).first().click()
+  await expect(page.getByRole('tabpanel', { name: 'Metrics' }).getByRole('table', { name: 'Classes' })).toContainText('plum')
+})
+
 test('a candidate is promoted and rolled back from the deployment page', async ({ page, checkPage }) => {
   await weir('deploy', 'fruit@1')
   await weir('deploy', 'fruit@2', '--traffic', '0.25')

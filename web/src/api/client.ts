@@ -2,7 +2,7 @@
 
 import { markReachable, markUnreachable } from './connection'
 import type { components, paths } from './schema'
-import { activeTeam } from './team'
+import { teamHeaders } from './team'
 
 export type Schemas = components['schemas']
 
@@ -58,11 +58,10 @@ export function redirectToLogin() {
   location.replace(`/login?${new URLSearchParams({ to: pathname + search + hash })}`)
 }
 
-async function send(method: Method, path: string, parameters?: object, body?: unknown, signal?: AbortSignal): Promise<unknown> {
+/** request returns a successful response, whose body is still unread, or throws an ApiError. */
+async function request(method: Method, path: string, parameters?: object, body?: unknown, signal?: AbortSignal): Promise<Response> {
   let response: Response
-  const headers: Record<string, string> = {}
-  const team = activeTeam()
-  if (team) headers['Weir-Team'] = team
+  const headers = teamHeaders()
   if (body !== undefined && !(body instanceof Blob)) headers['Content-Type'] = 'application/json'
   try {
     response = await fetch(apiURL(path, parameters), {
@@ -76,22 +75,42 @@ async function send(method: Method, path: string, parameters?: object, body?: un
     markUnreachable()
     throw new ApiError('Cannot reach the cluster.', 'unreachable', 0)
   }
-  const text = await response.text()
-  let result: unknown
-  try {
-    result = text ? JSON.parse(text) : {}
-  } catch {
-    result = { error: text }
-  }
   if (response.ok) {
     markReachable()
-    return result
+    return response
   }
-  const { error, code } = result as { error?: string; code?: string }
+  const { error, code } = (await parse(response)) as { error?: string; code?: string }
   if (response.status === 401) redirectToLogin()
   if (response.status === 503 || response.status === 502) markUnreachable(undefined, error)
   else markReachable()
   throw new ApiError(error || `${response.status} ${response.statusText}`, code || 'unknown', response.status)
+}
+
+async function parse(response: Response): Promise<unknown> {
+  const text = await response.text()
+  try {
+    return text ? JSON.parse(text) : {}
+  } catch {
+    return { error: text }
+  }
+}
+
+const send = (method: Method, path: string, parameters?: object, body?: unknown, signal?: AbortSignal) =>
+  request(method, path, parameters, body, signal).then(parse)
+
+/** getStart downloads at most limit bytes of a response and cancels the rest. more reports whether there was a rest. */
+export async function getStart<P extends PathOf<'get'>>(path: P, parameters: Parameters<P>, limit: number, signal?: AbortSignal) {
+  const reader = (await request('get', path, parameters as object, undefined, signal)).body?.getReader()
+  const chunks = []
+  let size = 0
+  while (reader && size <= limit) {
+    const { value } = await reader.read()
+    if (!value) break
+    chunks.push(value)
+    size += value.length
+  }
+  await reader?.cancel()
+  return { bytes: new Uint8Array(await new Blob(chunks).slice(0, limit).arrayBuffer()), more: size > limit }
 }
 
 /** get sends a GET request: get('/runs/{run}', {run: '7'}). */

@@ -5,6 +5,7 @@ export {
   apiURL,
   type Body,
   get,
+  getStart,
   type Parameters,
   post,
   put,
@@ -13,4 +14,4 @@ export {
 } from './client'
 export { type Connection, useConnection } from './connection'
 export { type GetOptions, prefetch, useGet, usePost } from './hooks'
-export { activeTeam, setActiveTeam } from './team'
+export { activeTeam, setActiveTeam, teamHeaders } from './team'

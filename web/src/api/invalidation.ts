@@ -36,6 +36,7 @@ const rules: Record<string, Rule> = {
   nodes: (changes) => nonEmpty(changes.nodes),
   cluster: (changes) => Boolean(changes.coordinators || changes.leader),
   overview: (changes) => nonEmpty(changes.runs) || nonEmpty(changes.progressed),
+  files: () => false,
   filter: () => false,
   me: () => false,
   teams: () => false,
@@ -46,6 +47,7 @@ const rules: Record<string, Rule> = {
 /** invalidates reports whether a change makes the cached response to a request stale. */
 export function invalidates(changes: Changes, path: string, parameters: Record<string, unknown> = {}): boolean {
   if (changes.all) return true
+  if (path === '/models/{model}/report') return nonEmpty(changes.runs) // Any run may evaluate the version.
   const rule = rules[path.split('/')[1] ?? '']
   return rule ? rule(changes, parameters, path) : true
 }

@@ -552,6 +552,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/models/{model}/report": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the latest evaluation report of a model version. */
+        get: operations["getReportMODEL"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/models/{model}/signature": {
         parameters: {
             query?: never;
@@ -1013,6 +1030,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/runs/{run}/report": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the evaluation report of an evaluate step. */
+        get: operations["getReportRUN"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/runs/{run}/retry": {
         parameters: {
             query?: never;
@@ -1041,6 +1075,23 @@ export interface paths {
         put?: never;
         /** Changes the number of workers or parameter servers of a running training job. */
         post: operations["scaleRunRUN"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/runs/{run}/table": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the first records of a table among the files of a run. */
+        get: operations["previewTableRUN"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -1735,6 +1786,11 @@ export interface components {
             /** @description The value of the "code" setting; empty for the directory of the workflow file. */
             name?: string;
         };
+        ColumnContribution: {
+            column?: string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            value?: number | string;
+        };
         /** @description CommandGang is the shared state of a command's processes, which start and restart together. Since log format 4. */
         CommandGang: {
             /** @description The attempt of the step. */
@@ -2027,6 +2083,8 @@ export interface components {
             follow?: string;
             /** @description The version that the followed alias pointed to when it was last checked. */
             followed?: number;
+            /** @description Request columns that the request log stores although the model does not read them. Since log format 6. */
+            keep_columns?: string[];
             /** @description Fraction of the requests written to the request log, from 0 to 1. */
             log?: number | string;
             /** @description Custom metrics and slices to report for the records; unset for only the defaults. */
@@ -2392,6 +2450,18 @@ export interface components {
             total_failed?: number;
             total_finished?: number;
             total_running?: number;
+        };
+        GetReportResponse: {
+            /** Format: date-time */
+            evaluated_at?: string;
+            /** @description The version that the request's model resolved to; unset for a request by run. */
+            model?: string;
+            /** @description The report as JSON. The evaluation guide describes its fields. */
+            report?: unknown;
+            /** @description Number of the run, and name of the step, that produced the report. */
+            run?: number;
+            step?: string;
+            version?: number;
         };
         GetRunResponse: {
             /** @description Files logged to the run, sorted by path. The list is truncated if it is long. */
@@ -2948,6 +3018,51 @@ export interface components {
         ListVersionsResponse: {
             versions?: components["schemas"]["NamedVersion"][];
         };
+        /** @description LiveFeedback summarizes the feedback that clients have sent for request IDs, inside or outside a rollout. */
+        LiveFeedback: {
+            /** @description Feedback that repeats or corrects earlier feedback. Only the newest counts. */
+            duplicate?: number;
+            /** @description Feedback that arrived more than 30 days after its prediction. It is not included. */
+            late?: number;
+            /** @description Feedback requests that were rejected as invalid, and labels that do not fit the model, such as an unknown class. */
+            malformed?: number;
+            /** @description Feedback that matches a prediction and is included in versions. */
+            matched?: number;
+            /** @description Human-readable explanations of what was not counted. */
+            notes?: string[];
+            /** @description Feedback of the last two minutes whose prediction has not been reported yet. */
+            pending?: number;
+            /** @description If greater than 1, all numbers describe a random sample of one in this many request IDs. */
+            sample_every?: number;
+            /** @description Feedback for a request ID or record that has no stored prediction, or for an ID that several different requests used. It is not included. */
+            unknown?: number;
+            /** @description The versions whose predictions have feedback, newest first. */
+            versions?: components["schemas"]["LiveVersion"][];
+        };
+        /** @description LiveMetrics has the accuracy of a classifier or the errors of a regression model. The others are unset, and all are unset if there are no records. */
+        LiveMetrics: {
+            /** @description Share of the records whose predicted class is the label, from 0 to 1. */
+            accuracy?: number | string;
+            /** @description Mean absolute error. */
+            mae?: number | string;
+            /** @description Number of labeled records. */
+            records?: number;
+            /** @description Root mean squared error. */
+            rmse?: number | string;
+        };
+        /** @description LiveVersion compares the predictions of one model version with the true labels. */
+        LiveVersion: {
+            model?: string;
+            /** @description The records whose label arrived in the last 24 hours. */
+            recent?: components["schemas"]["LiveMetrics"];
+            /** @description All labeled records since the deployment was created, including those of shadow requests. */
+            total?: components["schemas"]["LiveMetrics"];
+            /** @description Means of the other values in the feedback, by name. Shadow requests are not included. */
+            values?: {
+                [key: string]: components["schemas"]["RecordMean"];
+            };
+            version?: number;
+        };
         LocateFilesRequest: {
             files?: components["schemas"]["InputFile"][];
         };
@@ -3352,6 +3467,8 @@ export interface components {
         };
         /** @description Prediction holds a label with class probabilities, a numeric value, or the outputs of an imported model. */
         Prediction: {
+            /** @description Set if the request has explain. */
+            explanation?: components["schemas"]["PredictionExplanation"];
             label?: string;
             /** @description Outputs of an imported model by name, as JSON. */
             outputs?: {
@@ -3362,7 +3479,18 @@ export interface components {
             /** @description NaN, Infinity and -Infinity are strings. */
             value?: number | string;
         };
+        /** @description PredictionExplanation holds the SHAP values of a prediction. The bias and the contributions add up to the model's raw score, such as the log odds of a class. */
+        PredictionExplanation: {
+            /** @description The mean raw score in the training data. */
+            bias?: number | string;
+            /** @description The class whose score is explained: the second of two classes, or the predicted one of more. Empty for regression. */
+            class?: string;
+            /** @description Largest absolute value first. */
+            contributions?: components["schemas"]["ColumnContribution"][];
+        };
         PredictRequest: {
+            /** @description Also return each column's contribution to each prediction. Only tree models support this. */
+            explain?: boolean;
             /** @description Routing key, as in the Weir-Key header. During a rollout, requests with the same key go to the same version. */
             key?: string;
             /** @description See DescribeModelRequest.model. A deployment responds with the version that its clients would get. */
@@ -3381,6 +3509,19 @@ export interface components {
             unknown?: string[];
             version?: number;
         };
+        PreviewRecord: {
+            /** @description One value per column, as it is written. A value of more than 200 bytes is cut off and ends in an ellipsis. */
+            values?: string[];
+        };
+        /** @description PreviewTableResponse holds the start of a table: at most 200 records and 100 columns. */
+        PreviewTableResponse: {
+            columns?: string[];
+            /** @description The table has more records than the response. */
+            more_records?: boolean;
+            records?: components["schemas"]["PreviewRecord"][];
+            /** @description Number of columns in the table. */
+            total_columns?: number;
+        };
         /** @description Progress is the latest progress that the workers of a training job reported. It is kept only in memory. */
         Progress: {
             /** @description NaN, Infinity and -Infinity are strings. */
@@ -3397,11 +3538,14 @@ export interface components {
             ledger?: components["schemas"]["Ledger"];
             /** @description Mean loss of the last training step. */
             loss?: number | string;
+            /** @description For trees: the finished boosting rounds, and their limit. A round takes a varying number of training steps, so total_versions is an estimate, and epoch is not set. */
+            round?: number;
             /** @description The latest validation score. score and best_score have no meaning if score_name is empty. */
             score?: number | string;
             /** @description Name of the validation metric. */
             score_name?: string;
             step?: string;
+            total_rounds?: number;
             /** @description Total number of training steps. */
             total_versions?: number;
             /** @description The current training step. */
@@ -3851,6 +3995,8 @@ export interface components {
             deleted?: boolean;
             /** Format: date-time */
             ended_at?: string;
+            /** @description Digests of the models for which the run has an evaluation report. */
+            evaluated_models?: string[];
             /** @description Why the run failed. */
             failure?: string;
             id?: string;
@@ -4117,6 +4263,8 @@ export interface components {
         };
         ShowDeploymentResponse: {
             deployment?: components["schemas"]["Deployment"];
+            /** @description Live accuracy and other feedback on the deployment's predictions. Unset if no feedback has arrived, and in the response of ListDeployments. */
+            feedback?: components["schemas"]["LiveFeedback"];
             /** @description One-sentence status. */
             summary?: string;
             /** @description Status of the rollout; unset unless a candidate is serving. */
@@ -6040,6 +6188,43 @@ export interface operations {
             };
         };
     };
+    getReportMODEL: {
+        parameters: {
+            query?: {
+                /** @description Number or id of a run. */
+                run?: string;
+                /** @description An evaluate step of the run. If empty, the one that finished last. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                /** @description A model version, such as "churn@3", "churn@champion" or "churn" for the latest. The response is its most recent evaluation in a run that the caller may see. */
+                model: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetReportResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     describeModelMODEL: {
         parameters: {
             query?: {
@@ -7100,6 +7285,43 @@ export interface operations {
             };
         };
     };
+    getReportRUN: {
+        parameters: {
+            query?: {
+                /** @description A model version, such as "churn@3", "churn@champion" or "churn" for the latest. The response is its most recent evaluation in a run that the caller may see. */
+                model?: string;
+                /** @description An evaluate step of the run. If empty, the one that finished last. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Number or id of a run. */
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetReportResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     retryRunRUN: {
         parameters: {
             query?: never;
@@ -7160,6 +7382,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ScaleRunResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    previewTableRUN: {
+        parameters: {
+            query?: {
+                /** @description Step and output, such as predict.table, or the path of a logged artifact. */
+                output?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Run id or number. */
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PreviewTableResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */

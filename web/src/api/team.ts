@@ -10,6 +10,12 @@ export function activeTeam(): string {
   }
 }
 
+/** teamHeaders returns the headers with which a request acts for the selected team. */
+export function teamHeaders(): Record<string, string> {
+  const team = activeTeam()
+  return team ? { 'Weir-Team': team } : {}
+}
+
 /** setActiveTeam stores the selected team and reloads the page, so that all data is fetched for that team. */
 export function setActiveTeam(team: string) {
   try {

@@ -7,7 +7,7 @@ import { resolveColor, useTheme } from './colors'
 import { drawMarks, drawOutliers, drawSeries, type PlotArea } from './draw'
 import { assignPaints, Swatch } from './paint'
 import { formatTick } from './scales'
-import { formatValue, type Mark, nearest, rangeOfX, rangeOfY, type Series } from './series'
+import { formatValue, formatX, type Mark, nearest, rangeOfX, rangeOfY, type Series, type XAxis } from './series'
 import { Summary } from './summary'
 import type { Zoom } from './zoom'
 
@@ -18,8 +18,10 @@ export interface CurvesProps {
   title: string
   series: readonly Series[]
   marks?: readonly Mark[]
-  /** The unit of the x axis. Defaults to step. */
-  x?: 'step' | 'time'
+  /** The kind of values on the x axis. Defaults to step. */
+  x?: XAxis['kind']
+  /** The word for the values on the x axis. Defaults to "step"; any other is shown below the axis. */
+  xName?: string
   /** Shown after the title, such as "ms". */
   unit?: string
   height?: number
@@ -28,6 +30,8 @@ export interface CurvesProps {
   zero?: boolean
   /** The bounds of the x axis. Defaults to the extent of the series. */
   range?: readonly [number, number]
+  /** The bounds of the y axis. Defaults to the extent of the visible values. */
+  yRange?: readonly [number, number]
   /** The visible part of the x axis (see useZoom). Defaults to the whole range. */
   zoom?: Zoom
   onZoom?: (zoom: Zoom) => void
@@ -52,11 +56,12 @@ interface View {
 }
 
 const font = '12px "Inter Variable", system-ui, sans-serif'
-const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' })
 
-/** Curves is a line chart over training steps or time. Dragging zooms in, and a double click resets the zoom. */
+/** Curves is a line chart over training steps, time or any value. Dragging zooms in, and a double click resets the zoom. */
 export function Curves(props: CurvesProps) {
   const { title, unit, height = 240, logarithmic = false, zero = false, zoom, x = 'step', group = 'page', legend = true } = props
+  const { xName = 'step' } = props
+  const xAxis = useMemo(() => ({ kind: x, name: xName }), [x, xName])
   const theme = useTheme()
   const name = useId()
   const host = useRef<HTMLDivElement>(null)
@@ -70,16 +75,16 @@ export function Curves(props: CurvesProps) {
     const series = props.series.map((s) => (s.paint || s.faint ? s : { ...s, paint: paints.get(s.key) }))
     const bounds = zoom ?? props.range ?? rangeOfX(series)
     const range: [number, number] = bounds[0] < bounds[1] ? [bounds[0], bounds[1]] : [bounds[0] - 1, bounds[0] + 1]
-    const y = rangeOfY(series, range[0], range[1], logarithmic)
+    const y: [number, number] = props.yRange ? [...props.yRange] : rangeOfY(series, range[0], range[1], logarithmic)
     if (zero && !logarithmic) y[0] = Math.min(0, y[0])
     return { series, marks: props.marks ?? [], x: range, y }
-  }, [props.series, props.marks, props.range, zoom, logarithmic, zero])
+  }, [props.series, props.marks, props.range, props.yRange, zoom, logarithmic, zero])
   const drawn = useRef(view)
 
   useEffect(() => {
     const element = host.current
     if (!element) return
-    const onCursor = (u: uPlot) => updateLegend(u, drawn.current, head.current, element, x)
+    const onCursor = (u: uPlot) => updateLegend(u, drawn.current, head.current, element, xAxis)
     const axis = { font, stroke: () => resolveColor('var(--faint)'), ticks: { show: false } }
     const grid = { stroke: () => resolveColor('var(--line)'), width: 1 }
     const u = new uPlot(
@@ -99,6 +104,11 @@ export function Curves(props: CurvesProps) {
             ...axis,
             grid: { show: false },
             size: 28,
+            ...(xAxis.name !== 'step' && { label: xAxis.name, labelFont: font, labelSize: 16 }),
+            ...(x === 'value' && {
+              space: 64,
+              values: (_, at, _axis, _space, step) => at.map((v) => (v === null ? '' : formatTick(v, step))),
+            }),
             ...(x === 'step' && { incrs: stepIncrements, values: (_, at) => at.map((v) => v?.toLocaleString('en-US') ?? '') }),
             ...(x === 'time' && { values: (_, at) => at.map((v) => (v === null ? '' : formatTime(new Date(v).toISOString()))) }),
           },
@@ -151,7 +161,7 @@ export function Curves(props: CurvesProps) {
       u.destroy()
       plot.current = undefined
     }
-  }, [x, logarithmic, height, group])
+  }, [x, xAxis, logarithmic, height, group])
 
   const { hovered } = props
   useEffect(() => {
@@ -166,8 +176,8 @@ export function Curves(props: CurvesProps) {
     const u = plot.current
     if (!u || !host.current) return
     u.setData(boundsData(view))
-    updateLegend(u, drawn.current, head.current, host.current, x)
-  }, [view, theme, x])
+    updateLegend(u, drawn.current, head.current, host.current, xAxis)
+  }, [view, theme, xAxis])
 
   const onKeyDown = (event: KeyboardEvent) => {
     const u = plot.current
@@ -206,7 +216,7 @@ export function Curves(props: CurvesProps) {
         <span className="at faint" />
         {named.map((s) => (
           <span key={s.key} className="named" data-series={s.key}>
-            {view.series.length > 1 && (
+            {(x === 'value' ? named : view.series).length > 1 && (
               <span className="series-name">
                 {s.paint && <Swatch paint={s.paint} />} {s.name}
               </span>
@@ -226,7 +236,7 @@ export function Curves(props: CurvesProps) {
         aria-valuenow={view.x[1]}
         onKeyDown={onKeyDown}
       />
-      <Summary title={title} series={view.series} marks={view.marks} x={x} />
+      <Summary title={title} series={view.series} marks={view.marks} x={xAxis} />
     </figure>
   )
 }
@@ -262,15 +272,17 @@ function draw(u: uPlot, view: View) {
 
 const rank = (s: Series, view: View) => (s.key === view.hovered ? 2 : s.faint ? 0 : 1)
 
-/** updateLegend shows each series' value at the crosshair, or its last value if there is no crosshair. */
-function updateLegend(u: uPlot, view: View, head: HTMLElement | null, host: HTMLElement, kind: 'step' | 'time') {
+/** updateLegend shows each series' value at the crosshair, or else its latest value if the x axis has an order in time. */
+function updateLegend(u: uPlot, view: View, head: HTMLElement | null, host: HTMLElement, axis: XAxis) {
   if (!head) return
+  const { kind } = axis
   const { left = -1, top = -1 } = u.cursor
   const cursorX = left >= 0 ? u.posToVal(left, 'x') : undefined
   const range = view.y[1] - view.y[0]
   const maxDistance = (view.x[1] - view.x[0]) / 50
   const valueAt = (s: Series) => {
-    const i = cursorX === undefined ? s.x.length - 1 : nearest(s.x, cursorX, Math.max(maxDistance, spacing(s)))
+    const latest = kind === 'value' ? -1 : s.x.length - 1
+    const i = cursorX === undefined ? latest : nearest(s.x, cursorX, kind === 'value' ? undefined : Math.max(maxDistance, spacing(s)))
     return i < 0 ? undefined : { i, value: (s.smooth ?? s.y)[i] as number }
   }
 
@@ -282,7 +294,9 @@ function updateLegend(u: uPlot, view: View, head: HTMLElement | null, host: HTML
   for (const slot of head.querySelectorAll<HTMLElement>('[data-series]')) slots.set(slot.dataset.series, slot.querySelector('output'))
   for (const s of view.series) {
     const found = valueAt(s)
-    const text = found && Number.isFinite(found.value) ? formatValue(found.value, range) : ''
+    // On a value axis, the points of two series are not aligned, so each series reports its own position.
+    const position = found && kind === 'value' && [formatX(axis, s.x[found.i] as number), s.notes?.[found.i]].filter(Boolean).join(', ')
+    const text = found && Number.isFinite(found.value) ? formatValue(found.value, range) + (position ? ` at ${position}` : '') : ''
     const slot = slots.get(s.key)
     if (slot) slot.textContent = text
     if (!found) continue
@@ -297,12 +311,15 @@ function updateLegend(u: uPlot, view: View, head: HTMLElement | null, host: HTML
   }
 
   const mark = cursorX === undefined ? undefined : view.marks.find((m) => Math.abs(u.valToPos(m.at, 'x') - left) < 5)
-  const xLabel = at === undefined ? '' : kind === 'time' ? clock.format(at) : `step ${Math.round(at).toLocaleString('en-US')}`
-  const when = cursorX !== undefined && kind === 'step' && loggedAt ? `, ${clock.format(loggedAt)}` : ''
-  const place = cursorX === undefined ? '' : `${xLabel}${when}${mark ? `: ${mark.message}` : ''}`
+  const xLabel = at === undefined || kind === 'value' ? '' : formatX(axis, at)
+  const when = cursorX !== undefined && kind === 'step' && loggedAt ? `, ${formatX({ kind: 'time', name: '' }, loggedAt)}` : ''
+  const place = cursorX === undefined ? '' : [xLabel + when, mark?.message].filter(Boolean).join(': ')
   write(head.querySelector('.at'), place)
   write(head.querySelector('.pointed'), hovered && !slots.has(hovered.key) ? `${hovered.name} ${formatValue(hovered.value, range)}` : '')
-  host.setAttribute('aria-valuetext', [place, ...readouts].filter(Boolean).join(', ') || 'No data')
+  host.setAttribute(
+    'aria-valuetext',
+    [place, ...readouts].filter(Boolean).join(', ') || (kind === 'value' ? 'No point selected' : 'No data'),
+  )
   if (view.series.length > 1 && hovered?.key !== view.hovered) {
     view.hovered = hovered?.key
     u.redraw(false, false)

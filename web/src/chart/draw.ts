@@ -51,6 +51,13 @@ export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: b
     }
   }
 
+  const dots = (values: readonly number[]) => {
+    for (let i = first; i < end; i++) {
+      ctx.beginPath()
+      ctx.arc(p.toX(s.x[i] as number), p.toY(values[i] as number), 2.5 * ratio, 0, 2 * Math.PI)
+      ctx.fill()
+    }
+  }
   const line = (values: readonly number[], alpha: number, width: number) => {
     ctx.globalAlpha = alpha * opacity
     ctx.lineWidth = width * ratio
@@ -68,21 +75,20 @@ export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: b
     }
     ctx.stroke()
     ctx.setLineDash([])
-    if (end - first === 1) {
-      ctx.beginPath()
-      ctx.arc(p.toX(s.x[first] as number), p.toY(values[first] as number), 2.5 * ratio, 0, 2 * Math.PI)
-      ctx.fill()
-    }
+    if (end - first === 1 || s.dots) dots(values)
   }
   const width = highlighted ? 2.5 : 1.5
-  if (smooth) {
+  if (s.dots === 'only') {
+    ctx.globalAlpha = highlighted ? 0.7 : 0.45
+    dots(s.y)
+  } else if (smooth) {
     if (!low && !s.faint) line(s.y, 0.35, 1)
     line(smooth, 1, width + 0.25)
   } else line(s.y, 1, width)
   ctx.globalAlpha = 1
 }
 
-/** drawMarks draws events on the x axis: a tick for a checkpoint, a dashed line for a restart, a cross for a NaN. */
+/** drawMarks draws events on the x axis: a tick for a checkpoint, a dashed line for a restart or a threshold, a cross for a NaN. */
 export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
   const { ctx, ratio } = p
   const bottom = p.top + p.height
@@ -95,7 +101,7 @@ export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
       ctx.strokeStyle = resolveColor('var(--faint)')
       ctx.moveTo(x, bottom)
       ctx.lineTo(x, bottom - 5 * ratio)
-    } else if (mark.kind === 'restart') {
+    } else if (mark.kind === 'restart' || mark.kind === 'threshold') {
       ctx.strokeStyle = resolveColor('var(--faint)')
       ctx.setLineDash([3 * ratio, 3 * ratio])
       ctx.moveTo(x, p.top)

@@ -17,7 +17,7 @@ export interface Scale {
 
 /** formatTick formats a tick value with enough digits to distinguish it from a neighbor that is step away. */
 export function formatTick(value: number, step: number): string {
-  return value.toLocaleString('en-US', { maximumFractionDigits: Math.min(20, Math.max(0, 1 - Math.floor(Math.log10(step)))) })
+  return (value || 0).toLocaleString('en-US', { maximumFractionDigits: Math.min(20, Math.max(0, 1 - Math.floor(Math.log10(step)))) })
 }
 
 /** A numeric axis with at most this many distinct values labels all of them. */

@@ -6,7 +6,7 @@ export interface Series {
   key: string
   /** The legend label, such as "run 7". */
   name: string
-  /** Training steps, or Unix times in milliseconds. */
+  /** Training steps, Unix times in milliseconds, or other values. */
   x: readonly number[]
   /** Non-finite values leave a gap. */
   y: readonly number[]
@@ -17,6 +17,10 @@ export interface Series {
   smooth?: readonly number[]
   /** The Unix time at which each point was logged, in milliseconds. */
   times?: readonly number[]
+  /** A remark on each point, shown with its value. */
+  notes?: readonly string[]
+  /** Draws a dot at each point, with or without the line. */
+  dots?: 'joined' | 'only'
   /** Assigned automatically if absent. */
   paint?: Paint
   /** Whether to draw the series in gray and name it only on hover. */
@@ -26,8 +30,22 @@ export interface Series {
 /** Mark is an event at a position on the x axis. */
 export interface Mark {
   at: number
-  kind: 'checkpoint' | 'restart' | 'nan'
+  kind: 'checkpoint' | 'restart' | 'threshold' | 'nan'
   message: string
+}
+
+/** XAxis is the kind of values on the x axis, and the word for them, such as "round" or "recall". */
+export interface XAxis {
+  kind: 'step' | 'time' | 'value'
+  name: string
+}
+
+const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' })
+
+/** formatX describes a position on the x axis: "step 1,200", "14:03:10", "recall 0.85". */
+export function formatX({ kind, name }: XAxis, value: number): string {
+  if (kind === 'time') return clock.format(value)
+  return `${name} ${kind === 'step' ? Math.round(value).toLocaleString('en-US') : value.toLocaleString('en-US', { maximumSignificantDigits: 4 })}`
 }
 
 /** lowerBound returns the first index whose x is at least value, or x.length if there is none. */

@@ -1,22 +1,11 @@
-import { formatValue, type Mark, type Series } from './series'
+import { formatValue, formatX, type Mark, type Series, type XAxis } from './series'
 
 /** Limits the number of series and marks that a screen reader announces. */
 const maxRows = 50
 
 /** Summary is a visually hidden table that describes a chart for screen readers. */
-export function Summary({
-  title,
-  series,
-  marks,
-  x,
-}: {
-  title: string
-  series: readonly Series[]
-  marks: readonly Mark[]
-  x: 'step' | 'time'
-}) {
-  const at = (value: number | undefined) =>
-    value === undefined ? '' : x === 'time' ? new Date(value).toLocaleTimeString('en-GB') : `step ${value.toLocaleString('en-US')}`
+export function Summary({ title, series, marks, x }: { title: string; series: readonly Series[]; marks: readonly Mark[]; x: XAxis }) {
+  const at = (value: number | undefined) => (value === undefined ? '' : formatX(x, value))
   return (
     <div className="sr-only">
       <table>

@@ -6,10 +6,12 @@ export interface DialogProps {
   children: ReactNode
   /** Hides the title. Screen readers still announce it. */
   plain?: boolean
+  /** Fills most of the window, for content such as images and tables. */
+  wide?: boolean
 }
 
 /** Dialog is a modal that is open while it is mounted. Escape or a click on the backdrop closes it. */
-export function Dialog({ title, onClose, children, plain }: DialogProps) {
+export function Dialog({ title, onClose, children, plain, wide }: DialogProps) {
   const element = useRef<HTMLDialogElement>(null)
   useEffect(() => {
     element.current?.showModal()
@@ -19,6 +21,7 @@ export function Dialog({ title, onClose, children, plain }: DialogProps) {
     <dialog
       className="dialog"
       data-plain={plain}
+      data-wide={wide}
       ref={element}
       onClose={onClose}
       aria-label={title}

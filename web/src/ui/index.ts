@@ -4,6 +4,7 @@
 //   Page        the frame of every page: title, summary sentence, actions and children
 //   Sentence    a summary paragraph
 //   Table       a virtualized table with keyboard navigation (j, k, Enter, x) and selection
+//   DataTable   a read-only table whose columns fit their content
 //   StateMark   an icon (○ ◐ ✓ ✕ ⊘) for the state of a run, step, task, node or deployment
 //   Command     a command line that is copied on click
 //   Button      full (the primary action), plain or quiet; `busy` is the label while pending
@@ -18,6 +19,7 @@
 //   useParameter   state in a URL query parameter: const [tab, setTab] = useParameter('tab', 'log')
 export { Button, type ButtonProps } from './button'
 export { Command } from './command'
+export { type DataColumn, DataTable } from './datatable'
 export { Dialog } from './dialog'
 export { useCoarsePointer, useNarrow } from './media'
 export { Menu, type MenuItem } from './menu'

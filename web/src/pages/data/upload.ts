@@ -1,6 +1,6 @@
 // Uploads local files to the cluster's blob store.
 import { useCallback, useState } from 'react'
-import { ApiError, type ApiResponse, apiURL } from '../../api'
+import { ApiError, type ApiResponse, apiURL, teamHeaders } from '../../api'
 
 type Stored = { '/files/{name}': ApiResponse<'/files/{name}', 'put'>; '/data/{name}/{file}': ApiResponse<'/data/{name}/{file}', 'put'> }
 
@@ -11,6 +11,7 @@ function send<P extends keyof Stored>(path: P, parameters: object, file: File, o
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest()
     request.open('PUT', apiURL(path, parameters))
+    for (const [name, value] of Object.entries(teamHeaders())) request.setRequestHeader(name, value)
     request.upload.onprogress = (event) => event.lengthComputable && onProgress(event.loaded / event.total)
     request.onerror = () => reject(new ApiError('Upload failed: cannot reach the cluster.', 'unreachable', 0))
     request.onload = () => {

@@ -1,4 +1,4 @@
-import { useState } from 'react'
+import { lazy, Suspense, useState } from 'react'
 import { Link } from 'wouter'
 import { type Schemas, useGet } from '../../api'
 import { Button, type Column, Page, QueryView, Table, Time, useParameter } from '../../ui'
@@ -8,9 +8,14 @@ import './models.css'
 import { TestPrediction } from './predict'
 import { lastPart, Score } from './score'
 
+const Evaluation = lazy(() => import('./evaluation'))
+
+/** With more versions than this, the evaluation below them is out of sight. */
+const maxVisibleVersions = 12
+
 type Version = Schemas['ModelVersion']
 
-/** Model is the page of one model: its versions, newest first, and a form to test the selected version. */
+/** Model is the page of one model: its versions, newest first, and a test form and the evaluation of the selected one. */
 export function Model({ name }: { name: string }) {
   const query = useGet('/models/{model}', { model: name })
   const versions = (query.data?.versions ?? []).toReversed()
@@ -70,6 +75,9 @@ export function Model({ name }: { name: string }) {
             >
               Deploy version {selected.version}
             </Button>
+            {versions.length > maxVisibleVersions && (
+              <Button onClick={() => document.getElementById('evaluation')?.scrollIntoView()}>Evaluation</Button>
+            )}
             <Button title={`weir model alias ${name} champion ${selected.version}`} onClick={() => setOpen('alias')}>
               {selected.aliases?.length ? 'Edit aliases' : 'Add alias'}
             </Button>
@@ -92,6 +100,11 @@ export function Model({ name }: { name: string }) {
           </div>
         )}
       </QueryView>
+      {selected && (
+        <Suspense>
+          <Evaluation version={selected} versions={versions} />
+        </Suspense>
+      )}
       {open === 'deploy' && selected && (
         <DeployDialog
           name={selected.deployments?.[0] ?? versions.flatMap((v) => v.deployments ?? [])[0] ?? name}

@@ -1,5 +1,7 @@
+import { useMutation } from '@tanstack/react-query'
 import { useState } from 'react'
-import { type Schemas, useGet, usePost } from '../../api'
+import { type ApiError, post, type Schemas, useGet } from '../../api'
+import { Bars } from '../../chart'
 import { Button, Command, formatNumber, formatPercent, QueryView } from '../../ui'
 import { ErrorNotice } from '../serving/action'
 import { imageSide, Picture } from './picture'
@@ -32,12 +34,18 @@ export function TestPrediction({ name, version }: { name: string; version: numbe
   )
 }
 
+/** predictAndExplain requests a prediction with its contributions, and without them if the model rejects that request. */
+async function predictAndExplain(model: string, record: unknown): Promise<PredictResponse> {
+  const request = (explain: boolean) => post('/models/{model}/predict', { model }, { records: [record] as never, explain })
+  return request(true).catch((error: ApiError) => (error.status >= 400 && error.status < 500 ? request(false) : Promise.reject(error)))
+}
+
 function Form({ name, signature, onNext }: { name: string; signature: Signature; onNext: () => void }) {
   const inputs = signature.takes ?? []
   const [values, setValues] = useState(() => Object.fromEntries(inputs.map((input) => [input.name ?? '', input.example as unknown])))
   const [text, setText] = useState(() => JSON.stringify(values))
   const [inputError, setInputError] = useState('')
-  const predict = usePost('/models/{model}/predict')
+  const predict = useMutation<PredictResponse, ApiError, unknown>({ mutationFn: (record) => predictAndExplain(name, record) })
   const many = inputs.length > maxFields
   const side = many ? imageSide(inputs) : 0
   const send = () => {
@@ -49,7 +57,7 @@ function Form({ name, signature, onNext }: { name: string; signature: Signature;
       setInputError(`Invalid JSON: ${(error as Error).message}`)
       return
     }
-    predict.mutate({ parameters: { model: name }, body: { records: [record] as never } })
+    predict.mutate(record)
   }
   return (
     <form
@@ -146,6 +154,27 @@ function parseInput(text: string, structured: boolean): unknown {
 const topClasses = (classes: Schemas['ClassProbability'][] = []) =>
   classes.slice(0, 10).filter((c, i) => i < 3 || Number(c.probability) >= 0.005)
 
+/** Contributions shows the SHAP values of a prediction. */
+function Contributions({ explanation }: { explanation: Schemas['PredictionExplanation'] }) {
+  const format = (value: number) => formatNumber(Number(value.toPrecision(3)))
+  const rows = (explanation.contributions ?? []).map(({ column = '', value }) => ({ name: column, value: Number(value ?? 0) }))
+  const bias = Number(explanation.bias ?? 0)
+  return (
+    <>
+      <h3>Contributions (SHAP values)</h3>
+      <Bars
+        name="Contributions"
+        series={[{ name: '', color: 'var(--series-1)' }]}
+        rows={rows.map(({ name, value }) => ({ name, values: [{ value, text: (value > 0 ? '+' : '') + format(value) }] }))}
+      />
+      <p>
+        They move the raw score{explanation.class && ` of “${explanation.class}”`} from its average, {format(bias)}, to{' '}
+        {format(rows.reduce((sum, row) => sum + row.value, bias))}.
+      </p>
+    </>
+  )
+}
+
 /** Result shows the prediction and, if known, the true label. */
 function Result({ response, truth, label }: { response: PredictResponse; truth?: string; label?: string }) {
   const p = response.predictions?.[0]
@@ -161,7 +190,7 @@ function Result({ response, truth, label }: { response: PredictResponse; truth?:
           {truth && (isCorrect ? ' (matches the label)' : ` (actual: ${truth})`)}
         </p>
       )}
-      <dl>
+      <dl className="models-classes">
         {topClasses(p.probabilities).map((c) => (
           <div key={c.name}>
             <dt>{c.name || '(empty)'}</dt>
@@ -172,6 +201,7 @@ function Result({ response, truth, label }: { response: PredictResponse; truth?:
           </div>
         ))}
       </dl>
+      {p.explanation && <Contributions explanation={p.explanation} />}
       {Object.entries(p.outputs ?? {}).map(([name, output]) => (
         <p key={name}>
           {name}: <code>{JSON.stringify(output)}</code>

@@ -1,10 +1,14 @@
 // The Outputs tab of a run: its lineage, output files and values, logged artifacts, checkpoints and input files.
+import { lazy, Suspense } from 'react'
 import { Link } from 'wouter'
 import { type ApiResponse, apiURL, useGet } from '../../api'
-import { Bytes, Empty, Figure, formatNumber, Time } from '../../ui'
+import { Bytes, Empty, Figure, formatNumber, Time, useParameter } from '../../ui'
 import { MiddleEllipsis } from './ellipsis'
 import { describeOutput } from './outputs'
+import type { FileRef } from './preview/content'
 import type { Run } from './types'
+
+const Preview = lazy(() => import('./preview'))
 
 interface Output {
   step: string
@@ -20,6 +24,8 @@ interface StoredFile {
 }
 
 const isFile = (value: unknown): value is StoredFile => typeof value === 'object' && value !== null && '$file' in value
+
+const downloadURL = ({ run, output }: FileRef) => apiURL('/runs/{run}/files/{output}', { run, output })
 
 export interface FilesProps {
   run: Run
@@ -42,53 +48,69 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
       description: describeOutput(item.operator ?? '', name),
     })),
   )
-  const files = outputs.filter((item) => isFile(item.value))
+  const files = outputs.flatMap(({ step, name, value }): FileRef[] => {
+    if (!isFile(value)) return []
+    const output = `${step}.${name}`
+    return [
+      {
+        run: number,
+        output,
+        name: value.$file,
+        bytes: value.bytes,
+        directory: value.folder,
+        command: `weir run fetch ${number} ${output}`,
+      },
+    ]
+  })
+  const artifacts = (step ? [] : logged).map(
+    ({ path = '', bytes }): FileRef => ({ run: number, output: path, name: path, bytes, command: `weir run fetch ${number} '${path}'` }),
+  )
+  const [previewed, setPreviewed] = useParameter('file')
+  const all = [...files, ...artifacts]
+  const index = all.findIndex((file) => file.output === previewed)
+  const opener = (file?: FileRef) => file && (() => setPreviewed(file.output))
+  const row = (file: FileRef) => (
+    <li className="run-file" key={file.output}>
+      <button type="button" title={`Preview ${file.output}`} onClick={opener(file)}>
+        {file.output}
+      </button>
+      {file.name === file.output ? <span /> : <MiddleEllipsis text={file.name + (file.directory ? '/' : '')} />}
+      <Bytes value={file.bytes ?? 0} />
+      <a href={downloadURL(file)} download title={file.command} aria-label={`Download ${file.output}`}>
+        Download
+      </a>
+    </li>
+  )
   const scalars = outputs.filter(({ value }) => value !== null && typeof value !== 'object' && value !== '')
   const points = (checkpoints.data?.checkpoints ?? []).filter((point) => !step || point.training?.endsWith(`/${step}`))
   const inputFiles = step ? [] : (run.files ?? [])
   return (
     <div className="run-files">
       <Lineage run={run} />
+      {active && all[index] && (
+        <Suspense>
+          <Preview
+            file={all[index]}
+            href={downloadURL(all[index])}
+            onPrevious={opener(all[index - 1])}
+            onNext={opener(all[index + 1])}
+            onClose={() => setPreviewed('')}
+          />
+        </Suspense>
+      )}
       {files.length + scalars.length + points.length + inputFiles.length + logged.length === 0 && (
         <Empty>{step ? `Step ${step} has no outputs.` : 'This run has no input or output files.'}</Empty>
       )}
       {files.length > 0 && (
         <section>
           <h2>Output files</h2>
-          <ul>
-            {files.map(({ step, name, value }) => (
-              <li className="run-file" key={`${step}.${name}`}>
-                <a
-                  href={apiURL('/runs/{run}/files/{output}', { run: number, output: `${step}.${name}` })}
-                  download
-                  title={`weir run fetch ${number} ${step}.${name}`}
-                >
-                  {step}.{name}
-                </a>
-                <MiddleEllipsis text={(value as StoredFile).$file + ((value as StoredFile).folder ? '/' : '')} />
-                <Bytes value={(value as StoredFile).bytes} />
-              </li>
-            ))}
-          </ul>
+          <ul>{files.map(row)}</ul>
         </section>
       )}
-      {logged.length > 0 && !step && (
+      {artifacts.length > 0 && (
         <section>
           <h2>Logged artifacts</h2>
-          <ul>
-            {logged.map(({ path = '', bytes }) => (
-              <li className="run-file" key={path}>
-                <a
-                  href={apiURL('/runs/{run}/files/{output}', { run: number, output: path })}
-                  download
-                  title={`weir run fetch ${number} '${path}'`}
-                >
-                  {path}
-                </a>
-                <Bytes value={bytes} />
-              </li>
-            ))}
-          </ul>
+          <ul>{artifacts.map(row)}</ul>
           {total > logged.length && <p className="faint">{formatNumber(total - logged.length)} more</p>}
         </section>
       )}

@@ -18,6 +18,7 @@ import { hasEnded, type Run } from './types'
 import './run.css'
 
 const Graph = lazy(() => import('./graph'))
+const Evaluation = lazy(() => import('./evaluation'))
 const Metrics = lazy(() => import('./metrics').then((module) => ({ default: module.Metrics })))
 
 export default function RunPage() {
@@ -57,6 +58,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
   }, [explainedState, run.state, client])
   const [tab, setTab] = useParameter('tab', logged ? 'metrics' : 'log')
   const [step, setStep] = useParameter('step')
+  const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
   const [dialog, setDialog] = useState<'change' | 'labels'>()
   const { actions, problem } = useActions({
     run,
@@ -104,7 +106,10 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
               name: 'Metrics',
               body: () => (
                 <Suspense fallback={<Skeleton />}>
-                  <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} />
+                  {!(step && evaluations.length > 0) && (
+                    <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} optional={evaluations.length > 0} />
+                  )}
+                  {evaluations.length > 0 && <Evaluation run={number} steps={evaluations} />}
                 </Suspense>
               ),
             },

@@ -8,7 +8,16 @@ import './metrics.css'
 /** The number of large charts. */
 const largeCharts = 2
 
-export function Metrics({ run, step, builtIn }: { run: string; step: string; builtIn: boolean }) {
+export interface MetricsProps {
+  run: string
+  step: string
+  /** Whether the metrics come from the train operator. */
+  builtIn: boolean
+  /** Renders nothing if there are no metrics, because the tab has other content. */
+  optional: boolean
+}
+
+export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
   const [zoom, setZoom] = useZoom()
   const [overlayText, setOverlay] = useParameter('with')
   const [smoothing, setSmoothing] = useParameter('smoothing', '1')
@@ -27,6 +36,7 @@ export function Metrics({ run, step, builtIn }: { run: string; step: string; bui
   const found = data.runs ?? []
   const [own] = found
   const names = namesOf(found)
+  if (optional && names.length === 0) return null
   if (own?.problem && names.length === 0) return <Empty command={own.over ? undefined : `weir run metrics ${run} -f`}>{own.problem}.</Empty>
   // The train operator logs its learning rate as "rate".
   const titleOf = (name: string) => (builtIn && name === 'rate' ? 'learning_rate' : name)

@@ -15,7 +15,7 @@ interface Props {
   onClear: () => void
 }
 
-/** useBulkAction applies an action to runs sequentially and collects the errors. */
+/** useBulkAction applies an action to runs sequentially and collects the errors. start reports whether all succeeded. */
 function useBulkAction(action: (run: string) => Promise<unknown>) {
   const [busy, setBusy] = useState(false)
   const [error, setError] = useState('')
@@ -26,6 +26,7 @@ function useBulkAction(action: (run: string) => Promise<unknown>) {
     for (const run of runs) await action(run).catch((error: Error) => failed.push(`run ${run}: ${error.message}`))
     setBusy(false)
     setError(failed.join('\n'))
+    return failed.length === 0
   }
   return { busy, error, start }
 }
@@ -94,8 +95,7 @@ function Tag({ runs, onClose }: { runs: string[]; onClose: () => void }) {
       <form
         onSubmit={async (event) => {
           event.preventDefault()
-          await tag.start(runs)
-          onClose()
+          if (await tag.start(runs)) onClose()
         }}
       >
         <input

@@ -6,6 +6,7 @@ import { ActionButton } from './action'
 import { DeployDialog } from './deploy'
 import { RemoveDialog, ScaleDialog } from './dialogs'
 import { Drift } from './drift'
+import { Feedback } from './feedback'
 import { eventName, toNumber } from './format'
 import { TrafficCharts } from './traffic'
 import './serving.css'
@@ -13,7 +14,7 @@ import { Rollout } from './rollout'
 
 type Note = Schemas['DeploymentNote']
 
-/** Deployment is the page of one deployment: its status, rollout, traffic charts, data drift, history and endpoints. */
+/** Deployment is the page of one deployment: its status, rollout, traffic, live accuracy, data drift, history and endpoints. */
 export function Deployment({ name }: { name: string }) {
   const query = useGet('/deployments/{name}/summary', { name }, { pollMs: 2000 })
   const signature = useGet('/models/{model}/signature', { model: name })
@@ -60,6 +61,7 @@ export function Deployment({ name }: { name: string }) {
               />
             )}
             <TrafficCharts name={name} command={signature.data?.curl} notes={notes} />
+            <Feedback name={name} model={d?.model} feedback={summary.feedback} />
             <Drift name={name} />
             <section aria-label="History">
               <h2>History</h2>
