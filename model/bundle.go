@@ -35,8 +35,8 @@ const (
 )
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
-// because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees.
-// Versions 3, 5 and 6 are those of imported models.
+// because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees
+// and for a Decision. Versions 3, 5 and 6 are those of imported models.
 const (
 	formatFirst    = 1
 	formatEditions = 2
@@ -46,7 +46,7 @@ const (
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
-	if b.Spec.Trees != nil {
+	if b.Spec.Trees != nil || b.Decision != nil {
 		return formatTrees
 	}
 	if p := b.Spec.Program; p.Base().Digest != "" || p != nil && (p.Lock != "" || p.Layout != nil && p.Layout.Processing != nil) {
@@ -63,8 +63,9 @@ type Bundle struct {
 	// Format is filled in by Marshal.
 	Format int    `json:"format"`
 	Name   string `json:"name"`
-	// Digest is the model digest of Parameters.
-	Digest string `json:"digest"`
+	// Digest is the model digest of Parameters, combined with the Decision if there is one.
+	Digest   string    `json:"digest"`
+	Decision *Decision `json:"decision,omitempty"`
 	// Checkpoint is the key of the manifest that the parameters came from, and TrainingVersion is their version in it.
 	Checkpoint string `json:"checkpoint,omitempty"`
 	// Training is "<run>/<step>" if the description applies to all checkpoints of a training job. Digest is then empty.
@@ -156,6 +157,9 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase && b.Format != formatTrees {
 		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatTrees)
 	}
+	if err := b.checkDecision(); err != nil {
+		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
+	}
 	m, err := New(b.Spec, b.Schema)
 	return b, m, err
 }
@@ -175,8 +179,8 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	if b.Parameters, err = m.assemble(tensors); err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
 	}
-	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.Digest {
-		return fmt.Errorf("model: digest mismatch: %s has digest %s, but %s specifies %s", WeightsFile, digest, DescriptionFile, b.Digest)
+	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.ParametersDigest() {
+		return fmt.Errorf("model: digest mismatch: %s has digest %s, but %s specifies %s", WeightsFile, digest, DescriptionFile, b.ParametersDigest())
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -23,19 +22,28 @@ const (
 // comparisonMetrics returns the metrics by which the model can be compared. The first is closest to its training
 // objective.
 func (m *Model) comparisonMetrics() []string {
+	hasGroups := m.classes == 2 && (m.group >= 0 || m.hasGroups)
 	switch {
 	case m.loss.metrics == regressionMetrics:
 		return []string{RMSE}
-	case m.loss.RanksOnly() && m.group >= 0:
+	case m.loss.RanksOnly() && hasGroups:
 		return []string{GroupROC, AreaROC}
 	case m.loss.RanksOnly():
 		return []string{AreaROC}
-	case m.group >= 0:
+	case hasGroups:
 		return []string{LogLoss, Accuracy, AreaROC, GroupROC}
 	case m.classes <= maxAUCClasses:
 		return []string{LogLoss, Accuracy, AreaROC}
 	}
 	return []string{LogLoss, Accuracy}
+}
+
+// ForData returns the model for evaluation on a dataset with the given schema, whose groups need not be those of the
+// training data.
+func (m *Model) ForData(s Schema) *Model {
+	adapted := *m
+	adapted.hasGroups = s.Group != ""
+	return &adapted
 }
 
 // MainMetric returns the default metric for comparing and selecting models. It is the most informative one: AUC ignores
@@ -47,11 +55,12 @@ func LowerIsBetter(metric string) bool { return metric == LogLoss || metric == R
 
 // outcomes holds the per-record results that a paired comparison needs.
 type outcomes struct {
-	metric string
-	labels []int32
-	values []float64 // correctness, log loss or squared error, depending on the metric
-	scores []float32 // like Evaluation.scores, but in record order
-	groups []uint32
+	metric  string
+	labels  []int32
+	values  []float64 // correctness, log loss or squared error, depending on the metric
+	scores  []float32 // like Evaluation.scores, but in record order
+	groups  []uint64
+	weights []float64 // nil without weights
 }
 
 // CompareBy makes the evaluation retain what Compare needs for a metric. Call it before Add. It fails if the metric
@@ -68,14 +77,19 @@ func (e *Evaluation) CompareBy(metric string) error {
 func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 	o, width := e.outcomes, len(outputs)/b.Rows
 	o.labels = append(o.labels, b.Labels...)
+	for _, weight := range b.Weights {
+		o.weights = append(o.weights, float64(weight))
+	}
+	if o.metric == GroupROC {
+		o.groups = append(o.groups, b.Groups...)
+	}
 	gradient := make([]float32, width)
 	for r := range b.Rows {
 		row := outputs[r*width : (r+1)*width]
 		switch o.metric {
 		case Accuracy:
-			predicted, _ := predictClass(row)
 			correct := 0.0
-			if predicted == int(b.Labels[r]) {
+			if e.classes[r] == b.Labels[r] {
 				correct = 1
 			}
 			o.values = append(o.values, correct)
@@ -89,7 +103,6 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 				_, margin := predictClass(row)
 				o.scores = append(o.scores, margin)
 			}
-			o.groups = append(o.groups, e.model.groupOf(&b, r))
 		}
 	}
 	if o.metric == AreaROC && len(e.scores) > 1 {
@@ -120,6 +133,8 @@ const minCompared = 10
 //	auc        DeLong et al. 1988, with Welch's degrees of freedom; for the mean over classes if multiclass
 //	group_auc  Student's t on the groups, weighted by their sizes
 //
+// With weights, each is linearized, so that a few heavy records widen the interval as they should.
+//
 // The measured coverage of a 95% interval is 91% to 100%. It is lowest when a few records cause most of the loss.
 func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison, error) {
 	metric := e.outcomes.metric
@@ -127,6 +142,9 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	otherScore, hasOtherScore := other.Metrics()[metric] // Metrics also sorts the scores.
 	if !hasScore || !hasOtherScore {
 		return Comparison{}, fmt.Errorf("%s is undefined on these records; choose another metric, or use records that cover all classes", metric)
+	}
+	if !slices.Equal(e.outcomes.weights, other.outcomes.weights) {
+		return Comparison{}, errors.New("the models were scored with different weights; compare them on a set of a split step")
 	}
 	c := Comparison{Difference: score - otherScore}
 	if LowerIsBetter(metric) {
@@ -156,6 +174,9 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 
 // compareAccuracy returns the center of the interval for the difference of two accuracies, and its standard error.
 func (o *outcomes) compareAccuracy(other *outcomes) (center, deviation float64) {
+	if o.weights != nil {
+		return o.compareWeightedAccuracy(other)
+	}
 	gained, lost := 0.5, 0.5
 	for i, correct := range o.values {
 		switch correct - other.values[i] {
@@ -170,6 +191,23 @@ func (o *outcomes) compareAccuracy(other *outcomes) (center, deviation float64) 
 	return center, math.Sqrt((gained+lost)/n-float64(center*center)) / math.Sqrt(n)
 }
 
+// compareWeightedAccuracy scales the weights to a mean of 1, so that the added records keep their share.
+func (o *outcomes) compareWeightedAccuracy(other *outcomes) (center, deviation float64) {
+	total, n := 0.0, float64(len(o.values)+2)
+	for i, weight := range o.weights {
+		total += weight
+		center += float64(weight * (o.values[i] - other.values[i]))
+	}
+	scale := float64(len(o.values)) / total
+	center = center * scale / n
+	squares := 1 + float64(2*center*center) // of the four added halves
+	for i, weight := range o.weights {
+		x := weight * scale * (o.values[i] - other.values[i] - center)
+		squares += float64(x * x)
+	}
+	return center, math.Sqrt(squares) / n
+}
+
 // samples returns samples whose summed means have the same variance as the difference of the metrics. There is one
 // sample, or one per class for AUC.
 func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]float64, error) {
@@ -180,8 +218,14 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 	case AreaROC:
 		samples := make([][]float64, e.model.classes)
 		ours, theirs := e.placements(), other.placements()
+		weights := make([][]float64, e.model.classes)
 		for i, label := range a.labels {
-			samples[label] = append(samples[label], ours[i]-theirs[i])
+			if samples[label] = append(samples[label], ours[i]-theirs[i]); a.weights != nil {
+				weights[label] = append(weights[label], a.weights[i])
+			}
+		}
+		for class := 0; a.weights != nil && class < len(samples); class++ {
+			linearize(samples[class], weights[class])
 		}
 		return samples, nil
 	}
@@ -193,6 +237,9 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 	for i := range sample {
 		sample[i] = a.values[i]/scaleA - b.values[i]/scaleB
 	}
+	if a.weights != nil {
+		linearize(sample, a.weights)
+	}
 	return [][]float64{sample}, nil
 }
 
@@ -202,20 +249,22 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 func (e *Evaluation) placements() []float64 {
 	o, classes := e.outcomes, len(e.scores)
 	parts := make([]float64, len(o.labels))
-	for c, sides := range e.scores {
-		negatives, positives := sides[0], sides[1]
-		if classes == 1 {
-			c = 1 // The scores are those of the second class.
-		}
+	below := func(c, side int, score float32) float64 { return fractionBelow(e.scores[c][side], score) }
+	size := func(c, side int) float64 { return float64(len(e.scores[c][side])) }
+	if e.weighted != nil {
+		below = func(c, side int, score float32) float64 { return e.weighted[c][side].fractionBelow(score) }
+		size = func(c, side int) float64 { return e.weighted[c][side].total() }
+	}
+	for c := range classes {
 		for i, label := range o.labels {
-			score := o.scores[i*classes+c%classes]
-			if int(label) == c {
-				parts[i] += fractionBelow(negatives, score) / float64(classes)
+			score := o.scores[i*classes+c]
+			if classes == 1 && label == 1 || classes > 1 && int(label) == c { // A single score is that of the second class.
+				parts[i] += below(c, 0, score) / float64(classes)
 				continue
 			}
-			part := 1 - fractionBelow(positives, score)
+			part := 1 - below(c, 1, score)
 			if classes > 1 { // A negative of class c shares its weight with the records of all other classes.
-				part = part / float64(classes) * float64(len(e.scores[label][1])) / float64(len(negatives))
+				part = part / float64(classes) * size(int(label), 1) / size(c, 0)
 			}
 			parts[i] += part
 		}
@@ -242,37 +291,42 @@ func fractionBelow(scores []float32, score float32) float64 {
 // weighted by its size. The groups are those of e's model.
 func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	a, b := e.outcomes, other.outcomes
-	order := make([]int, len(a.groups))
-	for i := range order {
-		order[i] = i
+	if (e.model.group < 0 || other.model.group < 0) && !isSamePartition(a.groups, b.groups) {
+		return nil, errors.New("the 'group' of one model differs from the 'group' of the data, so their group_auc is not comparable; choose another metric")
 	}
-	slices.SortFunc(order, func(i, j int) int { return cmp.Or(cmp.Compare(a.groups[i], a.groups[j]), i-j) })
-	var differences, records []float64
-	total, mean := 0.0, 0.0
-	for first := 0; first < len(order); {
-		var ours, theirs [2][]float32
-		for group := a.groups[order[first]]; first < len(order) && a.groups[order[first]] == group; first++ {
-			i := order[first]
-			ours[a.labels[i]] = append(ours[a.labels[i]], a.scores[i])
-			theirs[b.labels[i]] = append(theirs[b.labels[i]], b.scores[i])
+	aucs := func(o *outcomes) (aucs, sizes []float64) {
+		records := make([]groupedScore, len(a.groups))
+		for i, group := range a.groups {
+			if records[i] = (groupedScore{group, o.labels[i], o.scores[i], 1}); a.weights != nil {
+				records[i].weight = float32(a.weights[i])
+			}
 		}
-		if len(ours[0]) == 0 || len(ours[1]) == 0 {
-			continue
-		}
-		n := float64(len(ours[0]) + len(ours[1]))
-		difference := AUC(ours[0], ours[1]) - AUC(theirs[0], theirs[1])
-		differences, records = append(differences, difference), append(records, n)
-		mean += float64(difference * n)
-		total += n
+		return aucsByGroup(records, a.weights != nil)
 	}
-	if len(records) < minCompared {
-		return nil, fmt.Errorf("only %d groups contain both positive and negative records; at least %d are required to compare models", len(records), minCompared)
+	differences, sizes := aucs(a)
+	if len(sizes) < minCompared {
+		return nil, fmt.Errorf("only %d groups contain both positive and negative records; at least %d are required to compare models", len(sizes), minCompared)
 	}
-	mean /= total
+	theirs, _ := aucs(b)
 	for i := range differences {
-		differences[i] = float64((differences[i]-mean)*records[i]) / total * float64(len(records))
+		differences[i] -= theirs[i]
 	}
+	linearize(differences, sizes)
 	return [][]float64{differences}, nil
+}
+
+// isSamePartition reports whether two lists of keys put the same records together.
+func isSamePartition(a, b []uint64) bool {
+	firstA, firstB := make(map[uint64]int), make(map[uint64]int) // 1-based
+	for i := range a {
+		if firstA[a[i]] != firstB[b[i]] {
+			return false
+		}
+		if firstA[a[i]] == 0 {
+			firstA[a[i]], firstB[b[i]] = i+1, i+1
+		}
+	}
+	return true
 }
 
 // standardError returns the standard error of the sum of the samples' means, and its Welch–Satterthwaite degrees of

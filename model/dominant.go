@@ -33,22 +33,22 @@ func (e *Evaluation) findWorst(b Batch, outputs []float32) {
 		} else if predicted, _ := predictClass(row); predicted != int(b.Labels[r]) { // The loss of a correct prediction is too small to matter.
 			loss = logLosses(row, b.Labels[r:r+1], gradient)
 		}
-		if loss > e.worstLoss {
-			e.worst, e.worstLoss = e.records+r, loss
+		if weight := float64(b.weight(r)); loss*weight > e.worstLoss {
+			e.worst, e.worstLoss, e.worstWeight = e.records+r, loss*weight, weight
 		}
 	}
 }
 
 // Dominant returns the record that causes more than half of the loss, if there is one.
 func (e *Evaluation) Dominant() (d Dominance, found bool) {
-	if e.records < minDominated || !(2*e.worstLoss > e.loss) {
+	if e.records < minDominated || !(2*e.worstLoss > e.loss) || e.worstWeight == e.weight {
 		return d, false
 	}
-	meanOtherLoss := max(e.loss-e.worstLoss, 0) / float64(e.records-1)
+	meanOtherLoss := max(e.loss-e.worstLoss, 0) / (e.weight - e.worstWeight)
 	d = Dominance{Record: e.worst, Share: e.worstLoss / e.loss, Metric: LogLoss, Without: meanOtherLoss}
 	if e.model.loss.metrics == regressionMetrics {
 		d.Metric, d.Without = RMSE, math.Sqrt(meanOtherLoss)/float64(e.model.target.Scale)
 		return d, true
 	}
-	return d, e.worstLoss >= minDominantLogLoss
+	return d, e.worstLoss/e.worstWeight >= minDominantLogLoss
 }

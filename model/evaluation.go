@@ -17,12 +17,17 @@ type Evaluation struct {
 	model     *Model
 	workspace *Workspace
 	records   int
+	weight    float64 // of all records
 	loss      float64
-	correct   int
+	correct   float64 // weight of the records whose class is predicted
+	classes   []int32 // predicted for the current batch
 	// scores holds, per class, the scores of its negative and its positive records. With two classes there is one
 	// entry, whose scores are logit margins; otherwise the scores are probabilities.
-	scores  [][2][]float32
-	grouped []groupedScore // only for a model with groups
+	scores   [][2][]float32
+	weighted [][2]weightedScores // replaces scores if the batches have weights
+	grouped  []groupedScore      // only for two classes and records with groups
+
+	visit func(b Batch, predictions []float32, classes []int32) // see Observe
 
 	outcomes *outcomes // nil unless CompareBy was called
 
@@ -32,15 +37,17 @@ type Evaluation struct {
 
 	invalid int // 1-based; see Invalid
 
-	worst     int // the record with the largest loss; see Dominant
-	worstLoss float64
+	worst       int // the record with the largest loss; see Dominant
+	worstLoss   float64
+	worstWeight float64
 }
 
 // groupedScore is the score of a record within its group.
 type groupedScore struct {
-	group uint32
-	class int32
-	score float32
+	group  uint64
+	class  int32
+	score  float32
+	weight float32
 }
 
 // NewEvaluation returns an empty evaluation.
@@ -61,8 +68,14 @@ func (e *Evaluation) Use(n Network) { e.workspace.Use(n) }
 // Unknown marks the rows of the batches' shared table whose values the model never saw in training.
 func (e *Evaluation) Unknown(rows []bool) { e.isUnknown = rows }
 
-// Add adds the records of b. Losses are summed per batch first, so the batch size affects rounding. If the model has
-// groups, all batches must share one table. Only a Network can fail.
+// Observe makes Add pass each batch to visit, with the groups that the metrics use, the values of Model.Predict, and the
+// predicted classes. visit may change the classes, as a Decision requires. It must not retain its arguments.
+func (e *Evaluation) Observe(visit func(b Batch, predictions []float32, classes []int32)) {
+	e.visit = visit
+}
+
+// Add adds the records of b. Losses are summed per batch first, so the batch size affects rounding. Either all batches
+// have weights or none. If the model has a group category, all batches must share one table. Only a Network can fail.
 func (e *Evaluation) Add(params []float32, b Batch) error {
 	if b.Rows == 0 {
 		return nil
@@ -71,6 +84,8 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	if err != nil {
 		return err
 	}
+	b.Groups = e.groupsOf(&b)
+	e.predict(b, outputs)
 	loss := e.metricLoss(b, outputs)
 	if e.invalid == 0 && !kernel.Finite(outputs) {
 		// An infinite logit is valid if the loss is finite: a module may rule out a class with it.
@@ -93,23 +108,67 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 			}
 		}
 	}
+	if b.Weights != nil && e.weighted == nil {
+		e.weighted = make([][2]weightedScores, len(e.scores))
+	}
+	for r := range b.Rows {
+		e.weight += float64(b.weight(r))
+	}
 	for r, label := range b.Labels {
+		if e.classes[r] == label {
+			e.correct += float64(b.weight(r))
+		}
+		if e.model.classes != 2 {
+			continue
+		}
 		width := len(outputs) / b.Rows
-		predicted, margin := predictClass(outputs[r*width : (r+1)*width])
-		if predicted == int(label) {
-			e.correct++
-		}
-		if e.model.classes == 2 {
-			e.scores[0][label] = append(e.scores[0][label], margin)
-		}
-		if e.model.group >= 0 {
-			e.grouped = append(e.grouped, groupedScore{e.model.groupOf(&b, r), label, margin})
+		_, margin := predictClass(outputs[r*width : (r+1)*width])
+		e.addScore(0, int(label), margin, b.weight(r))
+		if b.Groups != nil {
+			e.grouped = append(e.grouped, groupedScore{b.Groups[r], label, margin, b.weight(r)})
 		}
 	}
 	if len(e.scores) > 1 {
 		e.addProbabilities(b, outputs)
 	}
 	return nil
+}
+
+// groupsOf returns the group of each record, or nil. As in the ranking loss, the model's group category takes precedence
+// over the groups of the data.
+func (e *Evaluation) groupsOf(b *Batch) []uint64 {
+	if e.model.group < 0 {
+		return b.Groups
+	}
+	groups := make([]uint64, b.Rows)
+	for r := range groups {
+		groups[r] = uint64(e.model.groupOf(b, r))
+	}
+	return groups
+}
+
+// predict sets e.classes for a batch, and calls the observer.
+func (e *Evaluation) predict(b Batch, outputs []float32) {
+	width := len(outputs) / b.Rows
+	e.classes = e.classes[:0]
+	for r := range b.Labels {
+		class, _ := predictClass(outputs[r*width : (r+1)*width])
+		e.classes = append(e.classes, int32(class))
+	}
+	if e.visit != nil {
+		predictions := make([]float32, b.Rows*e.model.NumOutputs())
+		e.model.link.apply(e.model, predictions, slices.Clone(outputs))
+		e.visit(b, predictions, e.classes)
+	}
+}
+
+// addScore records the score of a negative (side 0) or positive (side 1) record in entry i of e.scores.
+func (e *Evaluation) addScore(i, side int, score, weight float32) {
+	if e.weighted != nil {
+		e.weighted[i][side].add(score, weight)
+	} else {
+		e.scores[i][side] = append(e.scores[i][side], score)
+	}
 }
 
 // metricLoss returns the sum from which rmse or log_loss derives, whatever the training loss. For regression, it first
@@ -143,8 +202,7 @@ func (e *Evaluation) addProbabilities(b Batch, outputs []float32) {
 		if int(b.Labels[i/classes]) == i%classes {
 			isPositive = 1
 		}
-		scores := &e.scores[i%classes][isPositive]
-		*scores = append(*scores, p)
+		e.addScore(i%classes, isPositive, p, b.weight(i/classes))
 	}
 }
 
@@ -165,7 +223,8 @@ func predictClass(outputs []float32) (class int, margin float32) {
 	return 0, margin
 }
 
-// Metrics returns the metrics by name, or nil if there are no records. A classifier has
+// Metrics returns the metrics by name, or nil if no record has any weight. All but unknown_share are weighted. A
+// classifier has
 //
 //	accuracy           fraction of records whose class is the most probable; the first class wins ties
 //	log_loss           mean negative log probability of the true class
@@ -182,14 +241,14 @@ func predictClass(outputs []float32) (class int, margin float32) {
 //
 //	unknown_share      fraction of categorical values that were not seen in training
 func (e *Evaluation) Metrics() map[string]float64 {
-	if e.records == 0 {
+	if e.weight == 0 {
 		return nil
 	}
 	metrics := make(map[string]float64)
 	if e.values > 0 {
 		metrics["unknown_share"] = float64(e.unknown) / float64(e.values)
 	}
-	mean := e.loss / float64(e.records)
+	mean := e.loss / e.weight
 	if e.model.loss.metrics == regressionMetrics {
 		metrics["rmse"] = math.Sqrt(mean) / float64(e.model.target.Scale)
 		return metrics
@@ -197,14 +256,18 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	if auc, ok := e.auc(); ok {
 		metrics["auc"] = auc
 	}
-	if auc, ok := groupAUC(e.grouped); ok {
+	if auc, ok := groupAUC(e.grouped, e.weighted != nil); ok {
 		metrics["group_auc"] = auc
 	}
 	if e.model.loss.RanksOnly() {
 		return metrics
 	}
-	metrics["accuracy"], metrics["log_loss"] = float64(e.correct)/float64(e.records), mean
-	if e.model.classes == 2 && len(e.scores[0][1]) > 0 {
+	metrics["accuracy"], metrics["log_loss"] = e.correct/e.weight, mean
+	switch {
+	case e.model.classes != 2:
+	case e.weighted != nil && len(e.weighted[0][1].records) > 0:
+		metrics["calibration"], metrics["calibration_error"] = calibrateWeighted(&e.weighted[0])
+	case len(e.scores[0][1]) > 0:
 		metrics["calibration"], metrics["calibration_error"] = calibrate(e.scores[0][0], e.scores[0][1])
 	}
 	return metrics
@@ -212,6 +275,16 @@ func (e *Evaluation) Metrics() map[string]float64 {
 
 // auc returns the mean AUC over all classes. ok is false unless every class occurs.
 func (e *Evaluation) auc() (mean float64, ok bool) {
+	if e.weighted != nil {
+		for i := range e.weighted {
+			auc, ok := weightedAUC(&e.weighted[i])
+			if !ok {
+				return 0, false
+			}
+			mean += auc / float64(len(e.weighted))
+		}
+		return mean, len(e.weighted) > 0
+	}
 	for _, class := range e.scores {
 		if len(class[0]) == 0 || len(class[1]) == 0 {
 			return 0, false
@@ -243,23 +316,43 @@ func AUC(negative, positive []float32) float64 {
 
 // groupAUC returns the mean AUC of the groups that have both classes, weighted by size (GAUC, Zhou et al. 2018). It
 // sorts records.
-func groupAUC(records []groupedScore) (mean float64, ok bool) {
-	slices.SortFunc(records, func(a, b groupedScore) int {
-		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.class, b.class), cmp.Compare(a.score, b.score))
-	})
+func groupAUC(records []groupedScore, isWeighted bool) (mean float64, ok bool) {
+	aucs, sizes := aucsByGroup(records, isWeighted)
+	total := 0.0
+	for i, auc := range aucs {
+		mean += float64(auc * sizes[i])
+		total += sizes[i]
+	}
+	if total == 0 {
+		return 0, false
+	}
+	return mean / total, true
+}
+
+// aucsByGroup returns the AUC and the total weight of each group that has both classes, by ascending group. It sorts
+// records.
+func aucsByGroup(records []groupedScore, isWeighted bool) (aucs, sizes []float64) {
+	slices.SortFunc(records, func(a, b groupedScore) int { return cmp.Compare(a.group, b.group) })
 	var scores [2][]float32
-	counted := 0
+	var weighted [2]weightedScores
 	for start := 0; start < len(records); {
-		scores[0], scores[1] = scores[0][:0], scores[1][:0]
-		for group := records[start].group; start < len(records) && records[start].group == group; start++ {
-			scores[records[start].class] = append(scores[records[start].class], records[start].score)
+		for class := range scores {
+			scores[class], weighted[class].records = scores[class][:0], weighted[class].records[:0]
 		}
-		if n := len(scores[0]) + len(scores[1]); len(scores[0]) > 0 && len(scores[1]) > 0 {
-			mean += float64(AUC(scores[0], scores[1]) * float64(n))
-			counted += n
+		for group := records[start].group; start < len(records) && records[start].group == group; start++ {
+			if r := records[start]; isWeighted {
+				weighted[r.class].add(r.score, r.weight)
+			} else {
+				scores[r.class] = append(scores[r.class], r.score)
+			}
+		}
+		if auc, ok := weightedAUC(&weighted); ok {
+			aucs, sizes = append(aucs, auc), append(sizes, weighted[0].total()+weighted[1].total())
+		} else if len(scores[0]) > 0 && len(scores[1]) > 0 {
+			aucs, sizes = append(aucs, AUC(scores[0], scores[1])), append(sizes, float64(len(scores[0])+len(scores[1])))
 		}
 	}
-	return mean / float64(max(counted, 1)), counted > 0
+	return aucs, sizes
 }
 
 // calibrationBins is the number of bins that calibrate uses.

@@ -261,10 +261,11 @@ type Trained struct {
 	// Checkpoint is the key of the manifest in the blob store.
 	Checkpoint string `json:"checkpoint"`
 	Version    uint64 `json:"version"`
-	// Digest identifies the parameters, see Model.Digest.
-	Digest string `json:"digest"`
-	Spec   Spec   `json:"spec"`
-	Schema Schema `json:"schema"`
+	// Digest identifies the parameters (see Model.Digest) and the Decision, if there is one.
+	Digest   string    `json:"digest"`
+	Decision *Decision `json:"decision,omitempty"`
+	Spec     Spec      `json:"spec"`
+	Schema   Schema    `json:"schema"`
 	// Parallel is the model's sharding, which determines the order of the parameters in the checkpoint.
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.

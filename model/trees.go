@@ -135,8 +135,8 @@ func (b *Bundle) Trees() *forest.Predictor {
 
 // TakeTrees loads a serialized forest into the bundle and verifies its digest. The bundle takes ownership of encoded.
 func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
-	if digest := TreesDigest(encoded); digest != b.Digest {
-		return fmt.Errorf("model: digest mismatch: the trees have digest %s, but %s is expected", digest, b.Digest)
+	if digest := TreesDigest(encoded); digest != b.ParametersDigest() {
+		return fmt.Errorf("model: digest mismatch: the trees have digest %s, but %s is expected", digest, b.ParametersDigest())
 	}
 	f := new(forest.Forest)
 	if err := f.UnmarshalBinary(encoded); err != nil {

@@ -117,8 +117,8 @@ func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		}
 		b.Rows = table.rows
 	}
-	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.Digest {
-		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w", manifest.Key(), b.Digest, digest, checkpoint.ErrDamaged)
+	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.ParametersDigest() {
+		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w", manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
 	}
 	return table, nil
 }
