@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -150,7 +151,7 @@ func TestVerifyDetectsCorruption(t *testing.T) {
 		t.Fatal(err)
 	}
 	offsets, sizes := h.sections()
-	for i, size := range sizes[:5] { // The table has no raw values.
+	for i, size := range sizes[:rawOffsetsSection] { // The table has no raw values.
 		corrupt := bytes.Clone(valid)
 		corrupt[offsets[i]+size-1] ^= 1
 		if Verify(corrupt) == nil {
@@ -161,6 +162,7 @@ func TestVerifyDetectsCorruption(t *testing.T) {
 
 func listsTable(t testing.TB) []byte {
 	d := Description{Files: []File{writeFile(t, "a.csv", filmsCSV(20, rand.New(rand.NewPCG(3, 4))))}, Label: "stars", Categories: []string{"each(genres)"}, Holdout: 0.5}
+	d.Edition, d.Weight, d.Group, d.GroupSplit = edition.Newest, "stars + 1", "country", "none"
 	train, _, err := Describe(t.Context(), openFile, d)
 	if err != nil {
 		t.Fatal(err)

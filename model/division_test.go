@@ -135,6 +135,9 @@ func TestShardedModelMatchesUnsharded(t *testing.T) {
 				want := make([]float32, len(params))
 				for _, rows := range []int{11, 32, 1, 0, 2} {
 					b := randomBatch(rng, m, rows)
+					for rows%2 == 1 && len(b.Weights) < rows { // Odd batches are weighted.
+						b.Weights = append(b.Weights, 2*rng.Float32())
+					}
 					loss := m.Gradient(NewWorkspace(), params, b, want)
 					losses, grad := groupGradient(t, d.InOnePiece(), spaces, sharded, b)
 					if !slices.Equal(d.Join(grad), want) || slices.Min(losses) != loss || slices.Max(losses) != loss {

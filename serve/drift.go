@@ -293,6 +293,9 @@ func (in *monitoredInput) describe(r drift.Result) string {
 // predictionDrift compares the mean prediction with the training labels, as a PSI. The spread is not compared, because
 // predictions vary less than labels even without drift.
 func predictionDrift(l *loadedModel, w window) float64 {
+	if l.schema.Weight != "" {
+		return 0 // Weights shift the predictions away from the labels.
+	}
 	records := float64(w.records)
 	if l.schema.IsNumber() {
 		shift := w.outputs[0] / records

@@ -43,8 +43,7 @@ func (t *trainer) openTreeData(ctx context.Context, config *training.Trees) (d *
 	}
 	releaseTraining := release
 	if d.problem, err = d.survey(ctx); err == nil && t.config.Validation != nil {
-		data := *t.config.Validation
-		data.Schema = t.config.Data.Schema // The records must be encoded as in training.
+		data := t.config.Validation.WithSchema(t.config.Data.Schema) // The records must be encoded as in training.
 		var releaseValidation func()
 		if d.validation, releaseValidation, err = operator.OpenTable(ctx, t.step, data); err != nil {
 			err = fmt.Errorf("validation: %w", err)

@@ -48,8 +48,7 @@ func (t *trainer) openValidator(ctx context.Context) error {
 	if t.validator != nil || t.scoreEvery == 0 {
 		return nil
 	}
-	data := *t.config.Validation
-	data.Schema = t.config.Data.Schema // The records must be encoded as in training.
+	data := t.config.Validation.WithSchema(t.config.Data.Schema) // The records must be encoded as in training.
 	table, release, err := operator.OpenTable(ctx, t.step, data)
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
@@ -113,13 +112,12 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	}
 	evaluation := t.model.NewEvaluation()
 	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
-		data := *t.config.Validation
-		data.Schema = t.config.Data.Schema
+		data := t.config.Validation.WithSchema(t.config.Data.Schema)
 		return false, operator.LocateRecord(ctx, t.step.Files.Of(data), data, nil, err)
 	}
 	if record, found := evaluation.Invalid(); found && !v.warned {
-		data := *t.config.Validation
-		data.Schema, v.warned = t.config.Data.Schema, true
+		data := t.config.Validation.WithSchema(t.config.Data.Schema)
+		v.warned = true
 		t.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, t.step.Files.Of(data), data, record))
 	}
 	metrics := evaluation.Metrics()

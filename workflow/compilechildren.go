@@ -66,6 +66,7 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 		config["around"] = captured
 	}
 	c.compileBest(f, sig)
+	recordFoldMetrics(f.Value, sig)
 	if len(c.Reported) > prevProblems || value == nil {
 		return nil
 	}

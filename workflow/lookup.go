@@ -64,6 +64,9 @@ func (p *planner) lookup(path []string) (string, error) {
 	if isReason && p.resolvingOutputs && p.run.Parent != "" { // The output may exist only because a failure handler of the parent reads the reason.
 		return "", &missingValueError{err.Error()}
 	}
+	if p.resolvingOutputs && isFoldMetric(p.run, step) {
+		return "", &missingValueError{err.Error()}
+	}
 	return "", err
 }
 

@@ -33,6 +33,7 @@ func (w *Workflow) Warnings() []Problem {
 	}
 	for _, step := range allSteps(w.document.root) {
 		checkBest(step, p)
+		checkFolds(step, p)
 		w.checkImage(step, p)
 		operator.ReportWarnings(step, p)
 	}

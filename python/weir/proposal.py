@@ -27,6 +27,9 @@ SETTINGS = {
     "python": "train.python",
     "validation": "split.validation",
     "categories": "split.categories",
+    "weight": "split.weight",
+    "group": "split.group",
+    "stratify": "split.stratify",
 }
 ARGUMENTS = "train.model.arguments"
 DATASET_REFERENCE = re.compile(r"[a-z0-9][a-z0-9-]*(@[a-z0-9_-]+)?")

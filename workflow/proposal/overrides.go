@@ -43,6 +43,9 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 	if o.Settings["split.missing_values"] != "" {
 		p.MissingValues = nil
 	}
+	if o.Settings["split.stratify"] == "true" || o.Settings["split.folds"] != "" {
+		p.Order = "" // They sample at random.
+	}
 	if o.Settings["train.optimizer"] != "" {
 		p.Training.Optimizer = nil
 	}

@@ -84,6 +84,8 @@ type Options struct {
 	Categorical []string
 	// Text lists columns that the caller keeps as raw text, and that the proposal must not use.
 	Text []string
+	// Roles lists the weight and group columns, which are not features.
+	Roles []string
 	// Edition is the newest edition that the workflow may require.
 	Edition edition.Edition
 }
@@ -151,7 +153,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	var values valueCount
 	for i, c := range profile.Columns {
-		if i == labelIndex {
+		if i == labelIndex || slices.Contains(o.Roles, c.Name) {
 			continue
 		}
 		if c.Foreign {

@@ -280,6 +280,7 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 			rows = append(rows, row)
 		}
 		_ = output.Table(w, rows)
+		printFolds(w, step)
 	}
 }
 

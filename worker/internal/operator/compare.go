@@ -18,7 +18,7 @@ var Compare = define("compare", runCompare)
 
 func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (map[string]any, error) {
 	if config.Model.IsImported() && config.Against != nil && !config.Against.IsImported() {
-		config.Data.Schema = config.Against.Schema // An imported model adopts the label and classes of the other.
+		config.Data = config.Data.WithSchema(config.Against.Schema) // An imported model adopts the label and classes of the other.
 	}
 	candidate, err := scoreForComparison(ctx, step, &config, config.Model)
 	if err != nil {

@@ -36,8 +36,7 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 	if err != nil {
 		return nil, data, nil, err
 	}
-	data = from
-	data.Schema = trained.Schema
+	data = from.WithSchema(trained.Schema)
 	table, releaseTable, err := OpenTable(ctx, step, data)
 	if err != nil {
 		stop()

@@ -128,5 +128,8 @@ func tableFor(ctx context.Context, step Step, name string, trained model.Trained
 	if err != nil {
 		return data, DataError(err)
 	}
+	if data.Schema.Weight != schema.Weight {
+		step.Notes.Notef("the table lacks a column of the model's weight %s, so every record has weight 1", schema.Weight)
+	}
 	return data, nil
 }

@@ -119,6 +119,11 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 func (c *call) propose(ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File) (p *proposal.Proposal, notes []string, err error) {
 	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
 	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
+	for _, setting := range []string{"split.weight", "split.group"} {
+		if column := ""; json.Unmarshal([]byte(request.GetSettings()[setting]), &column) == nil {
+			options.Roles = append(options.Roles, column)
+		}
+	}
 	if file.Folder && request.GetClass() != "" {
 		label := cmp.Or(options.Label, "label")
 		records, err := source.New(c.Blobs(), nil).Within(source.Access{StoredOnly: true}).Records(ctx, source.PathOf(file), label)
