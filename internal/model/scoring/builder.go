@@ -1,6 +1,8 @@
 package scoring
 
 import (
+	"strings"
+
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
 )
@@ -25,21 +27,21 @@ func (b *BatchBuilder) Add(fields []string, at *dataloader.Place) error {
 		switch input.Type {
 		case Verbatim:
 			column.Strings = append(column.Strings, text)
-			continue
 		case Category:
 			column.Strings = append(column.Strings, at.Plain(first+i, text))
-			continue
 		case Float64:
-			if x, err := dataloader.Quantity(text, &b.markers); err == nil {
-				column.Numbers = append(column.Numbers, x)
-				continue
-			} // Number also reads booleans, and its errors have a position.
+			x, err := dataloader.Quantity(booleanAsInteger(text), &b.markers)
+			if err != nil {
+				return at.Wrong(first+i, err)
+			}
+			column.Numbers = append(column.Numbers, x)
+		case Float32:
+			x, err := at.Number(first+i, text)
+			if err != nil {
+				return err
+			}
+			column.Numbers = append(column.Numbers, float64(x))
 		}
-		x, err := at.Number(first+i, text)
-		if err != nil {
-			return err
-		}
-		column.Numbers = append(column.Numbers, float64(x))
 	}
 	b.batch.Rows++
 	return nil
@@ -53,4 +55,15 @@ func (b *BatchBuilder) Take() Batch {
 	batch := b.batch
 	b.batch = Batch{Columns: make([]Column, len(b.inputs))}
 	return batch
+}
+
+// booleanAsInteger converts true and false to 1 and 0, as libraries do. It returns other strings unchanged.
+func booleanAsInteger(text string) string {
+	switch {
+	case strings.EqualFold(text, "false"):
+		return "0"
+	case strings.EqualFold(text, "true"):
+		return "1"
+	}
+	return text
 }

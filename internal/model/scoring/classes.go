@@ -45,14 +45,7 @@ func WithClasses(m Model, classes []string) (Model, error) {
 
 // looseValue ignores case, and equates booleans with the integers to which libraries convert them.
 func looseValue(class string) string {
-	switch value := strings.ToLower(model.PlainValue(class)); value {
-	case "false":
-		return "0"
-	case "true":
-		return "1"
-	default:
-		return value
-	}
+	return booleanAsInteger(strings.ToLower(model.PlainValue(class)))
 }
 
 type reordered struct {

@@ -84,13 +84,8 @@ func appendValue(t *protocol.Tensor, c Column, row int) error {
 	}
 	text := c.Strings[row]
 	if t.Datatype != model.DatatypeText {
-		switch strings.ToLower(text) {
-		case "":
+		if text = booleanAsInteger(text); text == "" {
 			return errMissingInteger
-		case "false":
-			text = "0"
-		case "true":
-			text = "1"
 		}
 	}
 	return t.AppendString(text)
