@@ -56,6 +56,8 @@ test('previews show files without running their scripts or loading their resourc
   const download = page.waitForEvent('download')
   await preview.getByRole('link', { name: /^Download/ }).click()
   expect((await download).suggestedFilename()).toBe('f.bin')
+  await preview.getByRole('button', { name: 'Close' }).click()
+  await expect(page.getByRole('button', { name: 'make.a' })).toBeFocused()
   expect(interpreted).toEqual([])
 })
 

@@ -37,9 +37,12 @@ export default function Preview({ file, href, onPrevious, onNext, onClose }: Pre
         <Button kind="quiet" onClick={onNext} disabled={!onNext}>
           Next
         </Button>
-        <Button kind="quiet" onClick={onClose}>
-          Close
-        </Button>
+        {/* Closing the dialog natively returns the focus to the file's row. */}
+        <form method="dialog">
+          <Button kind="quiet" submit>
+            Close
+          </Button>
+        </form>
       </div>
       <div key={file.output}>
         {type ? <Picture file={file} type={type} /> : isTable(file) ? <Records file={file} /> : <Text file={file} />}
