@@ -1,5 +1,5 @@
 import { useState } from 'react'
-import { Button } from '../ui'
+import { Button, MiddleEllipsis } from '../ui'
 import './chart.css'
 
 export interface BarsProps {
@@ -33,7 +33,9 @@ export function Bars({ name, series, rows }: BarsProps) {
       <dl aria-label={name}>
         {(expanded ? rows : rows.slice(0, firstRows)).map((row) => (
           <div key={row.name}>
-            <dt title={row.name}>{row.name}</dt>
+            <dt>
+              <MiddleEllipsis text={row.name} />
+            </dt>
             {series.map(({ name, color }, i) => {
               const { value = 0, text = '–' } = row.values[i] ?? {}
               return (

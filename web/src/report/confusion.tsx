@@ -1,5 +1,5 @@
 import type { CSSProperties } from 'react'
-import { formatNumber, formatPercent } from '../ui'
+import { formatNumber, formatPercent, MiddleEllipsis } from '../ui'
 import type { Confusion, Models } from './types'
 
 export function ConfusionMatrices({ models }: { models: Models }) {
@@ -25,8 +25,8 @@ function Matrix({ title, confusion }: { title: string; confusion: Confusion }) {
             <tr>
               <td />
               {names.map((name) => (
-                <th key={name} scope="col" title={`Predicted: ${name}`}>
-                  <span>{name}</span>
+                <th key={name} scope="col" aria-label={name}>
+                  <MiddleEllipsis text={name} />
                 </th>
               ))}
             </tr>
@@ -37,8 +37,8 @@ function Matrix({ title, confusion }: { title: string; confusion: Confusion }) {
               const total = counts.reduce((sum, count) => sum + count, 0) || 1
               return (
                 <tr key={actual}>
-                  <th scope="row" title={`Actual: ${actual}`}>
-                    <span>{actual}</span>
+                  <th scope="row" aria-label={actual}>
+                    <MiddleEllipsis text={actual} />
                   </th>
                   {names.map((predicted, j) => {
                     const count = counts[j] ?? 0

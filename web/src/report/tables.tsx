@@ -1,6 +1,6 @@
 // The tabular parts of a report.
 import { Bars } from '../chart'
-import { type DataColumn, DataTable, formatNumber } from '../ui'
+import { type DataColumn, DataTable, formatNumber, MiddleEllipsis } from '../ui'
 import { formatDifference, formatMetric, join, judge, metricNames, titleOf } from './metrics'
 import type { Models } from './types'
 
@@ -75,7 +75,7 @@ export function Classes({ models }: { models: Models }) {
         name="Classes"
         rows={rows}
         columns={[
-          { head: 'Class', cell: (row) => row.first.name || '(empty)' },
+          { head: 'Class', cell: (row) => <MiddleEllipsis text={row.first.name || '(empty)'} /> },
           ...perModel<Row>(models, 'Records', (row, i) => row.each[i]?.records, formatCount),
           ...(['precision', 'recall', 'f1'] as const).flatMap((metric) =>
             perModel<Row>(models, titleOf(metric), (row, i) => row.each[i]?.[metric]),

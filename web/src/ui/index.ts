@@ -15,12 +15,14 @@
 //   Skeleton    a loading placeholder that appears after 150 ms
 //   QueryView   renders the loading state, error and data of a useGet
 //   Time Duration Figure Bytes Share   formatted values, most with the exact value as a tooltip
+//   MiddleEllipsis   text that is truncated in the middle if it does not fit
 //   useShortcuts   registers keyboard shortcuts, which ? lists
 //   useParameter   state in a URL query parameter: const [tab, setTab] = useParameter('tab', 'log')
 export { Button, type ButtonProps } from './button'
 export { Command } from './command'
 export { type DataColumn, DataTable } from './datatable'
 export { Dialog } from './dialog'
+export { MiddleEllipsis } from './ellipsis'
 export { useCoarsePointer, useNarrow } from './media'
 export { Menu, type MenuItem } from './menu'
 export { parameterName } from './names'

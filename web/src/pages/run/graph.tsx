@@ -1,9 +1,8 @@
 // The dependency graph of a run's steps, laid out left to right. It is only shown for workflows that branch.
 import dagre from '@dagrejs/dagre'
 import { useMemo } from 'react'
-import { StateMark } from '../../ui'
+import { MiddleEllipsis, StateMark } from '../../ui'
 import { needsOf } from './dependencies'
-import { MiddleEllipsis } from './ellipsis'
 import type { Run } from './types'
 
 const width = 132

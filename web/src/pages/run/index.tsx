@@ -108,7 +108,13 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
               body: () => (
                 <Suspense fallback={<Skeleton />}>
                   {!(step && evaluations.length > 0) && (
-                    <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} treeSteps={treeSteps} optional={evaluations.length > 0} />
+                    <Metrics
+                      run={number}
+                      step={step}
+                      builtIn={isBuiltIn(run, step)}
+                      treeSteps={treeSteps}
+                      optional={evaluations.length > 0}
+                    />
                   )}
                   {evaluations.length > 0 && <Evaluation run={number} steps={evaluations} />}
                 </Suspense>

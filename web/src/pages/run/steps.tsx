@@ -1,9 +1,8 @@
 // A Gantt chart of a run's steps, which shows their order, duration and result on one time axis.
 import { useEffect, useState } from 'react'
 import { Link } from 'wouter'
-import { formatDuration, formatNumber, StateMark, stateLabel } from '../../ui'
+import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
-import { MiddleEllipsis } from './ellipsis'
 import type { Run, Step, Times } from './types'
 
 export interface StepsProps {

@@ -5,7 +5,7 @@ const tail = 8
 export function MiddleEllipsis({ text }: { text: string }) {
   const cut = Math.max(0, text.length - tail)
   return (
-    <span className="run-ellipsis" title={text}>
+    <span className="ellipsis" title={text}>
       <span>{text.slice(0, cut)}</span>
       <span>{text.slice(cut)}</span>
     </span>
