@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -31,14 +29,17 @@ const (
 	maxSumsBytes    = 1 << 30
 )
 
-// Board is the leader's scoreboard for rollouts: it aggregates their segments. Its methods are safe for concurrent use.
+// Board is the leader's scoreboard for rollouts and deployments: it aggregates their segments. It is safe for
+// concurrent use.
+//
 // Stored aggregates have sequence numbers that can be created only once, which fences a deposed leader from overwriting
 // its successor's work (J4).
 type Board struct {
 	store blob.Store
 
-	mu       sync.Mutex // guards trials
-	rollouts map[string]*rolloutState
+	mu          sync.Mutex // guards the fields below
+	rollouts    map[string]*rolloutState
+	deployments []*liveState // most recently used last
 }
 
 // NewBoard returns an empty Board.
@@ -48,14 +49,10 @@ func NewBoard(store blob.Store) *Board {
 
 // rolloutState holds the aggregates of one rollout.
 type rolloutState struct {
-	mu             sync.Mutex // guards the fields below; held during blob store calls
-	tally          *traffic.Tally
-	comparison     *weirv1.AnswersCompared
-	segments       map[string]uint64 // by gateway session, the number of the last aggregated segment
-	storedSeq      uint64            // sequence number of the latest stored aggregates
-	lastRead       time.Time
-	lastCheckpoint time.Time
-	verdict        traffic.Verdict // cached for the segments read so far
+	mu sync.Mutex // guards the fields below; held during blob store calls
+	segmentReader
+	rolloutSums
+	verdict traffic.Verdict // cached for the segments read so far
 }
 
 // Verdict evaluates a rollout by the metric of its A/B test or canary, or by traffic.DefaultMetric if it has neither.
@@ -115,7 +112,8 @@ func (b *Board) stateOf(rollout *weirv1.Trial) *rolloutState {
 	return s
 }
 
-// Prune forgets all rollouts whose ids are not in active, and deletes their stored objects.
+// Prune forgets all rollouts whose ids are not in active, and deletes their stored objects. active must also have
+// the DeploymentID of each deployment.
 func (b *Board) Prune(ctx context.Context, active []string, now time.Time) error {
 	ids, prefixes := make(map[string]bool), make(map[string]bool)
 	for _, id := range active {
@@ -142,154 +140,49 @@ func (b *Board) Prune(ctx context.Context, active []string, now time.Time) error
 // the required settings.
 func (s *rolloutState) refresh(ctx context.Context, store blob.Store, rollout *weirv1.Trial, emptyTally *traffic.Tally, now time.Time) (bool, error) {
 	if s.tally == nil || s.tally.Fingerprint() != emptyTally.Fingerprint() {
-		s.reset(emptyTally)
-	} else if age := now.Sub(s.lastRead); age >= 0 && age < UploadInterval/2 {
+		s.segmentReader = segmentReader{}
+	} else if s.isFresh(now) {
 		return false, nil
 	}
-	for attempt := 1; ; attempt++ {
-		err := s.readAll(ctx, store, rolloutPrefix(traffic.TrialHash(rollout.GetId())), now)
-		if err == nil {
-			s.lastRead = now
-			return true, nil
-		}
-		// Another leader may have aggregated and deleted the segments. Start over from its aggregates.
-		s.reset(emptyTally.Empty())
-		if attempt == 3 || !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, errDeposed) {
-			return false, err
-		}
-	}
+	err := s.read(ctx, store, rolloutPrefix(traffic.TrialHash(rollout.GetId())), now, func() aggregates {
+		s.rolloutSums = rolloutSums{emptyTally.Empty(), &weirv1.AnswersCompared{}}
+		return &s.rolloutSums
+	})
+	return err == nil, err
 }
 
-// errDeposed is returned if another leader has stored newer aggregates.
-var errDeposed = errors.New("this coordinator is no longer the leader; the new leader collects the rollout's statistics")
-
-func (s *rolloutState) reset(emptyTally *traffic.Tally) {
-	s.tally, s.comparison, s.segments, s.storedSeq = emptyTally, &weirv1.AnswersCompared{}, make(map[string]uint64), 0
-	s.lastRead, s.lastCheckpoint = time.Time{}, time.Time{}
+// rolloutSums are the aggregates of a rollout.
+type rolloutSums struct {
+	tally      *traffic.Tally
+	comparison *weirv1.AnswersCompared
 }
 
-// readAll restores the latest stored aggregates and adds the newer segments. Every checkpointInterval it stores the
-// result and deletes the objects that this replaces.
-func (s *rolloutState) readAll(ctx context.Context, store blob.Store, dir string, now time.Time) error {
-	objects, err := store.List(ctx, dir)
-	if err != nil {
-		return err
-	}
-	var sums, segments []string // in key order, so each gateway's segments are ascending
-	for _, o := range objects {
-		if strings.HasPrefix(o.Key, dir+"news/") {
-			segments = append(segments, o.Key)
-		} else {
-			sums = append(sums, o.Key)
-		}
-	}
-	if len(sums) > 0 {
-		if err := s.restore(ctx, store, sums[len(sums)-1]); err != nil {
-			return err
-		}
-	}
-	added := 0
-	for _, key := range segments {
-		session, number, ok := parseSegment(key)
-		if !ok || number <= s.segments[session] {
-			continue
-		}
-		if err := s.add(ctx, store, key); err != nil {
-			return err
-		}
-		s.segments[session] = number
-		added++
-	}
-	if s.lastCheckpoint.IsZero() {
-		s.lastCheckpoint = now
-	}
-	if len(segments) < 2 || now.Sub(s.lastCheckpoint) < checkpointInterval {
-		return nil
-	}
-	s.tally.Sums(now)
-	if err := s.save(ctx, store, dir); err != nil {
-		return err
-	}
-	s.lastCheckpoint = now
-	for _, key := range append(sums, segments...) {
-		if err := store.Delete(ctx, key); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// parseSegment extracts the gateway session and the sequence number from a segment's key.
-func parseSegment(key string) (session string, number uint64, ok bool) {
-	session, digits, ok := strings.Cut(key[strings.LastIndexByte(key, '/')+1:], ".")
-	number, err := strconv.ParseUint(digits, 10, 64)
-	return session, number, ok && err == nil
-}
-
-// add aggregates one segment. A corrupt segment is counted and permanently skipped.
-func (s *rolloutState) add(ctx context.Context, store blob.Store, key string) error {
-	content, err := store.Get(ctx, key, maxSegmentBytes)
-	if err != nil {
-		return err
-	}
-	events := &weirv1.TrialNews{}
-	if decompress(content, events) != nil {
-		s.tally.AddDamaged()
-		return nil
-	}
+func (s *rolloutSums) add(events *weirv1.TrialNews) {
 	s.tally.Add(events)
 	for _, c := range events.Compared {
 		traffic.AddCompared(s.comparison, c)
 	}
-	return nil
 }
 
-// restore loads the aggregates at key if they are newer than the last ones stored or loaded.
-func (s *rolloutState) restore(ctx context.Context, store blob.Store, key string) error {
-	number, err := strconv.ParseUint(key[strings.LastIndexByte(key, '/')+1:], 10, 64)
-	if err != nil || number <= s.storedSeq {
-		return err
-	}
-	if s.storedSeq > 0 || len(s.segments) > 0 {
-		return errDeposed
-	}
-	content, err := store.Get(ctx, key, maxSumsBytes)
-	if err != nil {
-		return err
-	}
+func (s *rolloutSums) addDamaged() { s.tally.AddDamaged() }
+
+func (s *rolloutSums) state(segments map[string]uint64, now time.Time) proto.Message {
+	s.tally.Sums(now)
+	sums := s.tally.State()
+	sums.Segments, sums.Compared = segments, s.comparison
+	return sums
+}
+
+func (s *rolloutSums) restore(content []byte) (segments map[string]uint64, err error) {
 	sums := &weirv1.TrialSums{}
 	if err := decompress(content, sums); err != nil {
-		return fmt.Errorf("%s is damaged: %w", key, err)
+		return nil, err
 	}
-	s.storedSeq = number
 	if err := s.tally.Restore(sums); errors.Is(err, traffic.ErrFingerprint) {
-		return nil // The rollout's settings have changed, so start over with the remaining segments.
+		return nil, nil // The rollout's settings have changed, so start over with the remaining segments.
 	} else if err != nil {
-		return err
+		return nil, err
 	}
 	traffic.AddCompared(s.comparison, sums.Compared)
-	maps.Copy(s.segments, sums.Segments)
-	return nil
-}
-
-// save stores the aggregates under the next sequence number. It returns errDeposed if that number is taken.
-func (s *rolloutState) save(ctx context.Context, store blob.Store, dir string) error {
-	sums := s.tally.State()
-	sums.Segments, sums.Compared = s.segments, s.comparison
-	content, err := proto.Marshal(sums)
-	if err != nil {
-		return err
-	}
-	if content, err = compress(content); err != nil {
-		return err
-	}
-	created, err := store.Create(ctx, fmt.Sprintf("%ssums/%012d", dir, s.storedSeq+1), content)
-	if err != nil {
-		return err
-	}
-	if !created {
-		return errDeposed
-	}
-	s.storedSeq++
-	return nil
+	return sums.Segments, nil
 }

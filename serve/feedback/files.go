@@ -30,8 +30,12 @@ type journalFiles struct {
 }
 
 func newJournalFiles(dir string) *journalFiles {
-	// Names sort by the gateway's start time.
-	return &journalFiles{dir: dir, session: fmt.Sprintf("%012x-%s", time.Now().UnixMilli(), strings.ToLower(rand.Text()[:8]))}
+	return &journalFiles{dir: dir, session: newSession()}
+}
+
+// newSession returns a unique name for a writer of segments. Names sort by start time.
+func newSession() string {
+	return fmt.Sprintf("%012x-%s", time.Now().UnixMilli(), strings.ToLower(rand.Text()[:8]))
 }
 
 // write appends one frame per rollout, keyed by the hash of its id, and syncs the file.

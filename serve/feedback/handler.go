@@ -19,12 +19,20 @@ const (
 	maxItems  = 10_000 // per request
 	maxValues = 32     // per prediction
 	maxName   = 64     // bytes
+	// maxMagnitude keeps sums of squares from overflowing.
+	maxMagnitude = 1e100
 )
 
 // item is a client's feedback on one prediction.
 type item struct {
 	// Prediction is the value of the Weir-Prediction response header.
 	Prediction string `json:"prediction"`
+	// ID is the ID of the request. Record is the position of one of its records, starting at 0.
+	ID     string  `json:"id"`
+	Record *uint32 `json:"record"`
+	// Label is the true label of that record. Labels has one for each record of the request.
+	Label  label   `json:"label"`
+	Labels []label `json:"labels"`
 	// Value is short for Values with the name traffic.DefaultMetric.
 	Value  *value           `json:"value"`
 	Values map[string]value `json:"values"`
@@ -49,33 +57,26 @@ func (v *value) UnmarshalJSON(content []byte) error {
 	return nil
 }
 
-// HandleFeedback stores the body of a POST /v2/models/NAME/feedback request, and returns an HTTP status and a JSON body
-// once it is on disk. rollout is the deployment's rollout, or nil if it has none.
+// HandleFeedback is Handle for a rollout without a deployment. It accepts no request IDs.
+func (j *Journal) HandleFeedback(ctx context.Context, rollout *weirv1.Trial, body []byte) (code int, response []byte) {
+	return j.Handle(ctx, &weirv1.Route{Trial: rollout}, body)
+}
+
+// Handle stores the body of a POST /v2/models/NAME/feedback request, and returns an HTTP status and a JSON body once it
+// is on disk. route is nil for a model that is not deployed.
 //
 // Requests are atomic and idempotent: the latest feedback for a prediction wins. Feedback for a finished rollout is not
 // an error, and is counted separately in the response.
-func (j *Journal) HandleFeedback(ctx context.Context, rollout *weirv1.Trial, body []byte) (code int, response []byte) {
-	items, err := parse(body)
+func (j *Journal) Handle(ctx context.Context, route *weirv1.Route, body []byte) (code int, response []byte) {
+	b, err := readBatch(route, body, time.Now())
 	if err != nil {
+		if route.GetName() != "" {
+			j.countRejected(route.Name)
+		}
 		return errorResponse(http.StatusBadRequest, err)
 	}
-	var accepted []*weirv1.KeyFeedback
-	numFinished := 0
-	for i, it := range items {
-		f, err := it.validate(rollout, time.Now())
-		switch {
-		case errors.Is(err, errRolloutFinished):
-			numFinished++
-		case err != nil && len(items) > 1:
-			return errorResponse(http.StatusBadRequest, fmt.Errorf("item %d: %w", i+1, err))
-		case err != nil:
-			return errorResponse(http.StatusBadRequest, err)
-		default:
-			accepted = append(accepted, f)
-		}
-	}
-	if len(accepted) > 0 {
-		if err := j.commit(ctx, rollout, accepted); err != nil {
+	if b.numKept > 0 {
+		if err := j.commit(ctx, route, b.byKey, b.byID); err != nil {
 			return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
 		}
 	}
@@ -83,8 +84,73 @@ func (j *Journal) HandleFeedback(ctx context.Context, rollout *weirv1.Trial, bod
 		Kept  int    `json:"kept"`
 		Ended int    `json:"ended,omitempty"`
 		Note  string `json:"note,omitempty"`
-	}{len(accepted), numFinished, missingMetricNote(rollout, accepted)})
+	}{b.numKept, b.numFinished, missingMetricNote(route.GetTrial(), b.byKey)})
 	return http.StatusOK, response
+}
+
+// batch holds the journal records of one feedback request.
+type batch struct {
+	byKey []*weirv1.KeyFeedback
+	byID  []*weirv1.RequestFeedback
+	// numKept counts the items that have a record, and numFinished those of a finished rollout.
+	numKept, numFinished int
+}
+
+func readBatch(route *weirv1.Route, body []byte, now time.Time) (*batch, error) {
+	items, err := parse(body)
+	if err != nil {
+		return nil, err
+	}
+	b := new(batch)
+	for i := range items {
+		if err := b.add(&items[i], route, now); err != nil && len(items) > 1 {
+			return nil, fmt.Errorf("item %d: %w", i+1, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+// add validates an item. One that has both a request ID and a token counts for the deployment and for its rollout.
+func (b *batch) add(it *item, route *weirv1.Route, now time.Time) error {
+	switch {
+	case it.ID == "" && (it.Label != "" || it.Labels != nil || it.Record != nil):
+		return errors.New("the 'id' field is missing; a label or a record refers to the request that had the same 'id'")
+	case it.ID == "" && it.Prediction == "":
+		return errors.New("the 'prediction' field is missing; set it to the value of the Weir-Prediction response header, or set 'id' to the ID of the request")
+	case it.ID != "" && route.GetName() == "":
+		return errors.New("the model is not deployed; send feedback with an 'id' to the deployment that served the request")
+	case len(b.byID)+len(it.Labels) > maxOutcomes:
+		return fmt.Errorf("too many labels and values; send at most %d per request", maxOutcomes)
+	}
+	values, err := it.values()
+	if err != nil {
+		return err
+	}
+	isKept := it.ID != ""
+	if it.ID != "" {
+		outcomes, err := it.outcomes(values, now)
+		if err != nil {
+			return err
+		}
+		b.byID = append(b.byID, outcomes...)
+	}
+	if it.Prediction != "" && (it.ID == "" || len(values) > 0) {
+		f, err := it.validate(route.GetTrial(), values, now)
+		switch {
+		case errors.Is(err, errRolloutFinished):
+			b.numFinished++
+		case err != nil:
+			return err
+		default:
+			b.byKey, isKept = append(b.byKey, f), true
+		}
+	}
+	if isKept {
+		b.numKept++
+	}
+	return nil
 }
 
 // missingMetricNote returns a warning if no item has the metric that decides the rollout. This is not an error, because
@@ -144,15 +210,10 @@ func fieldName(name string) string {
 
 var errRolloutFinished = errors.New("the rollout has finished")
 
-// validate checks an item and its token, and converts it to a journal record.
-func (it *item) validate(rollout *weirv1.Trial, now time.Time) (*weirv1.KeyFeedback, error) {
-	if it.Prediction == "" {
-		return nil, errors.New("the 'prediction' field is missing; set it to the value of the Weir-Prediction response header")
-	}
-	hash, err := traffic.TokenTrial(it.Prediction)
-	if err != nil {
-		return nil, fmt.Errorf("prediction: %w", err)
-	}
+var errValueCount = fmt.Errorf(`an item must have 1 to %d values, such as "value": 1 or "values": {"clicked": true}`, maxValues)
+
+// values validates and returns the item's values by name.
+func (it *item) values() (map[string]float64, error) {
 	values := make(map[string]float64)
 	for name, v := range it.Values {
 		if name == "" || len(name) > maxName {
@@ -163,13 +224,25 @@ func (it *item) validate(rollout *weirv1.Trial, now time.Time) (*weirv1.KeyFeedb
 	if it.Value != nil {
 		values[traffic.DefaultMetric] = float64(*it.Value)
 	}
-	if len(values) == 0 || len(values) > maxValues {
-		return nil, fmt.Errorf(`an item must have 1 to %d values, such as "value": 1 or "values": {"clicked": true}`, maxValues)
+	if len(values) > maxValues {
+		return nil, errValueCount
 	}
 	for name, v := range values {
-		if math.Abs(v) > 1e100 { // Squares must not overflow.
+		if math.Abs(v) > maxMagnitude {
 			return nil, fmt.Errorf("the value of %s is too large: its magnitude must be at most 1e100", name)
 		}
+	}
+	return values, nil
+}
+
+// validate checks the token of an item, and converts it to a journal record of the rollout.
+func (it *item) validate(rollout *weirv1.Trial, values map[string]float64, now time.Time) (*weirv1.KeyFeedback, error) {
+	hash, err := traffic.TokenTrial(it.Prediction)
+	if err != nil {
+		return nil, fmt.Errorf("prediction: %w", err)
+	}
+	if len(values) == 0 {
+		return nil, errValueCount
 	}
 	if rollout == nil || hash != traffic.TrialHash(rollout.GetId()) {
 		return nil, errRolloutFinished

@@ -28,7 +28,7 @@ const (
 	maxKeys = 1 << 17
 )
 
-// Journal records a gateway's rollout events on disk. Its methods are safe for concurrent use.
+// Journal records a gateway's rollout events and feedback on disk. Its methods are safe for concurrent use.
 type Journal struct {
 	files  *journalFiles
 	logger *slog.Logger
@@ -38,6 +38,8 @@ type Journal struct {
 
 	mu         sync.Mutex // guards the fields below
 	rollouts   map[uint64]*pendingEvents
+	// deployments holds the unwritten feedback for request IDs, by the hash of the DeploymentID.
+	deployments map[uint64]*weirv1.TrialNews
 	nextCommit *groupCommit // the next write, which callers with pending feedback wait for
 }
 
@@ -69,7 +71,8 @@ func Open(dir string, logger *slog.Logger) (*Journal, error) {
 	return &Journal{
 		files: newJournalFiles(dir), logger: logger,
 		wake: make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
-		rollouts: make(map[uint64]*pendingEvents), nextCommit: &groupCommit{done: make(chan struct{})},
+		rollouts: make(map[uint64]*pendingEvents), deployments: make(map[uint64]*weirv1.TrialNews),
+		nextCommit: &groupCommit{done: make(chan struct{})},
 	}, nil
 }
 
@@ -118,14 +121,40 @@ func (e *pendingEvents) addKey(share uint32, p traffic.Prediction) {
 	e.last[group] = at
 }
 
-// commit adds feedback to the next write and waits until that is synced.
-func (j *Journal) commit(ctx context.Context, rollout *weirv1.Trial, feedback []*weirv1.KeyFeedback) error {
+// eventsOfDeployment returns the pending events of a deployment. The caller holds mu.
+func (j *Journal) eventsOfDeployment(name string) *weirv1.TrialNews {
+	hash := traffic.TrialHash(DeploymentID(name))
+	if j.deployments[hash] == nil {
+		j.deployments[hash] = &weirv1.TrialNews{Time: uint64(time.Now().UnixMicro())}
+	}
+	return j.deployments[hash]
+}
+
+// countRejected counts an invalid feedback request in the next write.
+func (j *Journal) countRejected(deployment string) {
 	j.mu.Lock()
-	n := j.eventsOf(rollout)
-	for _, f := range feedback {
-		if traffic.Sampled(f.Key, n.sampleEvery) {
-			n.feedback = append(n.feedback, f)
+	defer j.mu.Unlock()
+	events := j.eventsOfDeployment(deployment)
+	if len(events.Rejected) == 0 {
+		events.Rejected = make([]uint64, 1)
+	}
+	events.Rejected[0]++
+}
+
+// commit adds feedback to the next write and waits until that is synced.
+func (j *Journal) commit(ctx context.Context, route *weirv1.Route, feedback []*weirv1.KeyFeedback, outcomes []*weirv1.RequestFeedback) error {
+	j.mu.Lock()
+	if len(feedback) > 0 {
+		n := j.eventsOf(route.GetTrial())
+		for _, f := range feedback {
+			if traffic.Sampled(f.Key, n.sampleEvery) {
+				n.feedback = append(n.feedback, f)
+			}
 		}
+	}
+	if len(outcomes) > 0 {
+		events := j.eventsOfDeployment(route.GetName())
+		events.Outcomes = append(events.Outcomes, outcomes...)
 	}
 	group := j.nextCommit
 	j.mu.Unlock()
@@ -181,7 +210,8 @@ func (j *Journal) write(now time.Time, last bool) {
 	j.mu.Lock()
 	w := j.nextCommit
 	j.nextCommit = &groupCommit{done: make(chan struct{})}
-	events := make(map[uint64]*weirv1.TrialNews)
+	events := j.deployments
+	j.deployments = make(map[uint64]*weirv1.TrialNews)
 	for hash, n := range j.rollouts {
 		done := last || now.Sub(n.lastEvent) > idleTimeout
 		if len(n.served)+len(n.feedback) == 0 && n.comparison == nil && !done && now.Sub(n.lastWrite) < heartbeatInterval {

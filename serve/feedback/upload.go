@@ -87,12 +87,15 @@ func splitByRollout(journal []byte, node string) map[uint64][]byte {
 }
 
 // prefix is the blob store directory for rollouts. Each has a subdirectory, named by the hash of its id, with segments
-// in news/GATEWAY.NUMBER and aggregates in sums/NUMBER.
-const prefix = "trials/"
+// in news/GATEWAY.NUMBER and aggregates in sums/NUMBER. So has each deployment, under its DeploymentID.
+const (
+	prefix     = "trials/"
+	segmentDir = "news/"
+)
 
 func rolloutPrefix(rollout uint64) string { return fmt.Sprintf("%s%016x/", prefix, rollout) }
 
-func segmentKey(rollout uint64, name string) string { return rolloutPrefix(rollout) + "news/" + name }
+func segmentKey(rollout uint64, name string) string { return rolloutPrefix(rollout) + segmentDir + name }
 
 // compress compresses an object for the blob store. It uses the fastest level, because keys are hashes and compress
 // poorly.
