@@ -34,10 +34,11 @@ type batcher struct {
 	jobs        int // requests being computed
 }
 
-// flow is the unit of fair queuing. Each model has one for small requests and one for large requests.
+// flow is the unit of fair queuing. Each model has one for small requests and one for large requests, and the same for
+// explanations, which cost far more than predictions.
 type flow struct {
-	model   *loadedModel
-	isLarge bool
+	model             *loadedModel
+	isLarge, explains bool
 }
 
 type item = queue.Item[flow, *job]
@@ -53,12 +54,14 @@ type job struct {
 	times    timings
 	// memory is the estimated number of bytes that the job needs in addition to its body.
 	memory int64
-	// isSlow is set for large requests and for those expected to take longer than fastThreshold.
+	// isSlow is set for large requests, explanations, and requests expected to take longer than fastThreshold.
 	isSlow bool
 	query  protocol.Query
 	result protocol.Result
 	values []float32 // backs result.Values if the job was batched with others
 	batch  batchBuffer
+	// observed is set once the job has succeeded.
+	observed observation
 	// ready wakes a waiting job. It receives either a batch that the job must compute, or nil if another job has
 	// already computed or rejected it.
 	ready chan []*item
@@ -79,7 +82,7 @@ func (j *job) release() {
 		return
 	}
 	j.ctx, j.model, j.request, j.response, j.Flow = nil, servable{}, nil, nil, flow{}
-	j.result.Tensors = nil
+	j.result.Tensors, j.result.Explanation, j.observed = nil, nil, observation{}
 	j.query.Reset()
 	jobPool.Put(j)
 }
@@ -105,6 +108,8 @@ const (
 	fastThreshold = 5 * time.Millisecond
 	// initialCostPerByte is the estimate, in nanoseconds per request byte, until the first measurement.
 	initialCostPerByte = 20
+	// initialExplanationCost is the same for explanations. It amounts to a few milliseconds per record.
+	initialExplanationCost = 1000 * initialCostPerByte
 	// memoryPerByte estimates the working memory of a large request per byte of its body.
 	memoryPerByte = 6
 )
@@ -118,13 +123,14 @@ func newBatcher(slots, maxBodyBytes int, cache *modelCache) *batcher {
 // do runs a job, after queuing it if no slot is free, and returns its error.
 func (b *batcher) do(j *job) error {
 	bytes := uncompressedSize(j.request, b.maxBodyBytes)
-	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes}
+	explains := j.model.explainer != nil && protocol.MayExplain(j.request, b.maxBodyBytes)
+	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes, explains}
 	if j.Flow.isLarge {
 		j.memory = memoryPerByte * bytes
 	}
 	b.mu.Lock()
-	j.Cost = time.Duration(float64(bytes+1) * j.model.costPerByte(j.Flow.isLarge))
-	j.isSlow = j.Flow.isLarge || j.Cost > fastThreshold
+	j.Cost = time.Duration(float64(bytes+1) * j.Flow.costPerByte())
+	j.isSlow = j.Flow.isLarge || explains || j.Cost > fastThreshold
 	// A fast request may bypass the queue: if a slot is free, every queued request is either slow or waiting for a
 	// serial model.
 	if (b.queue.Len() == 0 || !j.isSlow) && b.hasSlot(j) {
@@ -233,7 +239,7 @@ func (b *batcher) runBatch(batch []*item) {
 		bytes += item.Bytes
 	}
 	b.queue.Done(first.Flow, expected, elapsed)
-	first.model.updateCost(first.Flow.isLarge, float64(elapsed)/float64(bytes+int64(len(batch))))
+	first.Flow.estimate().update(float64(elapsed) / float64(bytes+int64(len(batch))))
 	b.activeSlots--
 	first.model.activeSlots--
 	b.jobs -= len(batch)
@@ -250,7 +256,7 @@ func (b *batcher) runBatch(batch []*item) {
 			switch {
 			case !b.hasSlot(first.Value):
 				return 0
-			case first.Flow.isLarge:
+			case first.Flow.isLarge, first.Flow.explains:
 				return 1
 			case first.Value.model.isSerial:
 				return min(waiting, maxBatchSize)
@@ -286,29 +292,34 @@ func (b *batcher) load() (running, waiting int) {
 	return b.jobs, b.queue.Len()
 }
 
+// numFlows is the number of flows of a model.
+const numFlows = 4
+
+// estimate returns the flow's cost estimate. The caller holds batcher.mu.
+func (f flow) estimate() *costEstimate {
+	index := 0
+	if f.isLarge {
+		index++
+	}
+	if f.explains {
+		index += 2
+	}
+	return &f.model.cost[index]
+}
+
 // costPerByte returns the estimated nanoseconds per byte of a request.
-func (l *loadedModel) costPerByte(isLarge bool) float64 { return l.cost[sizeClass(isLarge)].value() }
-
-func (l *loadedModel) updateCost(isLarge bool, nanoseconds float64) {
-	l.cost[sizeClass(isLarge)].update(nanoseconds)
-}
-
-func sizeClass(isLarge bool) int {
-	if isLarge {
-		return 1
+func (f flow) costPerByte() float64 {
+	switch measured := *f.estimate(); {
+	case measured != 0:
+		return float64(measured)
+	case f.explains:
+		return initialExplanationCost
 	}
-	return 0
+	return initialCostPerByte
 }
 
-// costEstimate is an exponential moving average of nanoseconds per request byte.
+// costEstimate is an exponential moving average of nanoseconds per request byte. It is 0 until the first measurement.
 type costEstimate float64
-
-func (e costEstimate) value() float64 {
-	if e == 0 {
-		return initialCostPerByte
-	}
-	return float64(e)
-}
 
 func (e *costEstimate) update(measured float64) {
 	const weight = 0.1

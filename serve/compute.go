@@ -20,7 +20,10 @@ func compute(batch []*item, maxBytes int) {
 		if j.err = j.ctx.Err(); j.err != nil {
 			continue
 		}
-		if j.err = recoverPanic(func() error { return j.model.protocol.Decode(j.request, maxBytes, &j.query) }); j.err == nil {
+		if j.err = recoverPanic(func() error { return j.model.codec().Decode(j.request, maxBytes, &j.query) }); j.err == nil {
+			j.err = checkExplanation(j)
+		}
+		if j.err == nil {
 			ready = append(ready, j)
 		}
 		j.times.decodeTime = time.Since(j.times.startedAt)
@@ -31,10 +34,15 @@ func compute(batch []*item, maxBytes int) {
 		}
 	}
 	for _, j := range ready {
+		if j.err == nil && j.query.Explains() {
+			start := time.Now()
+			j.err = recoverPanic(func() error { return explain(j) })
+			j.times.predictTime += time.Since(start)
+		}
 		if j.err == nil {
 			start := time.Now()
 			j.err = recoverPanic(func() (err error) {
-				j.response, err = j.model.protocol.Encode(j.request, &j.query, &j.result)
+				j.response, err = j.model.codec().Encode(j.request, &j.query, &j.result)
 				return err
 			})
 			j.times.encodeTime = time.Since(start)

@@ -57,7 +57,7 @@ func (m *customMetrics) sync(l *loadedModel, name string, s *series) {
 			s.metrics.measures.DeletePartialMatch(prometheus.Labels{"model": s.model, "version": s.version})
 			m.measures, m.series = nil, nil
 			if now != nil {
-				m.measures = measure.New(now.GetMetrics(), now.GetSlices(), l.protocol.Signature())
+				m.measures = measure.New(now.GetMetrics(), now.GetSlices(), l.columns())
 			}
 		}
 		m.config = now

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/measure"
 )
@@ -44,7 +45,7 @@ type monitoredInput struct {
 	index  int // among a record's numbers, or among its strings
 	offset int // of its first bin in window.counts
 	// The remaining fields are for categories. examples has one value of each bin, since the baseline has only hashes.
-	keys     *model.Keys
+	key      func(text string) (uint64, error)
 	missing  uint64
 	examples []example
 }
@@ -96,11 +97,11 @@ func (d *driftMonitor) bind(l *loadedModel) {
 			columns[baseline.Columns[i].Name] = &baseline.Columns[i]
 		}
 	}
-	signature := l.protocol.Signature()
+	signature := l.columns()
 	for i, port := range signature.Inputs {
 		input := monitoredInput{Column: columns[port.Name], index: i, offset: d.numBins}
 		isNumber := i < signature.Numbers
-		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l.schema))
+		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l))
 		if usable && !input.SingleBin() {
 			d.numMeasured++
 		} else if len(d.unmeasured) < maxListed {
@@ -117,29 +118,37 @@ func (d *driftMonitor) bind(l *loadedModel) {
 }
 
 // bindCategory prepares to compute keys as in training. It reports whether the baseline's category is usable.
-func (in *monitoredInput) bindCategory(schema *model.Schema) bool {
-	categories, err := schema.ParseCategories([]string{in.Category})
-	if err != nil || categories[0].IsList() {
+func (in *monitoredInput) bindCategory(l *loadedModel) bool {
+	if l.isImported() {
+		in.key = func(text string) (uint64, error) { return runtime.CategoryKey(text), nil }
+	} else if in.key = keyFunc(l.schema, in.Category); in.key == nil {
 		return false
 	}
-	in.keys, _ = model.BindCategories(categories, func(string) (int, error) { return 0, nil }) // Only the lookup can fail.
-	in.keys.UseMarkers(schema.Markers(), schema.Quantities)
 	in.missing, _ = in.key("") // An empty string is always readable.
 	in.examples = make([]example, len(in.Counts))
 	return true
 }
 
-func (in *monitoredInput) key(text string) (uint64, error) {
-	var key [1]uint64
-	if err := in.keys.Set(0, text); err != nil {
-		return 0, err
+// keyFunc returns the function that computes the key of a category, or nil unless it has one value per record.
+func keyFunc(schema *model.Schema, category string) func(text string) (uint64, error) {
+	categories, err := schema.ParseCategories([]string{category})
+	if err != nil || categories[0].IsList() {
+		return nil
 	}
-	return in.keys.Append(key[:0])[0], nil
+	keys, _ := model.BindCategories(categories, func(string) (int, error) { return 0, nil }) // Only the lookup can fail.
+	keys.UseMarkers(schema.Markers(), schema.Quantities)
+	var key [1]uint64
+	return func(text string) (uint64, error) {
+		if err := keys.Set(0, text); err != nil {
+			return 0, err
+		}
+		return keys.Append(key[:0])[0], nil
+	}
 }
 
 // bin returns the bin of the input's value in a record.
 func (in *monitoredInput) bin(r *measure.Record) int {
-	if in.keys == nil {
+	if in.key == nil {
 		return in.NumberBin(r.Numbers[in.index])
 	}
 	text := r.Strings[in.index][r.Index]
@@ -270,13 +279,13 @@ func (in *monitoredInput) describe(r drift.Result) string {
 		bin = "missing"
 	case in.SingleBin():
 		bin = "present"
-	case in.keys != nil && r.Bin >= len(in.Keys) && in.OtherBins() > 1:
+	case in.key != nil && r.Bin >= len(in.Keys) && in.OtherBins() > 1:
 		bin = "a group of rare or new values such as " + in.examples[r.Bin].String()
-	case in.keys != nil && r.Bin == len(in.Keys):
+	case in.key != nil && r.Bin == len(in.Keys):
 		bin = "rare or new values such as " + in.examples[r.Bin].String()
-	case in.keys != nil && in.Category != in.Name:
+	case in.key != nil && in.Category != in.Name:
 		bin = "values like " + in.examples[r.Bin].String()
-	case in.keys != nil:
+	case in.key != nil:
 		bin = in.examples[r.Bin].String()
 	case r.Bin == 0:
 		bin = fmt.Sprintf("below %g", math.Nextafter32(in.Edges[0], math.MaxFloat32))

@@ -56,7 +56,7 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 	if len(names) == 0 {
 		names = append(names, strconv.FormatUint(r.Version.GetVersion(), 10))
 	}
-	if response := s.protocol.Describe(r, names); response != nil {
+	if response := s.codec().Describe(r, names); response != nil {
 		return response, nil
 	}
 	return nil, protocol.NoEndpoint(r.Place())

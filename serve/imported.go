@@ -17,7 +17,7 @@ type importedModel struct{ runtime.Model }
 func newImported(m runtime.Model, digest string) *loadedModel {
 	return &loadedModel{
 		engine: importedModel{m}, isSerial: m.TakesTurns(), noBatching: !runtime.CanMerge(m), digest: digest,
-		protocol: protocol.New(m.Signature(), nil),
+		protocol: protocol.New(m.Signature(), nil), explainer: importedExplainer(m),
 	}
 }
 

@@ -126,7 +126,9 @@ func (c *modelCache) readImported(
 	if err != nil {
 		return nil, 0, err
 	}
-	return newImported(m, version.GetDigest()), max(neededBytes, entryOverheadBytes+m.Bytes()), nil
+	l := newImported(m, version.GetDigest())
+	l.monitorImported(d.Baseline)
+	return l, max(neededBytes, entryOverheadBytes+m.Bytes()), nil
 }
 
 func (c *modelCache) sizeOf(ctx context.Context, key string) (int64, error) {

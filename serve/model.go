@@ -1,10 +1,15 @@
 package serve
 
 import (
+	"cmp"
 	"context"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -29,17 +34,49 @@ type loadedModel struct {
 	// ones. It may be nil.
 	table       *reader.Table
 	trainingJob string
-	// schema is nil for an imported model.
+	// schema describes the training data. It is nil for an imported model without an importedTable.
 	schema *model.Schema
+	// importedTable and importedOutputs convert the tensors of an imported model for monitoring. Either may be nil.
+	importedTable   *runtime.Table
+	importedOutputs *runtime.Outputs
+	// explainer is nil if the model cannot explain its predictions.
+	explainer *explainer
+	// arranged caches protocol in the layout of the latest request that had one.
+	arranged atomic.Pointer[arrangedProtocol]
 	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
 	// isSerial is set if the model computes one batch at a time.
 	isSerial bool
 	// noBatching is set if requests must not share a batch, because its records affect each other.
 	noBatching bool
-	// Guarded by batcher.mu: the cost estimates for small and large requests, and the number of running batches.
-	cost        [2]costEstimate
+	// Guarded by batcher.mu: the cost estimate of each flow, and the number of running batches.
+	cost        [numFlows]costEstimate
 	activeSlots int
+}
+
+// isImported reports whether the model takes and returns tensors.
+func (l *loadedModel) isImported() bool { return l.schema == nil || l.importedTable != nil }
+
+type arrangedProtocol struct {
+	layout   *weirv1.Layout
+	protocol *protocol.Model
+}
+
+// arrangeFor returns the model's protocol in the layout of a request's version, or nil if there is none. A request that
+// specifies its version gets that version's own order, which must not depend on where the version is deployed.
+func (l *loadedModel) arrangeFor(r *protocol.Request) (*protocol.Model, error) {
+	layout := r.Version.GetLayout()
+	if layout == nil || r.Named != "" {
+		return nil, nil
+	}
+	if a := l.arranged.Load(); a != nil && (a.layout == layout || proto.Equal(a.layout, layout)) {
+		return a.protocol, nil
+	}
+	p, err := l.protocol.WithLayout(layout)
+	if err == nil {
+		l.arranged.Store(&arrangedProtocol{layout, p})
+	}
+	return p, err
 }
 
 // servable is a reference to a cached version under a deployment name. It pins the version until Process.close.
@@ -48,4 +85,9 @@ type servable struct {
 	name    string // of the deployment
 	version *weirv1.ServedVersion
 	stats   *versionStats
+	// withLayout is set if the request must be served in the order of a layout.
+	withLayout *protocol.Model
 }
+
+// codec returns the decoder of the request and the encoder of its response.
+func (s servable) codec() *protocol.Model { return cmp.Or(s.withLayout, s.protocol) }

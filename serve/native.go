@@ -56,7 +56,7 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}
 	return &loadedModel{
 		engine: &nativeModel{predictor: p}, digest: bundle.Digest, protocol: protocol.New(signature, p),
-		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly(),
+		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly(), explainer: nativeExplainer(p, signature),
 		noBatching: m.Prepares(), // Padding to the longest record would make a response depend on other requests.
 	}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -25,6 +26,7 @@ type Process struct {
 	index      versionIndex
 	metrics    *metrics
 	requestLog *requestLogger
+	recorder   *feedback.Recorder
 	owners     runOwners
 	draining   atomic.Bool
 	// rules is the authentication policy.
@@ -42,6 +44,7 @@ func New(cfg Config) *Process {
 	p.index.setNotReadyReason("no model is loaded yet")
 	p.metrics = newMetrics(cfg.Registry, p)
 	p.requestLog = newRequestLogger(cfg.Store, cfg.Logger)
+	p.recorder = feedback.NewRecorder(cfg.Store, cfg.Logger)
 	p.rules.Store(auth.New(&weirv1.Doors{Closed: cfg.Closed}))
 	return p
 }
@@ -102,7 +105,12 @@ func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 			r.Version.Digest = v.digest
 		}
 	}
-	return servable{cacheEntry: v, name: r.Deployment, version: r.Version, stats: v.statsFor(p.metrics, r.Deployment, r.Version.GetVersion())}, nil
+	withLayout, err := v.arrangeFor(r)
+	if err != nil {
+		p.cache.release(v)
+		return servable{}, err
+	}
+	return servable{cacheEntry: v, name: r.Deployment, version: r.Version, withLayout: withLayout, stats: v.statsFor(p.metrics, r.Deployment, r.Version.GetVersion())}, nil
 }
 
 func (p *Process) close(s servable) { p.cache.release(s.cacheEntry) }
@@ -140,7 +148,9 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	j := newJob(ctx, s, r)
 	defer j.release()
 	j.times.arrivedAt, j.times.startedAt = arrivedAt, arrivedAt
-	err = p.batcher.do(j)
+	if err = p.batcher.do(j); err == nil {
+		j.observed = observe(j)
+	}
 	s.stats.record(j, codeOf(err), time.Since(arrivedAt))
 	if errors.As(err, new(*panicError)) && s.panics.add(time.Now()) {
 		p.notifyBlocked(s.cacheEntry)
@@ -150,6 +160,9 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	}
 	if r.Keep {
 		p.requestLog.add(j)
+	}
+	if r.Track && j.query.ID() != "" && j.query.Records.Count > 0 {
+		p.recorder.Record(served(j, &j.observed), arrivedAt)
 	}
 	j.response.Took = j.times.computeTime
 	return j.response, nil

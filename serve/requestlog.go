@@ -39,16 +39,20 @@ type logEntry struct {
 	model   *loadedModel
 	time    time.Time
 	token   string // identifies the prediction during a rollout
+	id      string
 	records model.Records
 	values  []float32
-	// inputs and outputs replace records and values for an imported model.
+	// inputs and outputs replace records for an imported model.
 	inputs, outputs []protocol.Tensor
-	bytes           int64
+	// request is set if columns are kept.
+	request *protocol.Request
+	bytes   int64
 }
 
 type logKey struct {
 	deployment string
 	version    uint64
+	keep       string // see protocol.Request.KeepColumns
 }
 
 const (
@@ -64,27 +68,30 @@ func newRequestLogger(store blob.Store, logger *slog.Logger) *requestLogger {
 
 // add queues a copy of a successful request, or drops it if the queue is full.
 func (l *requestLogger) add(j *job) {
-	r := &j.query.Records
+	r, values := &j.observed.records, j.observed.values
 	entry := &logEntry{
-		logKey: logKey{j.model.name, j.model.version.GetVersion()}, model: j.model.loadedModel, time: j.times.arrivedAt, token: j.request.Prediction,
-		records: model.Records{Count: r.Count}, bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(j.result.Values)),
-	}
-	imported := j.model.schema == nil
-	if imported {
-		entry.bytes = int64(len(j.request.Body) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors))
+		logKey: logKey{j.model.name, j.model.version.GetVersion(), j.request.KeepColumns}, model: j.model.loadedModel,
+		time: j.times.arrivedAt, token: j.request.Prediction, id: j.query.ID(), records: model.Records{Count: j.query.Records.Count},
+		bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(values) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors)),
 	}
 	if l.bytes.Add(entry.bytes) > maxQueuedLogBytes {
 		l.bytes.Add(-entry.bytes)
 		l.dropped.Add(1)
 		return
 	}
-	if imported {
+	entry.values = slices.Clone(values)
+	if j.model.isImported() {
 		entry.inputs, entry.outputs = cloneTensors(j.query.Tensors), cloneTensors(j.result.Tensors)
 	} else {
-		entry.records.Features, entry.values = slices.Clone(r.Features), slices.Clone(j.result.Values)
+		entry.records.Features = slices.Clone(r.Features)
 		for _, column := range r.Columns {
 			entry.records.Columns = append(entry.records.Columns, slices.Clone(column))
 		}
+	}
+	if entry.keep != "" { // The columns are decoded later, so that the response does not wait for them.
+		request := *j.request
+		request.Body = bytes.Clone(request.Body)
+		entry.request = &request
 	}
 	select {
 	case l.queue <- entry:
@@ -128,7 +135,7 @@ func (l *requestLogger) appendEntry(ctx context.Context, tables map[logKey]*logT
 	}
 	if t == nil {
 		var err error
-		if t, err = newLogTable(entry.model); err != nil {
+		if t, err = newLogTable(entry.model, entry.keep); err != nil {
 			l.logger.Warn("cannot start the request log", "deployment", entry.deployment, "version", entry.version, "error", err)
 			return
 		}
@@ -164,74 +171,97 @@ func (l *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
 	}
 }
 
-// logTable is a request log file under construction. It has the model's input columns followed by columns that describe
-// the prediction.
+// logTable is a request log file under construction. It has the model's input columns, then columns that describe the
+// prediction, then those that identify the record.
 type logTable struct {
 	model     *loadedModel
 	startedAt time.Time
 	encoder   *dataloader.Encoder
-	columns   []measure.Column
-	inputs    int // number of input columns
-	record    []string
+	// inputs is empty for an imported model, whose tensors are logged instead. predictions is empty if it has no named
+	// columns.
+	inputs, predictions []measure.Column
+	kept                []string
+	record              []string
 }
 
-func newLogTable(l *loadedModel) (*logTable, error) {
+// newLogTable returns an empty table. keep is as in protocol.Request.KeepColumns.
+func newLogTable(l *loadedModel, keep string) (*logTable, error) {
 	signature := l.protocol.Signature()
 	t := &logTable{model: l, startedAt: time.Now()}
-	var fields []dataloader.Field
-	if l.schema == nil {
-		fields = tensorFields("", signature.Inputs)
-		t.inputs = len(fields)
-		fields = append(fields, tensorFields("weir_output_", signature.Outputs)...)
-	} else {
-		t.columns, t.inputs = measure.Columns(signature), len(signature.Inputs)
+	if l.schema != nil {
+		columns := measure.Columns(l.columns())
+		t.inputs, t.predictions = columns[:len(signature.Inputs)], columns[len(signature.Inputs):]
 	}
-	for _, column := range t.columns {
-		if column.Kind == formula.Number {
-			fields = append(fields, dataloader.Field{Name: column.Name, Storage: dataloader.StoreSingle, Quantity: true})
-		} else {
-			fields = append(fields, dataloader.Field{Name: column.Name, Storage: dataloader.StoreText})
+	inputs, outputs := columnFields(t.inputs), columnFields(t.predictions)
+	if l.isImported() {
+		t.inputs, inputs = nil, tensorFields("", signature.Inputs)
+		outputs = append(tensorFields("weir_output_", signature.Outputs), outputs...)
+	}
+	fields := slices.Concat(inputs, []dataloader.Field{
+		{Name: "weir_time", Storage: dataloader.StoreTime, Decimals: 6, Instant: true},
+		{Name: "weir_version", Storage: dataloader.StoreInteger},
+		{Name: "weir_answer", Storage: dataloader.StoreText},
+	}, outputs, []dataloader.Field{{Name: "weir_id", Storage: dataloader.StoreText}, {Name: "weir_record", Storage: dataloader.StoreInteger}})
+	for name := range strings.SplitSeq(keep, "\n") {
+		if name != "" && !slices.ContainsFunc(fields, func(f dataloader.Field) bool { return f.Name == name }) {
+			t.kept, fields = append(t.kept, name), append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
 		}
 	}
-	fields = slices.Insert(
-		fields, t.inputs, dataloader.Field{Name: "weir_time", Storage: dataloader.StoreTime, Decimals: 6, Instant: true},
-		dataloader.Field{Name: "weir_version", Storage: dataloader.StoreInteger}, dataloader.Field{Name: "weir_answer", Storage: dataloader.StoreText},
-	)
 	t.record = make([]string, len(fields))
 	var err error
 	t.encoder, err = dataloader.NewEncoder("requests.parquet", fields, model.Markers{})
 	return t, err
 }
 
+func columnFields(columns []measure.Column) (fields []dataloader.Field) {
+	for _, column := range columns {
+		if column.Kind == formula.Number {
+			fields = append(fields, dataloader.Field{Name: column.Name, Storage: dataloader.StoreSingle, Quantity: true})
+		} else {
+			fields = append(fields, dataloader.Field{Name: column.Name, Storage: dataloader.StoreText})
+		}
+	}
+	return fields
+}
+
 // add appends the records of a request.
 func (t *logTable) add(entry *logEntry) error {
-	if t.model.schema == nil {
-		return t.addTensors(entry)
+	inputs, outputs, err := t.tensorAppenders(entry)
+	if err != nil {
+		return err
+	}
+	kept := make([][]string, len(t.kept))
+	for i, name := range t.kept {
+		if kept[i] = t.model.protocol.Column(entry.request, name, maxQueuedLogBytes); len(kept[i]) != entry.records.Count {
+			kept[i] = make([]string, entry.records.Count)
+		}
 	}
 	signature := t.model.protocol.Signature()
 	for i := range entry.records.Count {
 		served := recordOf(&entry.records, entry.values, i)
-		record := t.record[:0]
-		for j := range t.columns {
-			if j == t.inputs {
-				record = entry.appendOrigin(record)
+		record := inputs(t.record[:0], i)
+		for j := range t.inputs {
+			text := t.inputs[j].Value(&served, formula.Text).Text
+			if signature.Inputs[j].Kind == model.KindFile {
+				text = base64.StdEncoding.EncodeToString([]byte(text))
 			}
-			if j < t.inputs && signature.Inputs[j].Kind == model.KindFile {
-				record = append(record, base64.StdEncoding.EncodeToString([]byte(served.Strings[j-signature.Numbers][i])))
-				continue
+			record = append(record, text)
+		}
+		record = outputs(append(record, entry.time.UTC().Format(time.RFC3339Nano), strconv.FormatUint(entry.version, 10), entry.token), i)
+		for j := range t.predictions {
+			if record = append(record, ""); len(entry.values) > 0 {
+				record[len(record)-1] = t.predictions[j].Value(&served, formula.Text).Text
 			}
-			record = append(record, t.columns[j].Value(&served, formula.Text).Text)
+		}
+		record = append(record, entry.id, strconv.Itoa(i))
+		for _, column := range kept {
+			record = append(record, column[i])
 		}
 		if err := t.encoder.Add(record); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// appendOrigin appends the fields weir_time, weir_version and weir_answer.
-func (e *logEntry) appendOrigin(fields []string) []string {
-	return append(fields, e.time.UTC().Format(time.RFC3339Nano), strconv.FormatUint(e.version, 10), e.token)
 }
 
 // recordOf returns record i of a request with its prediction.

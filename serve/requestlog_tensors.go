@@ -73,9 +73,12 @@ func tensorBytes(tensors []protocol.Tensor) (n int) {
 	return n
 }
 
-// tensorRows returns a function that appends the fields of one record. It fails if a tensor does not have one entry of
-// the declared size per record.
-func tensorRows(ports []model.Port, tensors []protocol.Tensor, records int) (func(fields []string, record int) []string, error) {
+// appender appends fields of one record.
+type appender func(fields []string, record int) []string
+
+// tensorRows returns the appender of some tensors. It fails if a tensor does not have one entry of the declared size
+// per record.
+func tensorRows(ports []model.Port, tensors []protocol.Tensor, records int) (appender, error) {
 	values := make([]*protocol.TensorValues, len(ports))
 	for i, port := range ports {
 		values[i] = tensors[i].Values()
@@ -98,21 +101,16 @@ func tensorRows(ports []model.Port, tensors []protocol.Tensor, records int) (fun
 	}, nil
 }
 
-// addTensors appends the records of a request to an imported model.
-func (t *logTable) addTensors(entry *logEntry) error {
-	signature := t.model.protocol.Signature()
-	inputs, err := tensorRows(signature.Inputs, entry.inputs, entry.records.Count)
-	if err != nil {
-		return err
+// tensorAppenders returns the appenders of a request's input and output tensors. They append nothing for a model that
+// Weir trained.
+func (t *logTable) tensorAppenders(entry *logEntry) (inputs, outputs appender, err error) {
+	var ports model.Signature
+	if t.model.isImported() {
+		ports = *t.model.protocol.Signature()
 	}
-	outputs, err := tensorRows(signature.Outputs, entry.outputs, entry.records.Count)
-	if err != nil {
-		return err
+	if inputs, err = tensorRows(ports.Inputs, entry.inputs, entry.records.Count); err != nil {
+		return nil, nil, err
 	}
-	for i := range entry.records.Count {
-		if err := t.encoder.Add(outputs(entry.appendOrigin(inputs(t.record[:0], i)), i)); err != nil {
-			return err
-		}
-	}
-	return nil
+	outputs, err = tensorRows(ports.Outputs, entry.outputs, entry.records.Count)
+	return inputs, outputs, err
 }

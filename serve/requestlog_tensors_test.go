@@ -30,7 +30,7 @@ func TestRequestLogOfAnImportedModel(t *testing.T) {
 			{Name: "tokens", Datatype: "INT32", Shape: []int64{-1}},
 		},
 		Outputs: []model.Port{{Name: "late", Datatype: "BOOL"}, {Name: "score", Datatype: "FP64"}},
-	}, nil)})
+	}, nil)}, "")
 	if err != nil {
 		t.Fatal(err)
 	}

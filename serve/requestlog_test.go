@@ -56,7 +56,7 @@ func TestRequestLogIsReadableAsTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.Join(names, " "), "delay origin date weir_time weir_version weir_answer weir_prediction weir_probability_punctual weir_probability_late"; got != want {
+	if got, want := strings.Join(names, " "), "delay origin date weir_time weir_version weir_answer weir_prediction weir_probability_punctual weir_probability_late weir_id weir_record"; got != want {
 		t.Errorf("columns %s, want %s", got, want)
 	}
 	var got []string

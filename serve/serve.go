@@ -101,9 +101,10 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 			cancel(fmt.Errorf("serve: %w", err))
 		}
 	})
-	logCtx, stopLog := context.WithCancel(context.WithoutCancel(ctx)) // The request log must outlive the drain.
+	logCtx, stopLog := context.WithCancel(context.WithoutCancel(ctx)) // The request log and the recorder must outlive the drain.
 	defer stopLog()
 	wg.Go(func() { p.requestLog.run(logCtx) })
+	wg.Go(func() { p.recorder.Run(logCtx) })
 	rec := newReconciler(p)
 	wg.Go(func() { rec.statuses.run(ctx, session) })
 	wg.Go(func() { p.maintain(ctx) })

@@ -98,11 +98,10 @@ func (s *versionStats) record(j *job, code int, elapsed time.Duration) {
 
 // recordValues updates the input, score and drift statistics from a successful request. The caller holds s.mu.
 func (s *versionStats) recordValues(j *job, series *series) {
-	schema := j.model.schema
-	if schema == nil {
+	schema, records, values := j.model.schema, &j.observed.records, j.observed.values
+	if records.Count == 0 {
 		return
 	}
-	records := &j.query.Records
 	if n := len(records.Features); n > 0 {
 		s.numNumeric += uint64(n)
 		series.numericValues.Add(float64(n))
@@ -120,7 +119,7 @@ func (s *versionStats) recordValues(j *job, series *series) {
 			series.missing.Add(float64(missing))
 		}
 	}
-	if u := &j.result.Unknown; u.Total > 0 {
+	if u := &j.result.Unknown; u.Total > 0 && !j.model.isImported() { // A pooled job keeps the counts of its last native model.
 		s.numCategorical += uint64(u.Total)
 		series.categories.Add(float64(u.Total))
 		if n := u.Count(); n > 0 {
@@ -133,10 +132,10 @@ func (s *versionStats) recordValues(j *job, series *series) {
 			series.unknown.Add(float64(n))
 		}
 	}
-	s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, j.result.Values)
+	s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, values)
 	s.custom.sync(j.model.loadedModel, s.name, series)
 	for i := 0; i < records.Count; i += 1 + records.Count/maxScores {
-		record := recordOf(records, j.result.Values, i)
+		record := recordOf(records, values, i)
 		score := scoreOf(schema, record.Outputs)
 		s.scores[scoreBin(score)]++
 		series.scores.Observe(score)
@@ -229,7 +228,7 @@ func (s *versionStats) details(now time.Time) details {
 	if s.custom.measures != nil {
 		d.Report = s.custom.measures.Report()
 	}
-	signature := l.protocol.Signature()
+	signature := l.columns()
 	d.MissingValues = shares(s.missing, s.numNumeric, func(i int) string { return signature.Inputs[i].Name })
 	d.UnknownValues = shares(s.unknown, s.numCategorical, func(i int) string { return l.schema.Categories[i] })
 	return d

@@ -14,12 +14,12 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// UnnamedSettings returns which of replicas, log, metrics and slices are absent from the compiled settings of a deploy.
-// DeployConfig alone cannot distinguish `log: 0`, which turns the request log off, from no log setting.
+// UnnamedSettings returns which of the settings that a deployment keeps are absent from the compiled settings of a
+// deploy. DeployConfig alone cannot distinguish `log: 0`, which turns the request log off, from no log setting.
 func UnnamedSettings(config string) []string {
 	var specified map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(config), &specified) // Invalid settings are reported where DeployConfig is decoded.
-	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices"}, func(name string) bool { return specified[name] != nil })
+	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices", "keep_columns"}, func(name string) bool { return specified[name] != nil })
 }
 
 // AliasedVersion reports whether an export step with these settings only assigns an alias, because it exports a

@@ -35,6 +35,8 @@ func (m *Machine) KeepSettings(config *workflow.DeployConfig) {
 		switch {
 		case name == "log":
 			config.Log = d.Settings.GetLog()
+		case name == "keep_columns":
+			config.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
 		case name == "metrics":
 			config.Metrics = maps.Clone(d.Settings.GetMeasures().GetMetrics())
 		case name == "slices":
@@ -93,6 +95,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 		return err
 	}
 	d.Settings.Log, d.Settings.Measures = req.config.Log, req.config.Measures()
+	if c.Has(RuleLayouts) {
+		d.Settings.KeepColumns = req.config.KeepColumns
+	}
 	if !c.Has(RuleKeptSettings) || d.Version == 0 {
 		return nil
 	}
@@ -177,6 +182,7 @@ func settingsOf(d *weirv1.Deployment) []setting {
 	return []setting{
 		{"replicas", replicaSetting(d.Replicas, d.LeastReplicas, d.MostReplicas).String()},
 		{"log", strconv.FormatFloat(d.Settings.GetLog(), 'g', -1, 64)},
+		{"keep", "[" + strings.Join(d.Settings.GetKeepColumns(), ", ") + "]"},
 		{"metrics", "{" + strings.Join(metrics, ", ") + "}"},
 		{"slices", "[" + strings.Join(d.Settings.GetMeasures().GetSlices(), ", ") + "]"},
 		{"follow", follow},

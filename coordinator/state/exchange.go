@@ -114,6 +114,7 @@ func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
+	d.Layout = proto.CloneOf(next.Version.Layout)
 	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
 	if next.Isolated {
 		d.Pool, d.Resources, d.Where = "", ownResources(d, next), ownSelector(d, next)
@@ -250,7 +251,7 @@ func servingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if d.GetVersion() == 0 {
 		return nil
 	}
-	return &weirv1.ServedVersion{Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point}
+	return &weirv1.ServedVersion{Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point, Layout: proto.CloneOf(d.Layout)}
 }
 
 // adoptExchanges migrates the deploy steps that are in progress when RulePools takes effect. Each deployment reverts to

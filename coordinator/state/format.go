@@ -164,6 +164,9 @@ const (
 	// RuleKeptSettings: a deploy keeps the settings that it does not specify, and records changed settings in the
 	// deployment's history. See deploysettings.go.
 	RuleKeptSettings Rule = 6
+	// RuleLayouts: a version can be served in the column and class order of its predecessor, and the request log can keep
+	// further columns. It added Layout and DeploymentSettings.keep_columns.
+	RuleLayouts Rule = 6
 	// RuleAliasExport: exporting a registered version under its own name with an alias only moves the alias.
 	RuleAliasExport Rule = 6
 	// RuleFlow: runs record the format under which they were submitted, in Run.log_format. In such runs an empty loop

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -54,13 +55,15 @@ type deployRequest struct {
 	// id and secret are used if the deploy starts a rollout.
 	id     string
 	secret []byte
+	// layout is the order in which the version must serve the deployment's clients, or nil for its own.
+	layout *weirv1.Layout
 }
 
 func (req *deployRequest) name() string { return cmp.Or(req.config.Name, req.config.Model.Name) }
 
 func (req *deployRequest) version() *weirv1.ServedVersion {
 	m := req.config.Model
-	return &weirv1.ServedVersion{Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point}
+	return &weirv1.ServedVersion{Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point, Layout: proto.CloneOf(req.layout)}
 }
 
 // note returns a history note for this request.
@@ -108,6 +111,9 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		}
 	}
 	current := CurrentVersion(d)
+	if current != nil && sameVersion(current, version) && !req.config.ChangeInputs { // The leader has compared nothing.
+		version.Layout = current.Layout
+	}
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
@@ -357,6 +363,15 @@ func (m *Machine) RolloutIDs() (ids []string) {
 		}
 	}
 	return ids
+}
+
+// CreationTimes returns when each deployment was created, by name.
+func (m *Machine) CreationTimes() map[string]time.Time {
+	times := make(map[string]time.Time, len(m.state.Deployments))
+	for _, d := range m.state.Deployments {
+		times[d.Name] = d.CreatedAt.AsTime()
+	}
+	return times
 }
 
 // Autoscaled describes a deployment whose replica count is autoscaled.

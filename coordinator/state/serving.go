@@ -42,6 +42,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 	current := LoadRequest{Pool: pool, Processes: int(d.Replicas)}
 	if version := servingVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
+		s.Route.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
 		if d.MostReplicas > d.LeastReplicas {
 			s.Route.MostReplicas = d.MostReplicas
 		}

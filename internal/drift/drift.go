@@ -30,6 +30,10 @@ type Baseline struct {
 	Columns []Column `json:"columns,omitempty"`
 	// Label is set if the model predicts a number.
 	Label *Moments `json:"label,omitempty"`
+	// ClassRecords and Typical are set only for an imported model, which has no schema. ClassRecords counts the records
+	// of each class. Typical has the median or the most frequent value of each column, for examples.
+	ClassRecords []int             `json:"class_records,omitempty"`
+	Typical      map[string]string `json:"typical,omitempty"`
 }
 
 // Moments holds the mean and standard deviation of a numeric column.

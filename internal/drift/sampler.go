@@ -73,6 +73,15 @@ func (s *Sampler) Number(name string, i int) Column {
 	return c
 }
 
+// Median returns the upper median of numeric column i. ok is false if all its values are missing.
+func (s *Sampler) Median(i int) (median float32, ok bool) {
+	values := s.nonMissing(i)
+	if len(values) == 0 {
+		return 0, false
+	}
+	return values[len(values)/2], true
+}
+
 // binEdges divides ascending values into bins. A point mass, which is a value that would fill more than one quantile,
 // gets its own bin. The quantiles are those of the remaining values, so a mostly zero column has bins for its nonzero
 // values.

@@ -129,6 +129,12 @@ const (
 	// Reports makes evaluate write a report, and adds the decision threshold of a model.
 	Reports Edition = 3
 
+	// KeptColumns adds the setting keep of deploy.
+	KeptColumns Edition = 3
+
+	// ReferenceTables adds the setting reference of export.
+	ReferenceTables Edition = 3
+
 	// ColumnRoles adds the settings weight and group of split.
 	ColumnRoles Edition = 3
 

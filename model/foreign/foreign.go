@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -71,6 +72,8 @@ type Description struct {
 	// Declared is the signature of the files, if columns, a label or classes were named at registration. Signature is
 	// then derived from it.
 	Declared *model.Signature `json:"declared,omitempty"`
+	// Baseline describes a reference table, against which serving measures drift. It may be nil.
+	Baseline *drift.Baseline `json:"baseline,omitempty"`
 	// Source is the origin of a logged model. It distinguishes versions with identical files from different runs.
 	Source string `json:"source,omitempty"`
 	// Reason explains why a model in a servable format is nevertheless Kept.
@@ -141,7 +144,7 @@ func (d *Description) Marshal() ([]byte, error) {
 	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
 	}
-	if d.Runtime == Trees || d.Declared != nil {
+	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil {
 		d.Format = formatTables
 	}
 	return json.MarshalIndent(d, "", "  ")

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import reprlib
+import warnings
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -21,6 +22,7 @@ from weir.transport import ServerPool
 
 LOCAL_GATEWAY = "http://localhost:8000"
 ANY_INPUT = "input"  # A model with a single input accepts any name.
+ID_FIELDS = ("label", "labels", "record")  # of feedback for a request ID
 MAX_DISPLAY_ROWS = 20  # records of a response that a notebook displays
 MAX_DISPLAY_CLASSES = 10  # With more classes, a notebook displays only the highest probability.
 
@@ -38,6 +40,9 @@ class Answer(Mapping[str, list[Any]]):
         classes: The class names, in the order of the probabilities. Empty for regression models.
         unknown_categories: The columns with values that the model did not see in training, such as `"city"`.
         unknown_share: The fraction of all categorical values in the request that are unknown.
+        request_id: The ID that the request had, if any.
+        explained_columns: The columns of the output `contributions`. Empty unless an explanation was requested.
+        explained_classes: The classes whose scores are explained: the second of two classes, or all of them.
     """
 
     outputs: dict[str, list[Any]]
@@ -48,6 +53,9 @@ class Answer(Mapping[str, list[Any]]):
     classes: list[str] = field(default_factory=list)
     unknown_categories: str = ""
     unknown_share: float = 0
+    request_id: str = ""
+    explained_columns: list[str] = field(default_factory=list)
+    explained_classes: list[str] = field(default_factory=list)
 
     def __getitem__(self, output: str) -> list[Any]:
         if output not in self.outputs:
@@ -97,6 +105,21 @@ class Answer(Mapping[str, list[Any]]):
         index = classes.index(of)
         return [row[index] for row in self.outputs["probabilities"]]
 
+    def contributions(self) -> list[dict[str, float]]:
+        """Return each record's SHAP values by column. With its `bias`, they add up to the model's raw score.
+
+        That score is the log odds of the second of two classes, or the score of the predicted one of more classes.
+
+        Raises:
+            ValueError: The request did not ask for an explanation.
+        """
+        if not self.explained_columns:
+            raise ValueError(f"{self.model}: the response has no explanation; pass explain=True to predict")
+        rows = self["contributions"]
+        if len(self.explained_classes) > 1:
+            rows = [row[self.explained_classes.index(label)] for row, label in zip(rows, self["label"], strict=True)]
+        return [dict(zip(self.explained_columns, row, strict=True)) for row in rows]
+
 
 class Client:
     """A thread-safe prediction client for one or more gateways. It can be used as a context manager."""
@@ -116,7 +139,7 @@ class Client:
         self._classes: dict[str, list[str]] = {}  # cached by model version digest
         self._inputs: dict[str, list[dict[str, Any]]] = {}  # cached by the requested model name
 
-    def predict(self, model: str, records: Any, *, key: str = "") -> Answer:
+    def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False) -> Answer:
         """Request predictions for a batch of records.
 
         Args:
@@ -125,6 +148,8 @@ class Client:
                 only numeric inputs also accepts a NumPy array with the training columns in order, without the label.
                 A model with a single text or file input also accepts strings, `bytes` or `Path`s, alone or in a list.
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
+            request_id: A unique ID of the request, such as an order number, to which feedback can refer.
+            explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
 
         Returns:
             The model's outputs, with one element per record.
@@ -138,38 +163,55 @@ class Client:
             records = {self._input_for(model, records): records if records.ndim > 1 else records.reshape(1, -1)}
         columns = {column: self._with_seconds(model, column, values) for column, values in _columns(records).items()}
         inputs = [_tensor(column, self._with_contents(model, column, values)) for column, values in columns.items()]
-        header, response = self._request(_path(name, version, "infer"), {"inputs": inputs}, {"Weir-Key": key} if key else {})
+        body: dict[str, Any] = {"inputs": inputs}
+        if request_id != "":
+            body["id"] = str(request_id)
+        if explain:
+            body["parameters"] = {"explain": True}
+        header, response = self._request(_path(name, version, "infer"), body, {"Weir-Key": key} if key else {})
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
         parameters = response.get("parameters", {})
         digest = parameters.get("digest", "")
+        classes = json.loads(parameters.get("classes", "[]"))  # set if the deployment's order is not the version's
         return Answer(
             outputs,
             response["model_name"],
             response["model_version"],
             digest,
             header.get("Weir-Prediction", ""),
-            self._classes_of(name, digest) if digest and "probabilities" in outputs else [],
+            classes or (self._classes_of(name, digest) if digest and "probabilities" in outputs else []),
             parameters.get("unknown_categories", ""),
             parameters.get("unknown_share", 0),
+            response.get("id", ""),
+            json.loads(parameters.get("explained_columns", "[]")),
+            json.loads(parameters.get("explained_classes", "[]")),
         )
 
-    def feedback(self, answer: Answer, **values: float | bool) -> None:
-        """Report the outcome of a prediction. This does nothing unless the prediction was part of a rollout.
+    def feedback(self, answer: Answer, **values: Any) -> None:
+        """Report the outcome of a prediction. This does nothing unless the request had an ID or was part of a rollout.
 
         Args:
             answer: The response that `predict` returned.
-            **values: The observed outcomes, such as `sold=True`.
+            **values: The observed outcomes, such as `sold=True`. If the request had an ID, three names are special:
+                `label` is the true label, `record` the position of the record that the feedback is about, and `labels`
+                a true label for each record.
         """
-        if answer.prediction:
-            self.report(answer.model, [{"prediction": answer.prediction, "values": values}])
+        item: dict[str, Any] = {"prediction": answer.prediction} if answer.prediction else {}
+        if answer.request_id:
+            item |= {"id": answer.request_id} | {name: _to_json(values.pop(name)) for name in ID_FIELDS if name in values}
+        elif any(name in values for name in ID_FIELDS):
+            warnings.warn(f"{answer.model}: labels count only for a request with an ID; pass request_id to predict", stacklevel=2)
+        if item:
+            self.report(answer.model, [item | {"values": values}])
 
     def report(self, model: str, feedback: list[dict[str, Any]]) -> None:
         """Report the outcomes of up to 10,000 predictions, even hours later or from another process.
 
         Args:
             model: The deployment name.
-            feedback: One dictionary per prediction, with the keys `"prediction"` (the prediction ID), `"values"` (such
-                as `{"sold": True}`) and optionally `"time"` (when the outcome occurred).
+            feedback: One dictionary per prediction. For live accuracy, it has the keys `"id"` (the request ID),
+                `"label"` and optionally `"record"`. For a rollout, it has `"prediction"` (the prediction ID),
+                `"values"` (such as `{"sold": True}`) and optionally `"time"` (when the outcome occurred).
         """
         self._request(_path(model, "", "feedback"), feedback, {})
 

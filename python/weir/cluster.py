@@ -221,6 +221,7 @@ class Cluster:
         columns: Iterable[str] = (),
         label: str = "",
         classes: Iterable[Any] = (),
+        reference: Any = None,
         python: Mapping[str, Any] | None = None,
     ) -> str:
         """Import a model that was trained outside Weir into the model registry.
@@ -233,6 +234,7 @@ class Cluster:
             columns: The names of the model's columns in the order of training, if the model lacks them.
             label: The column that the model predicts.
             classes: The values of the label in the order of the model's probabilities, if the model lacks them.
+            reference: A table like the training data, as a path or a data frame, against which deployments measure drift.
             python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
 
         Returns:
@@ -245,7 +247,9 @@ class Cluster:
             raise TypeError("columns and classes: expected lists, got a string")
         names = {"columns": [*map(str, columns)], "classes": [*map(fitted.class_name, classes)]}
         with serving.with_lock(model_file(model, str(frames.temp_directory() / "model")), python) as path:
-            run = self.submit(serving.push_workflow(path, name, alias, label=label, **names), model=path).wait(quiet=True)
+            inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
+            workflow = serving.push_workflow(path, name, alias, reference is not None, label=label, **names)
+            run = self.submit(workflow, inputs).wait(quiet=True)
         return f"{run['export.model']['name']}@{run['export.model']['version']}"
 
     def deploy(self, /, model: str | int | Run, name: str = "", **settings: Any) -> str:
@@ -327,10 +331,10 @@ class Cluster:
             version = json.loads(self.send("PUT", f"/data/{quote(name, safe='')}/{file}", content))["version"]
         return f"{version['name']}@{version['version']}"
 
-    def predict(self, model: str, records: Any, *, key: str = "") -> Answer:
+    def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False) -> Answer:
         """Request predictions from a deployment, or from a model version such as `"flats@2"`. See `Client.predict`."""
         with Client(*self._gateways(model.partition("@")[0])) as client:
-            return client.predict(model, records, key=key)
+            return client.predict(model, records, key=key, request_id=request_id, explain=explain)
 
     def _gateways(self, model: str) -> list[str]:
         """Return gateway addresses. Every gateway serves every deployment."""
@@ -385,7 +389,7 @@ push = _on_default_cluster(Cluster.push)
 deploy = _on_default_cluster(Cluster.deploy)
 
 
-def predict(model: str, records: Any, *, address: str = "", key: str = "") -> Answer:
+def predict(model: str, records: Any, *, address: str = "", key: str = "", request_id: str = "", explain: bool = False) -> Answer:
     """Request predictions once. For repeated requests, a `Client` is faster.
 
     Args:
@@ -393,14 +397,16 @@ def predict(model: str, records: Any, *, address: str = "", key: str = "") -> An
         records: The records, in any form that `Client.predict` accepts.
         address: A gateway address. By default the request goes to the default cluster.
         key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
+        request_id: A unique ID of the request, such as an order number, to which feedback can refer.
+        explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
 
     Returns:
         The model's outputs, with one element per record.
     """
     if not address and context.load()["addresses"]:
-        return Cluster().predict(model, records, key=key)
+        return Cluster().predict(model, records, key=key, request_id=request_id, explain=explain)
     with Client(address or LOCAL_GATEWAY) as client:
-        return client.predict(model, records, key=key)
+        return client.predict(model, records, key=key, request_id=request_id, explain=explain)
 
 
 def _user() -> str:

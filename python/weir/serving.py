@@ -25,7 +25,7 @@ from weir.transport import API
 PUSH_WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
 name: push
-inputs: {{model: {{type: file}}}}
+inputs: {{model: {{type: file}}{inputs}}}
 steps:
   file: {{operator: command, with: {{command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
   export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{settings}}}}}
@@ -35,10 +35,13 @@ POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
 
-def push_workflow(model: Path, name: str, alias: str, **names: str | list[str]) -> str:
+def push_workflow(model: Path, name: str, alias: str, has_reference: bool = False, **names: str | list[str]) -> str:
     """Return the workflow that imports a model file into the registry. `names` are further settings of the export operator."""
     settings = "".join(f", {key}: {json.dumps(value, ensure_ascii=False)}" for key, value in {"alias": alias, **names}.items() if value)
-    return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), settings=settings.replace("${", "$${"))
+    settings, inputs = settings.replace("${", "$${"), ""
+    if has_reference:
+        settings, inputs = settings + ', reference: "${inputs.reference}"', ", reference: {type: file}"
+    return PUSH_WORKFLOW.format(file=json.dumps(model.name), name=json.dumps(name), settings=settings, inputs=inputs)
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -80,6 +81,9 @@ func compare(control, shadow *Response) *weirv1.AnswersCompared {
 	}
 	sums := &weirv1.AnswersCompared{Requests: 1, ControlTimes: latencyHistogram(control), TreatmentTimes: latencyHistogram(shadow)}
 	for _, a := range old {
+		if a.name == protocol.ContributionsOutput { // An explanation comes last, and is not a prediction.
+			break
+		}
 		for _, b := range candidate {
 			if a.name == b.name {
 				sums.Records = max(sums.Records, uint64(max(a.records, 0)))

@@ -36,11 +36,11 @@ type Journal struct {
 	pairs  chan responsePair // responses to compare; overflow is skipped
 	done   chan struct{}     // closed when Run returns
 
-	mu         sync.Mutex // guards the fields below
-	rollouts   map[uint64]*pendingEvents
+	mu       sync.Mutex // guards the fields below
+	rollouts map[uint64]*pendingEvents
 	// deployments holds the unwritten feedback for request IDs, by the hash of the DeploymentID.
 	deployments map[uint64]*weirv1.TrialNews
-	nextCommit *groupCommit // the next write, which callers with pending feedback wait for
+	nextCommit  *groupCommit // the next write, which callers with pending feedback wait for
 }
 
 // groupCommit is one synced write, shared by all callers that wait for it. err is valid once done is closed.

@@ -56,7 +56,9 @@ func (b *Board) Compact(ctx context.Context, created map[string]time.Time, now t
 	return errors.Join(errs...)
 }
 
-func deploymentPrefix(name string) string { return rolloutPrefix(traffic.TrialHash(DeploymentID(name))) }
+func deploymentPrefix(name string) string {
+	return rolloutPrefix(traffic.TrialHash(DeploymentID(name)))
+}
 
 func (b *Board) readLive(ctx context.Context, name string, created, now time.Time, compact bool) (*weirv1.LiveFeedback, error) {
 	s := b.liveStateOf(name, created)

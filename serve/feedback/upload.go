@@ -95,7 +95,9 @@ const (
 
 func rolloutPrefix(rollout uint64) string { return fmt.Sprintf("%s%016x/", prefix, rollout) }
 
-func segmentKey(rollout uint64, name string) string { return rolloutPrefix(rollout) + segmentDir + name }
+func segmentKey(rollout uint64, name string) string {
+	return rolloutPrefix(rollout) + segmentDir + name
+}
 
 // compress compresses an object for the blob store. It uses the fastest level, because keys are hashes and compress
 // poorly.

@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -175,7 +176,10 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if !r.IsPrediction() {
 		return g.dispatch(ctx, t, d, r)
 	}
-	r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog()
+	r.Track = d.Route != nil
+	if r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog(); r.Keep {
+		r.KeepColumns = strings.Join(d.Route.GetKeepColumns(), "\n")
+	}
 	var prediction *traffic.Prediction
 	inRollout := rollout != nil && d.Version == nil && rollout.GetReady()
 	if inRollout && !rollout.GetShadow() {
@@ -215,7 +219,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 
 // feedback stores a client's feedback on earlier predictions.
 func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
-	code, body := g.journal.HandleFeedback(ctx, d.Route.GetTrial(), r.Body)
+	code, body := g.journal.Handle(ctx, d.Route, r.Body)
 	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 

@@ -39,20 +39,27 @@ type tensorParameters struct {
 // inputs describes the most compact request: one tensor for all numeric features, and one for each other column.
 func (m *Model) inputs() []tensorMetadata {
 	var inputs []tensorMetadata
-	n := m.signature.Numbers
+	n := m.public.Numbers
 	if n > 0 {
 		p := &tensorParameters{MissingValues: m.markers.InNumbers()}
-		for _, port := range m.signature.Inputs[:n] {
+		for _, port := range m.public.Inputs[:n] {
 			if p.Columns = append(p.Columns, port.Name); port.Optional {
 				p.Optional = append(p.Optional, port.Name)
 			}
 		}
-		inputs = append(inputs, tensorMetadata{model.FeaturesInput, m.signature.Inputs[0].Datatype, []int64{-1, int64(n)}, p})
+		datatype := m.public.Inputs[0].Datatype
+		if m.packed.parts != nil && datatype != model.DatatypeFloat {
+			datatype = "FP64" // The columns can have different types, and this one converts to all of them.
+		}
+		inputs = append(inputs, tensorMetadata{model.FeaturesInput, datatype, []int64{-1, int64(n)}, p})
 	}
-	for _, port := range m.signature.Inputs[n:] {
+	for _, port := range m.public.Inputs[n:] {
 		t := describePort(port)
 		if port.Kind != "" {
 			t.Parameters = &tensorParameters{Kind: port.Kind}
+			if port.Datatype == model.DatatypeFloat && !m.isImported { // A layout has moved it out of the features.
+				t.Parameters.MissingValues = m.markers.InNumbers()
+			}
 		}
 		inputs = append(inputs, t)
 	}
@@ -60,11 +67,11 @@ func (m *Model) inputs() []tensorMetadata {
 }
 
 func (m *Model) outputs() []tensorMetadata {
-	outputs := make([]tensorMetadata, len(m.signature.Outputs))
-	for i, port := range m.signature.Outputs {
+	outputs := make([]tensorMetadata, len(m.public.Outputs))
+	for i, port := range m.public.Outputs {
 		outputs[i] = describePort(port)
-		if n := len(port.Shape); n > 0 && len(m.signature.Classes) > 0 && port.Shape[n-1] == int64(len(m.signature.Classes)) {
-			outputs[i].Parameters = &tensorParameters{Classes: m.signature.Classes}
+		if n := len(port.Shape); n > 0 && len(m.public.Classes) > 0 && port.Shape[n-1] == int64(len(m.public.Classes)) {
+			outputs[i].Parameters = &tensorParameters{Classes: m.public.Classes}
 		}
 	}
 	return outputs
@@ -168,11 +175,11 @@ func (m *Model) configuration(name string) configuration {
 		}
 		return textParameter{string(content)}
 	}
-	if m.signature.Numbers > 0 {
+	if m.public.Numbers > 0 {
 		c.Parameters["columns"] = list(m.inputs()[0].Parameters.Columns)
 	}
-	if len(m.signature.Classes) > 0 {
-		c.Parameters["classes"] = list(m.signature.Classes)
+	if len(m.public.Classes) > 0 {
+		c.Parameters["classes"] = list(m.public.Classes)
 	}
 	return c
 }

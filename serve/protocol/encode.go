@@ -60,7 +60,7 @@ func (q *Query) encodeV2(r *Request, result *Result, outputs []output) (body []b
 	if q.options.id != "" {
 		b = appendString(append(b, `,"id":`...), q.options.id)
 	}
-	b = q.appendParameters(b, r, &result.Unknown)
+	b = q.appendParameters(b, r, result)
 	b = append(b, `,"outputs":[`...)
 	hasRaw := false
 	for i := range outputs {
@@ -99,7 +99,7 @@ func (q *Query) encodeV2(r *Request, result *Result, outputs []output) (body []b
 }
 
 // appendParameters appends the response's parameters object, unless it would be empty.
-func (q *Query) appendParameters(b []byte, r *Request, u *Unknown) []byte {
+func (q *Query) appendParameters(b []byte, r *Request, result *Result) []byte {
 	start := len(b)
 	add := func(name string) {
 		separator := `,"parameters":{"`
@@ -120,7 +120,11 @@ func (q *Query) appendParameters(b []byte, r *Request, u *Unknown) []byte {
 		add(parameterPrediction)
 		b = appendString(b, r.Prediction)
 	}
-	if share, categories := q.model.unknown(u); share > 0 {
+	for _, list := range q.nameLists(result) {
+		add(list.name)
+		b = appendString(b, list.json)
+	}
+	if share, categories := q.model.unknown(&result.Unknown); share > 0 {
 		add(parameterUnknownCategories)
 		b = appendString(b, categories)
 		add(parameterUnknownShare)

@@ -19,6 +19,12 @@ func (q *Query) decodeGRPC(body []byte) error {
 	if len(raw) > 0 {
 		q.options.format = asRaw
 	}
+	if p := r.GetParameters()[parameterExplain]; p != nil {
+		if _, isBool := p.ParameterChoice.(*inferencev2.InferParameter_BoolParam); !isBool {
+			return Errorf(codeBadRequest, "parameter explain must be a bool_param")
+		}
+		q.options.explain = p.GetBoolParam()
+	}
 	for _, output := range r.GetOutputs() {
 		w := outputRequest{classes: int(output.GetParameters()["classification"].GetInt64Param())}
 		if err := q.requestOutput(output.GetName(), w); err != nil {
@@ -110,6 +116,9 @@ func (q *Query) encodeGRPC(r *Request, result *Result, outputs []output) []byte 
 	}
 	if r.Prediction != "" {
 		response.Parameters[parameterPrediction] = text(r.Prediction)
+	}
+	for _, list := range q.nameLists(result) {
+		response.Parameters[list.name] = text(list.json)
 	}
 	if share, categories := q.model.unknown(&result.Unknown); share > 0 {
 		response.Parameters[parameterUnknownShare] = &inferencev2.InferParameter{ParameterChoice: &inferencev2.InferParameter_DoubleParam{DoubleParam: share}}

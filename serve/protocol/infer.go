@@ -54,7 +54,7 @@ func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 					q.options.binary, err = r.boolField("parameter binary_data_output")
 					return err
 				}
-				return r.skip()
+				return q.readParameter(field)
 			})
 		case "inputs":
 			hasInputs = true

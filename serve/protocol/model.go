@@ -14,7 +14,13 @@ import (
 // Model decodes requests and encodes responses for one model signature. It has no name or version, because a model may
 // be served under several.
 type Model struct {
-	signature  *model.Signature
+	signature *model.Signature
+	// public is the signature that clients see. It differs from signature only in its order; see WithLayout.
+	public *model.Signature
+	// classOrder has the model's index of each public class. It is nil if the order is the same.
+	classOrder []int
+	// byName is set if values can be supplied only under the name of their input.
+	byName     bool
 	predictor  *model.Predictor // nil for an imported model
 	isImported bool
 	edition    edition.Edition
@@ -34,11 +40,13 @@ type group struct {
 	isString     bool
 	isName       bool // The string is used as a category name.
 	isImported   bool // The model was trained outside Weir.
+	// parts is set if the columns are not a range of the model's inputs. It has the group of each column.
+	parts []*group
 }
 
 // New returns a Model for a signature. predictor is nil for an imported model.
 func New(signature *model.Signature, predictor *model.Predictor) *Model {
-	m := &Model{signature: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
+	m := &Model{signature: signature, public: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
 	if !m.isImported {
 		m.edition, m.markers = predictor.Bundle.Schema.Edition, predictor.Markers
 	}
@@ -50,8 +58,15 @@ func New(signature *model.Signature, predictor *model.Predictor) *Model {
 		})
 		m.groups[g.name] = g
 	}
-	if signature.Matrix != "" && signature.Numbers > 0 && m.groups[signature.Matrix] == nil {
-		m.groups[signature.Matrix] = m.newGroup(signature.Matrix, 0, signature.Numbers)
+	m.addGroups()
+	return m
+}
+
+// addGroups adds the groups of several inputs to those of single ones.
+func (m *Model) addGroups() {
+	s := m.public
+	if s.Matrix != "" && s.Numbers > 0 && m.groups[s.Matrix] == nil {
+		m.groups[s.Matrix] = m.publicGroup(s.Matrix, 0, s.Numbers)
 	}
 	m.addVectors()
 	m.interned = map[string]string{model.FeaturesInput: model.FeaturesInput}
@@ -61,15 +76,14 @@ func New(signature *model.Signature, predictor *model.Predictor) *Model {
 	for name := range datatypes {
 		m.interned[name] = name
 	}
-	if signature.Numbers > 0 {
-		m.packed = m.newGroup(model.FeaturesInput, 0, signature.Numbers)
+	if s.Numbers > 0 {
+		m.packed = m.publicGroup(model.FeaturesInput, 0, s.Numbers)
 	}
-	if signature.Numbers == len(signature.Inputs) {
+	if s.Numbers == len(s.Inputs) {
 		m.sole = m.packed
-	} else if len(signature.Inputs) == 1 {
-		m.sole = m.groups[signature.Inputs[0].Name]
+	} else if len(s.Inputs) == 1 {
+		m.sole = m.groups[s.Inputs[0].Name]
 	}
-	return m
 }
 
 func (m *Model) newGroup(name string, first, width int) *group {
@@ -79,7 +93,7 @@ func (m *Model) newGroup(name string, first, width int) *group {
 // addVectors adds a group for each run of columns such as embedding0, embedding1, …, into which a vector in the
 // training data is expanded. A single tensor named embedding can then supply them.
 func (m *Model) addVectors() {
-	numbers := m.signature.Inputs[:m.signature.Numbers]
+	numbers := m.public.Inputs[:m.public.Numbers]
 	for first := 0; first < len(numbers); first++ {
 		name, isFirst := strings.CutSuffix(numbers[first].Name, "0")
 		width := 1
@@ -87,7 +101,7 @@ func (m *Model) addVectors() {
 			width++
 		}
 		if width > 1 && m.groups[name] == nil && name != "" {
-			m.groups[name] = m.newGroup(name, first, width)
+			m.groups[name] = m.publicGroup(name, first, width)
 			first += width - 1
 		}
 	}
@@ -164,8 +178,8 @@ func lastDimension(shape []int64) int64 {
 func (m *Model) describeInputs() string {
 	const limit = 10
 	var names []string
-	inputs := m.signature.Inputs
-	if n := m.signature.Numbers; n > 1 {
+	inputs := m.public.Inputs
+	if n := m.public.Numbers; n > 1 {
 		columns := make([]string, 0, limit+1)
 		for _, p := range inputs[:min(n, limit)] {
 			columns = append(columns, strconv.Quote(p.Name))

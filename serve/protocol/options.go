@@ -11,9 +11,10 @@ import (
 
 // responseOptions holds the client's choices for the response.
 type responseOptions struct {
-	id     string
-	format responseFormat
-	binary bool // default for outputs that do not set binary_data
+	id      string
+	format  responseFormat
+	binary  bool // default for outputs that do not set binary_data
+	explain bool
 	// outputs lists the requested outputs in order. Empty means all.
 	outputs []outputRequest
 }
@@ -38,6 +39,18 @@ type outputRequest struct {
 	binary, isBinarySet bool
 	// classes is the number of top classes to return instead of the values, or 0 for the values.
 	classes int
+}
+
+// ID returns the ID that the client gave the request, or "".
+func (q *Query) ID() string { return q.options.id }
+
+// readParameter reads a request parameter that all JSON protocols have, and skips any other.
+func (q *Query) readParameter(name string) (err error) {
+	if name == parameterExplain {
+		q.options.explain, err = q.reader.boolField("parameter explain")
+		return err
+	}
+	return q.reader.skip()
 }
 
 // readOutputRequest reads one element of the request's "outputs" list.

@@ -30,6 +30,8 @@ type Result struct {
 	Tensors []Tensor
 	// Unknown counts the category values that the model did not see in training.
 	Unknown Unknown
+	// Explanation is set if Query.Explains.
+	Explanation *Explanation
 }
 
 // output is a response tensor. Its values are in one of floats, labels, strings and data.
@@ -83,6 +85,9 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 		default:
 			o.shape, o.floats = append([]int64{int64(q.Records.Count)}, port.Shape...), result.Values
 		}
+		if m.classOrder != nil && port.Name == model.ProbabilitiesOutput {
+			o.reorderClasses(m.classOrder)
+		}
 		if w.classes > 0 {
 			o.classify(w.classes)
 		}
@@ -90,7 +95,19 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
 		}
 	}
+	if q.options.explain {
+		return q.appendExplanation(outputs, result.Explanation)
+	}
 	return outputs, nil
+}
+
+// Labels returns the output label of a model that Weir trained, given its probabilities.
+func (m *Model) Labels(probabilities []float32) []string {
+	names := make([]string, len(probabilities)/len(m.classes))
+	for i, class := range labels(probabilities, len(m.classes)) {
+		names[i] = m.classes[class].name
+	}
+	return names
 }
 
 // labels returns the index of each record's most probable class. Ties go to the first.

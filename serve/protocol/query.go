@@ -40,6 +40,9 @@ type inputTensor struct {
 	spans   []span // ranges of Query.stringData
 	raw     []byte // for an imported model
 	coding  string // codingJSON, codingBase64 or empty
+	// split has a tensor for each of the group's parts. They receive the values in turn; numValues counts them.
+	split     []*inputTensor
+	numValues int
 }
 
 type span struct{ start, end int }
@@ -58,17 +61,21 @@ func (q *Query) Reset() {
 	q.model, q.reader.text, q.reader.interned = nil, nil, nil
 	clear(q.Tensors)
 	for _, t := range q.inputs {
-		t.group, t.raw = nil, nil
+		t.group, t.raw, t.split = nil, nil, nil
 	}
 }
 
 // addInput marks the group's inputs as supplied and returns an empty buffer for their values.
 func (q *Query) addInput(g *group) (*inputTensor, error) {
 	for i := range g.columns {
-		if q.supplied[g.first+i] {
+		index := g.first + i
+		if g.parts != nil {
+			index = g.parts[i].first
+		}
+		if q.supplied[index] {
 			return nil, Errorf(codeBadRequest, "input %q appears twice", g.columns[i].Name)
 		}
-		q.supplied[g.first+i] = true
+		q.supplied[index] = true
 	}
 	n := len(q.inputs)
 	if n == cap(q.inputs) || q.inputs[:n+1][n] == nil {
@@ -78,7 +85,10 @@ func (q *Query) addInput(g *group) (*inputTensor, error) {
 	}
 	t := q.inputs[n]
 	t.group, t.count, t.shape, t.numbers, t.spans, t.raw = g, 0, t.shape[:0], t.numbers[:0], t.spans[:0], nil
-	t.coding = ""
+	t.coding, t.split, t.numValues = "", nil, 0
+	for _, part := range g.parts {
+		t.split = append(t.split, &inputTensor{group: part})
+	}
 	return t, nil
 }
 
@@ -114,6 +124,9 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 		}
 	}
 	switch {
+	case t.split != nil:
+		t.numValues++
+		return q.add(t.split[(t.numValues-1)%t.width], v)
 	case t.isImported:
 		t.raw, err = v.appendRaw(t.raw, t.columns[0].Datatype)
 	case t.isString:
@@ -206,6 +219,9 @@ func (q *Query) finish() error {
 	}
 	m := q.model
 	q.Records.Count = first.count
+	if m.public != m.signature {
+		q.replaceSplit()
+	}
 	if m.isImported {
 		q.Tensors = sparse.Resize(q.Tensors, len(m.signature.Inputs))
 		for _, t := range q.inputs {
@@ -260,7 +276,7 @@ func (q *Query) checkComplete() error {
 	}
 	m := q.model
 	name := m.signature.Inputs[missing].Name
-	if n := m.signature.Numbers; missing == 0 && n > 1 && !slices.Contains(q.supplied[:n], true) {
+	if n := m.signature.Numbers; m.public == m.signature && missing == 0 && n > 1 && !slices.Contains(q.supplied[:n], true) {
 		name = model.FeaturesInput
 	}
 	if len(q.unknownInputs) > 0 {

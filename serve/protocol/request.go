@@ -39,6 +39,10 @@ type Request struct {
 	Prediction string
 	// Keep asks the process to add the request and its prediction to the request log.
 	Keep bool
+	// KeepColumns lists, one per line, the columns that the request log stores besides the model's inputs.
+	KeepColumns string
+	// Track asks the process to store the predictions for later feedback, if the request has an ID.
+	Track bool
 	// Shadow marks a copy for a shadow rollout. No client waits for it, and it is shed first under load.
 	Shadow bool
 	// Visitor is the authenticated client. It is nil for a client with access to all teams, such as a gateway.

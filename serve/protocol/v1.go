@@ -32,7 +32,7 @@ func (q *Query) decodeV1(body []byte) error {
 			}
 			return r.mustBe("inputs", "an object with a list of values for each input")
 		}
-		return r.skip()
+		return q.readV1Option(name)
 	})
 	if err == nil {
 		err = r.end()
@@ -46,6 +46,19 @@ func (q *Query) decodeV1(body []byte) error {
 		}
 	}
 	return err
+}
+
+// readV1Option reads the members that Weir accepts in V1 requests as in V2 requests, and skips all others.
+func (q *Query) readV1Option(name []byte) (err error) {
+	r := &q.reader
+	switch next := r.peek(); {
+	case string(name) == "id" && next == '"':
+		q.options.id, err = r.stringField("id")
+		return err
+	case string(name) == "parameters" && next == '{':
+		return r.fields("parameters", q.readParameter)
+	}
+	return r.skip()
 }
 
 // readColumn reads one input's values for all records.
@@ -82,7 +95,7 @@ func (r *reader) peekWidth() int64 {
 func (q *Query) decodeExamples(body []byte) error {
 	r, examples, context := &q.reader, -1, -1
 	r.text, r.pos, r.depth = body, 0, 0
-	if m := q.model; m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses) {
+	if m := q.model; !m.byName && (m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses)) {
 		return Errorf(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
 	}
 	err := r.object(func(name []byte) error {
@@ -93,13 +106,16 @@ func (q *Query) decodeExamples(body []byte) error {
 		case string(name) == "context" && next == '{':
 			context = r.pos
 		}
-		return r.skip()
+		return q.readV1Option(name)
 	})
 	if err == nil {
 		err = r.end()
 	}
 	if err != nil {
 		return err
+	}
+	if q.options.explain {
+		return Errorf(codeBadRequest, "this method cannot return an explanation; use :predict")
 	}
 	if examples < 0 {
 		return Errorf(codeBadRequest, `the request needs "examples", a list of objects`)
@@ -169,6 +185,9 @@ func (q *Query) readMember(byName map[string]*inputTensor, name []byte) (err err
 // input.
 func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 	m := q.model
+	if m.byName {
+		return nil, Errorf(codeBadRequest, "the records have no column names")
+	}
 	if m.packed != nil {
 		t, err := q.addInput(m.packed)
 		if err != nil {
@@ -176,7 +195,7 @@ func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 		}
 		all = append(all, t)
 	}
-	for _, p := range m.signature.Inputs[m.signature.Numbers:] {
+	for _, p := range m.public.Inputs[m.public.Numbers:] {
 		t, err := q.addInput(m.groups[p.Name])
 		if err != nil {
 			return nil, err
@@ -195,7 +214,7 @@ func (q *Query) readRow(inOrder []*inputTensor, row int) error {
 	if r.peek() != '[' {
 		return r.mustBe("each instance", "a list or an object")
 	}
-	numbers := q.model.signature.Numbers
+	numbers := q.model.public.Numbers
 	err := r.list(func() error {
 		n++
 		switch {

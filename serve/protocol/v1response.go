@@ -73,7 +73,11 @@ func (o *output) appendNested(b []byte, shape []int64, next *int) []byte {
 // encodeResults encodes a classify or regress response: each record's classes with their probabilities, or its number.
 func (q *Query) encodeResults(result *Result) []byte {
 	b, classes := []byte(`{"results":[`), q.model.classes
-	for i, x := range result.Values {
+	values := result.Values
+	if order := q.model.classOrder; order != nil {
+		classes, values = reorder(classes, order, 1), reorder(values, order, 1)
+	}
+	for i, x := range values {
 		if i > 0 {
 			b = append(b, ',')
 		}

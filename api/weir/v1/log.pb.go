@@ -1279,7 +1279,9 @@ type Deploying struct {
 	// The alias by which the version was specified; empty for a version number.
 	Alias string `protobuf:"bytes,7,opt,name=alias,proto3" json:"alias,omitempty"`
 	// Signs the rollout data in responses. See Trial.
-	Secret        []byte `protobuf:"bytes,8,opt,name=secret,proto3" json:"secret,omitempty"`
+	Secret []byte `protobuf:"bytes,8,opt,name=secret,proto3" json:"secret,omitempty"`
+	// See ServedVersion. Since log format 6.
+	Layout        *Layout `protobuf:"bytes,9,opt,name=layout,proto3" json:"layout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1366,6 +1368,13 @@ func (x *Deploying) GetAlias() string {
 func (x *Deploying) GetSecret() []byte {
 	if x != nil {
 		return x.Secret
+	}
+	return nil
+}
+
+func (x *Deploying) GetLayout() *Layout {
+	if x != nil {
+		return x.Layout
 	}
 	return nil
 }
@@ -3867,7 +3876,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x96\x1b\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x96\x1b\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3964,7 +3973,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"state_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\"S\n" +
 	"\aDeploys\x124\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x12.weir.v1.DeployingR\vdeployments\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"\xcc\x01\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xf5\x01\n" +
 	"\tDeploying\x12\x16\n" +
 	"\x06config\x18\x01 \x01(\tR\x06config\x12\x15\n" +
 	"\x06run_id\x18\x02 \x01(\tR\x05runId\x12\x12\n" +
@@ -3973,7 +3982,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x1a\n" +
 	"\bcompared\x18\x06 \x01(\tR\bcompared\x12\x14\n" +
 	"\x05alias\x18\a \x01(\tR\x05alias\x12\x16\n" +
-	"\x06secret\x18\b \x01(\fR\x06secret\"c\n" +
+	"\x06secret\x18\b \x01(\fR\x06secret\x12'\n" +
+	"\x06layout\x18\t \x01(\v2\x0f.weir.v1.LayoutR\x06layout\"c\n" +
 	"\x11DeploymentChanges\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +
@@ -4290,26 +4300,27 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunsPurged)(nil),              // 76: weir.v1.RunsPurged
 	(*SetStoreQuotaRequest)(nil),    // 77: weir.v1.SetStoreQuotaRequest
 	(*Coordinator)(nil),             // 78: weir.v1.Coordinator
-	(*ChangeDeploymentRequest)(nil), // 79: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 80: weir.v1.Step
-	(*InputFile)(nil),               // 81: weir.v1.InputFile
-	(*Content)(nil),                 // 82: weir.v1.Content
-	(*NameUse)(nil),                 // 83: weir.v1.NameUse
-	(*Resources)(nil),               // 84: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 85: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 86: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 87: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 88: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 89: weir.v1.ModelVersion
-	(*Access)(nil),                  // 90: weir.v1.Access
-	(*LogArchive)(nil),              // 91: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 92: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 93: weir.v1.StoreState
-	(RunState)(0),                   // 94: weir.v1.RunState
-	(*LoggedData)(nil),              // 95: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 96: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 97: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 98: weir.v1.LoggedMetric
+	(*Layout)(nil),                  // 79: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 80: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 81: weir.v1.Step
+	(*InputFile)(nil),               // 82: weir.v1.InputFile
+	(*Content)(nil),                 // 83: weir.v1.Content
+	(*NameUse)(nil),                 // 84: weir.v1.NameUse
+	(*Resources)(nil),               // 85: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 86: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 87: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 88: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 89: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 90: weir.v1.ModelVersion
+	(*Access)(nil),                  // 91: weir.v1.Access
+	(*LogArchive)(nil),              // 92: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 93: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 94: weir.v1.StoreState
+	(RunState)(0),                   // 95: weir.v1.RunState
+	(*LoggedData)(nil),              // 96: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 97: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 98: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 99: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4375,69 +4386,70 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	63,  // 60: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
 	44,  // 61: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
 	3,   // 62: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	79,  // 63: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 64: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 65: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 66: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 67: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 68: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	78,  // 69: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	80,  // 70: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 71: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	81,  // 72: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	82,  // 73: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	83,  // 74: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	84,  // 75: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 76: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 77: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 78: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	84,  // 79: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	84,  // 80: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 81: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	85,  // 82: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	86,  // 83: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	87,  // 84: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 85: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	88,  // 86: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	89,  // 87: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 88: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 89: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 90: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	88,  // 91: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	78,  // 92: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 93: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 94: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 95: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 96: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	88,  // 97: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	90,  // 98: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	91,  // 99: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	64,  // 100: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	92,  // 101: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	67,  // 102: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	68,  // 103: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	69,  // 104: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	93,  // 105: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 106: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 107: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 108: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	94,  // 109: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 110: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 111: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 112: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 113: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	95,  // 114: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	96,  // 115: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 116: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	97,  // 117: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 118: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 119: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	98,  // 120: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	121, // [121:121] is the sub-list for method output_type
-	121, // [121:121] is the sub-list for method input_type
-	121, // [121:121] is the sub-list for extension type_name
-	121, // [121:121] is the sub-list for extension extendee
-	0,   // [0:121] is the sub-list for field type_name
+	79,  // 63: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	80,  // 64: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 65: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 66: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 67: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 68: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 69: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	78,  // 70: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	81,  // 71: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 72: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	82,  // 73: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	83,  // 74: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	84,  // 75: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	85,  // 76: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 77: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 78: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 79: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	85,  // 80: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	85,  // 81: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 82: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	86,  // 83: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	87,  // 84: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	88,  // 85: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 86: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	89,  // 87: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	90,  // 88: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 89: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 90: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 91: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	89,  // 92: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	78,  // 93: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 94: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 95: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 96: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 97: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	89,  // 98: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	91,  // 99: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	92,  // 100: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	64,  // 101: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	93,  // 102: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	67,  // 103: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	68,  // 104: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	69,  // 105: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	94,  // 106: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	39,  // 107: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 108: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 109: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	95,  // 110: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 111: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 112: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 113: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 114: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	96,  // 115: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	97,  // 116: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 117: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	98,  // 118: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 119: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 120: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	99,  // 121: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	122, // [122:122] is the sub-list for method output_type
+	122, // [122:122] is the sub-list for method input_type
+	122, // [122:122] is the sub-list for extension type_name
+	122, // [122:122] is the sub-list for extension extendee
+	0,   // [0:122] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4459,6 +4471,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_run_proto_init()
 	file_weir_v1_schedules_proto_init()
 	file_weir_v1_secrets_proto_init()
+	file_weir_v1_serving_proto_init()
 	file_weir_v1_store_proto_init()
 	file_weir_v1_task_proto_init()
 	file_weir_v1_trust_proto_init()

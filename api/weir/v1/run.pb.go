@@ -3940,6 +3940,8 @@ type Deployment struct {
 	Reason string `protobuf:"bytes,30,opt,name=reason,proto3" json:"reason,omitempty"`
 	// See ServedVersion.
 	Point string `protobuf:"bytes,31,opt,name=point,proto3" json:"point,omitempty"`
+	// See ServedVersion.
+	Layout *Layout `protobuf:"bytes,32,opt,name=layout,proto3" json:"layout,omitempty"`
 	// Node selector for the deployment's dedicated processes.
 	Where []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
 	// Output only. The addresses require TLS and a token for requests from other machines.
@@ -4153,6 +4155,13 @@ func (x *Deployment) GetPoint() string {
 		return x.Point
 	}
 	return ""
+}
+
+func (x *Deployment) GetLayout() *Layout {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
 }
 
 func (x *Deployment) GetWhere() []*Where {
@@ -5785,7 +5794,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05score\x184 \x01(\x01R\x05score\x12&\n" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xc3\a\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\a\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -5815,7 +5824,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bsettings\x18\x1c \x01(\v2\x1b.weir.v1.DeploymentSettingsR\bsettings\x12\x1c\n" +
 	"\taddresses\x18\x1d \x03(\tR\taddresses\x12\x16\n" +
 	"\x06reason\x18\x1e \x01(\tR\x06reason\x12\x14\n" +
-	"\x05point\x18\x1f \x01(\tR\x05point\x12%\n" +
+	"\x05point\x18\x1f \x01(\tR\x05point\x12'\n" +
+	"\x06layout\x18  \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x8c\x02\n" +
@@ -6089,8 +6099,9 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*JobControl)(nil),            // 71: weir.v1.JobControl
 	(*Trial)(nil),                 // 72: weir.v1.Trial
 	(*ServedVersion)(nil),         // 73: weir.v1.ServedVersion
-	(*Measures)(nil),              // 74: weir.v1.Measures
-	(*RemovedRun)(nil),            // 75: weir.v1.RemovedRun
+	(*Layout)(nil),                // 74: weir.v1.Layout
+	(*Measures)(nil),              // 75: weir.v1.Measures
+	(*RemovedRun)(nil),            // 76: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6187,41 +6198,42 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	73,  // 91: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
 	33,  // 92: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
 	32,  // 93: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	61,  // 94: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	74,  // 95: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	58,  // 96: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	73,  // 97: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 98: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 99: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 100: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 101: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 102: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 103: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 104: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 105: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 106: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 107: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 108: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 109: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 110: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 111: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 112: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 113: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 114: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 115: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	75,  // 116: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 117: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 118: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 119: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 120: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 121: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 122: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 123: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	124, // [124:124] is the sub-list for method output_type
-	124, // [124:124] is the sub-list for method input_type
-	124, // [124:124] is the sub-list for extension type_name
-	124, // [124:124] is the sub-list for extension extendee
-	0,   // [0:124] is the sub-list for field type_name
+	74,  // 94: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 95: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	75,  // 96: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	58,  // 97: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	73,  // 98: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 99: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 100: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 101: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 102: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 103: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 104: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 105: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 106: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 107: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 108: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 109: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 110: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 111: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 112: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 113: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 114: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 115: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 116: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	76,  // 117: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 118: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 119: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 120: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 121: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 122: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 123: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 124: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

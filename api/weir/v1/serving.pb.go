@@ -486,7 +486,9 @@ type ServedVersion struct {
 	Point string `protobuf:"bytes,6,opt,name=point,proto3" json:"point,omitempty"`
 	// For a checkpoint that the client specifies: the client's teams, one of which must own the run. Empty for a client
 	// with cluster-wide access.
-	CallerTeams   []string `protobuf:"bytes,450,rep,name=caller_teams,json=callerTeams,proto3" json:"caller_teams,omitempty"`
+	CallerTeams []string `protobuf:"bytes,450,rep,name=caller_teams,json=callerTeams,proto3" json:"caller_teams,omitempty"`
+	// Set if the deployment's clients expect another order than the version's own. Since log format 6.
+	Layout        *Layout `protobuf:"bytes,7,opt,name=layout,proto3" json:"layout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -570,6 +572,85 @@ func (x *ServedVersion) GetCallerTeams() []string {
 	return nil
 }
 
+func (x *ServedVersion) GetLayout() *Layout {
+	if x != nil {
+		return x.Layout
+	}
+	return nil
+}
+
+// Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to
+// requests that do not specify a version.
+type Layout struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Inputs []string               `protobuf:"bytes,1,rep,name=inputs,proto3" json:"inputs,omitempty"`
+	// Number of leading inputs that may be sent as one tensor.
+	Numbers uint32 `protobuf:"varint,2,opt,name=numbers,proto3" json:"numbers,omitempty"`
+	// The name of that tensor besides "features"; may be empty.
+	Matrix        string   `protobuf:"bytes,3,opt,name=matrix,proto3" json:"matrix,omitempty"`
+	Classes       []string `protobuf:"bytes,4,rep,name=classes,proto3" json:"classes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Layout) Reset() {
+	*x = Layout{}
+	mi := &file_weir_v1_serving_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Layout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Layout) ProtoMessage() {}
+
+func (x *Layout) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_serving_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Layout.ProtoReflect.Descriptor instead.
+func (*Layout) Descriptor() ([]byte, []int) {
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Layout) GetInputs() []string {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *Layout) GetNumbers() uint32 {
+	if x != nil {
+		return x.Numbers
+	}
+	return 0
+}
+
+func (x *Layout) GetMatrix() string {
+	if x != nil {
+		return x.Matrix
+	}
+	return ""
+}
+
+func (x *Layout) GetClasses() []string {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
 type ServedModel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -585,7 +666,7 @@ type ServedModel struct {
 
 func (x *ServedModel) Reset() {
 	*x = ServedModel{}
-	mi := &file_weir_v1_serving_proto_msgTypes[6]
+	mi := &file_weir_v1_serving_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +678,7 @@ func (x *ServedModel) String() string {
 func (*ServedModel) ProtoMessage() {}
 
 func (x *ServedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[6]
+	mi := &file_weir_v1_serving_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +691,7 @@ func (x *ServedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModel.ProtoReflect.Descriptor instead.
 func (*ServedModel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ServedModel) GetName() string {
@@ -674,7 +755,7 @@ type Trial struct {
 
 func (x *Trial) Reset() {
 	*x = Trial{}
-	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	mi := &file_weir_v1_serving_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +767,7 @@ func (x *Trial) String() string {
 func (*Trial) ProtoMessage() {}
 
 func (x *Trial) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	mi := &file_weir_v1_serving_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +780,7 @@ func (x *Trial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trial.ProtoReflect.Descriptor instead.
 func (*Trial) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Trial) GetId() string {
@@ -805,7 +886,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_serving_proto_msgTypes[8]
+	mi := &file_weir_v1_serving_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +898,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[8]
+	mi := &file_weir_v1_serving_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +911,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Pool) GetName() string {
@@ -863,7 +944,7 @@ type ServingProcess struct {
 
 func (x *ServingProcess) Reset() {
 	*x = ServingProcess{}
-	mi := &file_weir_v1_serving_proto_msgTypes[9]
+	mi := &file_weir_v1_serving_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +956,7 @@ func (x *ServingProcess) String() string {
 func (*ServingProcess) ProtoMessage() {}
 
 func (x *ServingProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[9]
+	mi := &file_weir_v1_serving_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +969,7 @@ func (x *ServingProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingProcess.ProtoReflect.Descriptor instead.
 func (*ServingProcess) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ServingProcess) GetTaskId() string {
@@ -943,7 +1024,7 @@ type HeldModels struct {
 
 func (x *HeldModels) Reset() {
 	*x = HeldModels{}
-	mi := &file_weir_v1_serving_proto_msgTypes[10]
+	mi := &file_weir_v1_serving_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1036,7 @@ func (x *HeldModels) String() string {
 func (*HeldModels) ProtoMessage() {}
 
 func (x *HeldModels) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[10]
+	mi := &file_weir_v1_serving_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1049,7 @@ func (x *HeldModels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldModels.ProtoReflect.Descriptor instead.
 func (*HeldModels) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HeldModels) GetModels() []*HeldModel {
@@ -1013,7 +1094,7 @@ type HeldModel struct {
 
 func (x *HeldModel) Reset() {
 	*x = HeldModel{}
-	mi := &file_weir_v1_serving_proto_msgTypes[11]
+	mi := &file_weir_v1_serving_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1106,7 @@ func (x *HeldModel) String() string {
 func (*HeldModel) ProtoMessage() {}
 
 func (x *HeldModel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[11]
+	mi := &file_weir_v1_serving_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1119,7 @@ func (x *HeldModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldModel.ProtoReflect.Descriptor instead.
 func (*HeldModel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeldModel) GetDeployment() string {
@@ -1075,7 +1156,7 @@ type Measures struct {
 
 func (x *Measures) Reset() {
 	*x = Measures{}
-	mi := &file_weir_v1_serving_proto_msgTypes[12]
+	mi := &file_weir_v1_serving_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1168,7 @@ func (x *Measures) String() string {
 func (*Measures) ProtoMessage() {}
 
 func (x *Measures) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[12]
+	mi := &file_weir_v1_serving_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1181,7 @@ func (x *Measures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measures.ProtoReflect.Descriptor instead.
 func (*Measures) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Measures) GetMetrics() map[string]string {
@@ -1133,7 +1214,7 @@ type HeldStatus struct {
 
 func (x *HeldStatus) Reset() {
 	*x = HeldStatus{}
-	mi := &file_weir_v1_serving_proto_msgTypes[13]
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1226,7 @@ func (x *HeldStatus) String() string {
 func (*HeldStatus) ProtoMessage() {}
 
 func (x *HeldStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[13]
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1239,7 @@ func (x *HeldStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldStatus.ProtoReflect.Descriptor instead.
 func (*HeldStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HeldStatus) GetDeployment() string {
@@ -1208,7 +1289,7 @@ type ServingLoad struct {
 
 func (x *ServingLoad) Reset() {
 	*x = ServingLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1301,7 @@ func (x *ServingLoad) String() string {
 func (*ServingLoad) ProtoMessage() {}
 
 func (x *ServingLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1314,7 @@ func (x *ServingLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingLoad.ProtoReflect.Descriptor instead.
 func (*ServingLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ServingLoad) GetMilliseconds() uint64 {
@@ -1269,7 +1350,7 @@ type DeploymentLoad struct {
 
 func (x *DeploymentLoad) Reset() {
 	*x = DeploymentLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1362,7 @@ func (x *DeploymentLoad) String() string {
 func (*DeploymentLoad) ProtoMessage() {}
 
 func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1375,7 @@ func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLoad.ProtoReflect.Descriptor instead.
 func (*DeploymentLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeploymentLoad) GetName() string {
@@ -1362,7 +1443,7 @@ type VersionLoad struct {
 
 func (x *VersionLoad) Reset() {
 	*x = VersionLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1455,7 @@ func (x *VersionLoad) String() string {
 func (*VersionLoad) ProtoMessage() {}
 
 func (x *VersionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1468,7 @@ func (x *VersionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionLoad.ProtoReflect.Descriptor instead.
 func (*VersionLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VersionLoad) GetVersion() uint64 {
@@ -1466,7 +1547,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1559,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1572,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Rejection) GetStatus() uint32 {
@@ -1527,7 +1608,7 @@ type RoutesApplied struct {
 
 func (x *RoutesApplied) Reset() {
 	*x = RoutesApplied{}
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1620,7 @@ func (x *RoutesApplied) String() string {
 func (*RoutesApplied) ProtoMessage() {}
 
 func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1633,7 @@ func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesApplied.ProtoReflect.Descriptor instead.
 func (*RoutesApplied) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RoutesApplied) GetIndex() uint64 {
@@ -1605,7 +1686,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\bprevious\x18\a \x01(\v2\x16.weir.v1.ServedVersionR\bprevious\x12#\n" +
 	"\rmost_replicas\x18\x1e \x01(\rR\fmostReplicas\x12!\n" +
 	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xc3\x01\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\x01\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -1613,7 +1694,13 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x06digest\x18\x04 \x01(\tR\x06digest\x12\x18\n" +
 	"\aruntime\x18\x05 \x01(\tR\aruntime\x12\x14\n" +
 	"\x05point\x18\x06 \x01(\tR\x05point\x12\"\n" +
-	"\fcaller_teams\x18\xc2\x03 \x03(\tR\vcallerTeams\"\xe5\x01\n" +
+	"\fcaller_teams\x18\xc2\x03 \x03(\tR\vcallerTeams\x12'\n" +
+	"\x06layout\x18\a \x01(\v2\x0f.weir.v1.LayoutR\x06layout\"l\n" +
+	"\x06Layout\x12\x16\n" +
+	"\x06inputs\x18\x01 \x03(\tR\x06inputs\x12\x18\n" +
+	"\anumbers\x18\x02 \x01(\rR\anumbers\x12\x16\n" +
+	"\x06matrix\x18\x03 \x01(\tR\x06matrix\x12\x18\n" +
+	"\aclasses\x18\x04 \x03(\tR\aclasses\"\xe5\x01\n" +
 	"\vServedModel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\bversions\x18\x02 \x03(\v2\x16.weir.v1.ServedVersionR\bversions\x12;\n" +
@@ -1714,7 +1801,7 @@ func file_weir_v1_serving_proto_rawDescGZIP() []byte {
 	return file_weir_v1_serving_proto_rawDescData
 }
 
-var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_weir_v1_serving_proto_goTypes = []any{
 	(*Routes)(nil),                // 0: weir.v1.Routes
 	(*Doors)(nil),                 // 1: weir.v1.Doors
@@ -1722,52 +1809,54 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	(*RoutesGone)(nil),            // 3: weir.v1.RoutesGone
 	(*Route)(nil),                 // 4: weir.v1.Route
 	(*ServedVersion)(nil),         // 5: weir.v1.ServedVersion
-	(*ServedModel)(nil),           // 6: weir.v1.ServedModel
-	(*Trial)(nil),                 // 7: weir.v1.Trial
-	(*Pool)(nil),                  // 8: weir.v1.Pool
-	(*ServingProcess)(nil),        // 9: weir.v1.ServingProcess
-	(*HeldModels)(nil),            // 10: weir.v1.HeldModels
-	(*HeldModel)(nil),             // 11: weir.v1.HeldModel
-	(*Measures)(nil),              // 12: weir.v1.Measures
-	(*HeldStatus)(nil),            // 13: weir.v1.HeldStatus
-	(*ServingLoad)(nil),           // 14: weir.v1.ServingLoad
-	(*DeploymentLoad)(nil),        // 15: weir.v1.DeploymentLoad
-	(*VersionLoad)(nil),           // 16: weir.v1.VersionLoad
-	(*Rejection)(nil),             // 17: weir.v1.Rejection
-	(*RoutesApplied)(nil),         // 18: weir.v1.RoutesApplied
-	nil,                           // 19: weir.v1.ServedModel.AliasesEntry
-	nil,                           // 20: weir.v1.Measures.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(*Layout)(nil),                // 6: weir.v1.Layout
+	(*ServedModel)(nil),           // 7: weir.v1.ServedModel
+	(*Trial)(nil),                 // 8: weir.v1.Trial
+	(*Pool)(nil),                  // 9: weir.v1.Pool
+	(*ServingProcess)(nil),        // 10: weir.v1.ServingProcess
+	(*HeldModels)(nil),            // 11: weir.v1.HeldModels
+	(*HeldModel)(nil),             // 12: weir.v1.HeldModel
+	(*Measures)(nil),              // 13: weir.v1.Measures
+	(*HeldStatus)(nil),            // 14: weir.v1.HeldStatus
+	(*ServingLoad)(nil),           // 15: weir.v1.ServingLoad
+	(*DeploymentLoad)(nil),        // 16: weir.v1.DeploymentLoad
+	(*VersionLoad)(nil),           // 17: weir.v1.VersionLoad
+	(*Rejection)(nil),             // 18: weir.v1.Rejection
+	(*RoutesApplied)(nil),         // 19: weir.v1.RoutesApplied
+	nil,                           // 20: weir.v1.ServedModel.AliasesEntry
+	nil,                           // 21: weir.v1.Measures.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
 	4,  // 1: weir.v1.Routes.routes:type_name -> weir.v1.Route
-	8,  // 2: weir.v1.Routes.pools:type_name -> weir.v1.Pool
-	6,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
+	9,  // 2: weir.v1.Routes.pools:type_name -> weir.v1.Pool
+	7,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
 	1,  // 4: weir.v1.Routes.doors:type_name -> weir.v1.Doors
 	2,  // 5: weir.v1.Doors.visitors:type_name -> weir.v1.Visitor
-	21, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
+	22, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
-	7,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
+	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	5,  // 10: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	19, // 11: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
-	5,  // 12: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	21, // 13: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	21, // 14: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
-	9,  // 15: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
-	11, // 16: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
-	5,  // 17: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
-	12, // 18: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	20, // 19: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
-	15, // 20: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	16, // 21: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	17, // 22: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	6,  // 10: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
+	5,  // 11: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
+	20, // 12: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	5,  // 13: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
+	22, // 14: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	22, // 15: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	10, // 16: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
+	12, // 17: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
+	5,  // 18: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
+	13, // 19: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
+	21, // 20: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	16, // 21: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	17, // 22: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	18, // 23: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }
@@ -1781,7 +1870,7 @@ func file_weir_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_serving_proto_rawDesc), len(file_weir_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

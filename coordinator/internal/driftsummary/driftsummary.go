@@ -29,12 +29,12 @@ const unknownThreshold = 0.05
 const resetNote = "Drift statistics and alerts are reset when a serving process restarts or the version moves to another process."
 
 // Summarize summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since
-// is when the count of its records began, or zero if that is unknown. imported is set for a model that Weir has not
-// trained.
-func Summarize(v *weirv1.RecordFigures, since time.Time, imported bool) (status, summary string) {
+// is when the count of its records began, or zero if that is unknown. lacksReference is set for an imported model that
+// was registered without a reference table.
+func Summarize(v *weirv1.RecordFigures, since time.Time, lacksReference bool) (status, summary string) {
 	switch {
-	case imported:
-		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data."
+	case lacksReference:
+		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data. To add one, register it with a reference table."
 	case v == nil || v.Records == 0 && v.MeasuredInputs == 0:
 		return NotMeasured, "Drift is not measured: no serving process has reported any records. " + resetNote
 	}

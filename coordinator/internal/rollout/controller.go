@@ -39,7 +39,7 @@ func New(t *leader.Term, routes *routing.Manager) *Controller {
 
 // Run drives deployments until ctx is canceled.
 func (ctl *Controller) Run(ctx context.Context) {
-	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.releaseIdleCPU)
+	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.compactFeedback, ctl.releaseIdleCPU)
 }
 
 // decisionInterval is the time between rollout and autoscaling decisions.
@@ -246,14 +246,19 @@ func (v *verdictCache) retain(active map[string]bool) {
 // feedbackCleanupInterval is the time between deletions of the feedback of finished rollouts.
 const feedbackCleanupInterval = time.Hour
 
-// deleteOldFeedback deletes the stored feedback of finished rollouts until ctx is canceled.
+// deleteOldFeedback deletes the stored feedback of finished rollouts and removed deployments until ctx is canceled.
 func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 	for ctl.term.Blobs().Store != nil { // nil in some tests
 		if wait.Until(ctx, nil, time.Now().Add(feedbackCleanupInterval)); ctx.Err() != nil {
 			return
 		}
 		var active []string
-		ctl.term.View(func(m *state.Machine) { active = m.RolloutIDs() })
+		ctl.term.View(func(m *state.Machine) {
+			active = m.RolloutIDs()
+			for name := range m.CreationTimes() {
+				active = append(active, feedback.DeploymentID(name))
+			}
+		})
 		if err := ctl.feedback.Prune(ctx, active, time.Now()); err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot delete the feedback of finished rollouts", "error", err)
 		}

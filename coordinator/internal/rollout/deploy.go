@@ -16,10 +16,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/measure"
+	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -153,13 +155,16 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Deploy
 			_, _ = rand.Read(d.Secret) // never fails
 		}
 		d.Compared = check.Current.GetDigest()
+		if !check.Config.ChangeInputs {
+			d.Layout = check.Current.GetLayout() // A comparison replaces it.
+		}
 		shouldCompare := check.Current != nil && !check.Config.ChangeInputs && check.Current.Digest != check.Config.Model.Digest
 		if !shouldCompare && check.Config.Measures() == nil {
 			continue
 		}
 		readers.Go(func() error {
 			if shouldCompare {
-				d.Problem = compareSignatures(ctx, t, check)
+				d.Layout, d.Problem = compareSignatures(ctx, t, check)
 			}
 			if d.Problem == "" {
 				d.Problem = checkMeasures(ctx, t, &check.Config)
@@ -183,23 +188,34 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 	return fmt.Sprintf("%s@%d: %s", exported.Name, exported.Version, d.Unserved())
 }
 
-// compareSignatures returns why the new version is incompatible with clients of the current one, or "". An unreadable
-// signature passes, because loading the version reports that error later.
-func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCheck) string {
+// compareSignatures returns the layout in which the new version can serve the clients of the current one, or why it
+// cannot. An unreadable signature passes, because loading the version reports that error later.
+func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCheck) (layout *weirv1.Layout, problem string) {
+	inherited := check.Current.Layout
 	current, err := readSignature(ctx, t, check.Current.Prefix)
 	if err != nil {
 		t.Logger().Warn("cannot compare model versions", "deployment", check.Config.Name, "error", err)
-		return ""
+		return inherited, ""
 	}
 	candidate, err := readSignature(ctx, t, check.Config.Model.Prefix)
 	if err != nil {
-		return ""
+		return inherited, ""
 	}
+	// Between two versions that Weir has trained, another order means that the data has changed, so it is reported.
+	// Users have little control over the order and the datatypes of an imported model.
+	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
+	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.Has(state.RuleLayouts) })
 	difference := current.Difference(candidate)
-	if difference == "" {
-		return ""
+	if canAdapt {
+		if layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried()); err == nil {
+			return layout, ""
+		}
+		difference = err.Error()
 	}
-	return fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
+	if difference == "" {
+		return nil, ""
+	}
+	return nil, fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
 		check.Current.Version, check.Config.Model.Version, difference)
 }
 
@@ -208,13 +224,15 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 	if config.Measures() == nil {
 		return ""
 	}
-	if config.Model.Runtime != "" {
-		return "the 'metrics' and 'slices' settings require a model trained by Weir; this model runs on " + config.Model.Runtime
-	}
 	signature, err := readSignature(ctx, t, config.Model.Prefix)
 	if err != nil {
 		t.Logger().Warn("cannot validate deployment metrics", "deployment", config.Name, "error", err)
 		return ""
+	}
+	if config.Model.Runtime != "" {
+		if _, err := runtime.TableOf(signature); err != nil {
+			return "metrics and slices: " + err.Error()
+		}
 	}
 	var names []string
 	for _, column := range measure.Columns(signature) {

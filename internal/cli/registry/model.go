@@ -263,6 +263,7 @@ named columns and returns label and probabilities, or prediction, like a model t
 	cmd.Flags().StringSliceVar(&opts.names.Columns, "columns", nil, "names of the columns of the model's matrix input, or of its inputs, in the order of training")
 	cmd.Flags().StringVar(&opts.names.Label, "label", "", "column that the model predicts")
 	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil, "values of the label, in the order of the model's probabilities")
+	cmd.Flags().StringVar(&opts.reference, "reference", "", "`table` like the training data, against which deployments measure drift; only a summary of it is stored")
 	cmd.Flags().StringVar(&opts.python.File, "requirements", "", "requirements file or lock file with the Python packages of the runtime (default: the node's own)")
 	cmd.Flags().StringVar(&opts.python.Version, "python-version", "", "Python version for --requirements, such as 3.12 (default: this machine's)")
 	cmd.Flags().StringSliceVar(&opts.python.Preinstalled, "preinstalled", nil, "packages that --requirements takes from the node's interpreter, such as torch")
@@ -270,9 +271,10 @@ named columns and returns label and probabilities, or prediction, like a model t
 }
 
 type modelPushOptions struct {
-	runtime string
-	names   runtime.Names
-	python  weirv1.PythonEnvironment
+	runtime   string
+	names     runtime.Names
+	reference string
+	python    weirv1.PythonEnvironment
 }
 
 // writeLock resolves --requirements into a file in dir, and returns its path. It returns "" without that flag.
@@ -307,6 +309,11 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	found, err := runtime.InspectLocked(cmd.Context(), args[1], opts.runtime, lock)
 	if err == nil {
 		err = found.Name(args[1], opts.names)
+	}
+	if err == nil && opts.reference != "" {
+		if found.Description.Baseline, err = readBaseline(cmd.Context(), found.Description.Signature, opts.reference); err != nil {
+			err = fmt.Errorf("--reference: %w", err)
+		}
 	}
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)

@@ -94,6 +94,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 	flags.StringVar(&opts.shadow, "shadow", "", "mirror all requests, or the given fraction, to the candidate")
 	flags.StringVar(&opts.by, "by", "", "input field to use as the sticky routing key, such as \"user\"; requests with the same value go to the same version")
 	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
+	flags.StringSliceVar(&opts.keep, "keep", nil, "request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
 	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
 	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
@@ -110,6 +111,7 @@ type deployOptions struct {
 	isolated, changeInputs, follow bool
 	traffic, log                   fractionFlag
 	canary, test, shadow           string
+	keep                           []string
 }
 
 func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
@@ -130,6 +132,9 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 			return exitcode.Usagef("--%s: %s", flag, yaml.FormatError(err, false, false))
 		}
 		settings[flag] = value
+	}
+	if cmd.Flags().Changed("keep") {
+		settings["keep"] = append([]string{}, opts.keep...) // never null
 	}
 	specs, err := deploymentSpecs(args, opts.file, settings)
 	if err != nil {

@@ -99,7 +99,7 @@ func listAllDeployments(ctx context.Context, client weirv1.ControlClient, reques
 func newDeploymentShowCommand() *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{
-		Use: "show DEPLOYMENT", Short: "Show a deployment's status, latency, drift and history", Args: cobra.ExactArgs(1),
+		Use: "show DEPLOYMENT", Short: "Show a deployment's status, latency, live accuracy, drift and history", Args: cobra.ExactArgs(1),
 		Example: `  weir deployment show digits
   weir deployment show digits -o json`,
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
@@ -151,6 +151,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 				v.GetModel(), v.GetVersion(), r.GetStatus(), output.OneLine(r.GetMessage()), humanize.Amount(int(r.GetRequests()), "request"))
 		}
 	}
+	if err := printFeedback(w, status.GetFeedback()); err != nil {
+		return err
+	}
 	if err := printRecords(w, records); err != nil {
 		return err
 	}
@@ -158,6 +161,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	printProcesses(w, d)
 	if share := d.GetSettings().GetLog(); share > 0 {
 		fmt.Fprintf(w, "log       %s of requests\n", formatPercent(share))
+	}
+	if columns := d.GetSettings().GetKeepColumns(); len(columns) > 0 {
+		fmt.Fprintf(w, "keep      %s\n", output.OneLine(strings.Join(columns, ", ")))
 	}
 	if alias := d.GetSettings().GetFollow(); alias != "" {
 		fmt.Fprintf(w, "follows   %s@%s (redeployed whenever the alias moves)\n", d.GetModel(), alias)

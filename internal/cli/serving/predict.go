@@ -42,6 +42,9 @@ is one text. For an input that is a file, such as an image, pass its path.
 in any order, and extra columns are ignored. A file without a header must use the order
 above.
 
+--explain adds each column's contribution to the prediction (SHAP values), for models of
+trees. The text shows the five largest; '-o json' has all of them.
+
 If a record is invalid, the command prints the predictions for the preceding records and
 exits with a non-zero code.`,
 		Example: `  weir predict flights "ORD,2001-01-14 21:55"
@@ -58,13 +61,15 @@ exits with a non-zero code.`,
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVarP(&opts.source.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
+	cmd.Flags().BoolVar(&opts.explain, "explain", false, "show how much each column contributes to each prediction; requires a model of trees")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
 
 type predictOptions struct {
-	source recordSource
-	format output.Format
+	source  recordSource
+	format  output.Format
+	explain bool
 }
 
 func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
@@ -84,6 +89,7 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
+		p.explain = opts.explain
 		return opts.source.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
 	})
 }

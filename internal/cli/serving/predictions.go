@@ -1,6 +1,8 @@
 package serving
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/serve/sample"
 )
 
 // Predictions holds a model's predictions for a sequence of records.
@@ -26,6 +29,8 @@ type Predictions struct {
 	Predictions []float32 `json:"predictions,omitempty"`
 	// Outputs is set instead for an imported model. It holds one value per record, by output name.
 	Outputs map[string][]json.RawMessage `json:"outputs,omitempty"`
+	// Explanations has one entry per record, if they were requested.
+	Explanations []explanation `json:"explanations,omitempty"`
 	unseenCategories
 }
 
@@ -35,6 +40,22 @@ type tensor[T any] struct {
 }
 
 func parsePredictions(code int, content []byte) (*Predictions, error) {
+	if code != http.StatusOK || !bytes.Contains(content, []byte(`"explained_columns":`)) {
+		return parseOutputs(code, content, 0)
+	}
+	all, err := sample.ParseExplanation(content)
+	if err != nil || all == nil {
+		return nil, cmp.Or(err, errors.New("invalid response: the explanation has no columns"))
+	}
+	p, err := parseOutputs(code, content, 2)
+	if err == nil {
+		p.addExplanations(all)
+	}
+	return p, err
+}
+
+// parseOutputs decodes a response without its last numSkipped outputs.
+func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error) {
 	var response struct {
 		ModelName    string            `json:"model_name"`
 		ModelVersion string            `json:"model_version"`
@@ -49,6 +70,7 @@ func parsePredictions(code int, content []byte) (*Predictions, error) {
 		return nil, errors.New(response.Error)
 	}
 	result := &Predictions{Model: response.ModelName, ModelVersion: response.ModelVersion, unseenCategories: response.Parameters}
+	response.Outputs = response.Outputs[:len(response.Outputs)-numSkipped]
 	headers := make([]outputHeader, len(response.Outputs))
 	for i, output := range response.Outputs {
 		if err := json.Unmarshal(output, &headers[i]); err != nil {
@@ -172,6 +194,7 @@ func (w *predictionWriter) add(p *Predictions) error {
 		w.all.Labels = append(w.all.Labels, w.labels[label])
 	}
 	w.all.Probabilities = append(w.all.Probabilities, p.Probabilities...)
+	w.all.Explanations = append(w.all.Explanations, p.Explanations...)
 	w.all.Predictions = append(w.all.Predictions, p.Predictions...)
 	if p.Outputs != nil && w.all.Outputs == nil {
 		w.all.Outputs = make(map[string][]json.RawMessage)
@@ -186,6 +209,9 @@ func (w *predictionWriter) add(p *Predictions) error {
 func (w *predictionWriter) print(p *Predictions) error {
 	var text strings.Builder
 	isFirst := w.records == p.records()
+	if p.Explanations != nil {
+		return w.printExplained(p, isFirst)
+	}
 	if p.Predictions != nil {
 		if isFirst {
 			text.WriteString("PREDICTION\n")

@@ -31,6 +31,7 @@ type predictor struct {
 	url        string // the model's URL at a working endpoint
 	inputs     []modelTensor
 	classes    int  // width of the widest output; 1 for a regression model
+	explain    bool // requests ask for explanations
 	wasReady   bool // an endpoint has been ready before, so failures are worth retrying
 }
 
@@ -156,11 +157,12 @@ type batch struct {
 	data    [][]byte // by input
 	records int
 	bytes   int
+	explain bool
 	files   []string // by record, if the model's input is a file
 }
 
 func (p *predictor) newBatch() *batch {
-	return &batch{inputs: p.inputs, data: make([][]byte, len(p.inputs))}
+	return &batch{inputs: p.inputs, data: make([][]byte, len(p.inputs)), explain: p.explain}
 }
 
 // Limits of a batch. Servers accept requests of up to 16 MiB, and a response has one number per record and class.
@@ -168,9 +170,14 @@ const (
 	maxBatchRecords = 4096
 	maxBatchBytes   = 4 << 20
 	maxBatchOutputs = 1 << 20
+	// maxExplainedRecords keeps a request for explanations, which are slow, within its deadline.
+	maxExplainedRecords = 64
 )
 
 func (p *predictor) isFull(b *batch) bool {
+	if p.explain && b.records >= min(maxExplainedRecords, maxBatchOutputs/p.classes/(len(p.columns())+1)) {
+		return true
+	}
 	if b.records >= model.PreparedRows && slices.ContainsFunc(p.inputs, func(t modelTensor) bool { return t.isRaw() }) {
 		return true // Such models are slow, and a request has a deadline.
 	}
@@ -251,7 +258,11 @@ func (b *batch) body() (body []byte, header int, err error) {
 		}
 		input.Parameters = tensorParameters{BinaryDataSize: len(b.data[i])}
 	}
-	if body, err = json.Marshal(map[string]any{"inputs": inputs}); err != nil {
+	request := map[string]any{"inputs": inputs}
+	if b.explain {
+		request["parameters"] = map[string]bool{"explain": true}
+	}
+	if body, err = json.Marshal(request); err != nil {
 		return nil, 0, err
 	}
 	return slices.Concat(append([][]byte{body}, b.data...)...), len(body), nil

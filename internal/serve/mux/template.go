@@ -16,13 +16,14 @@ type requestTemplate struct {
 	protocol                                     Protocol
 	method, path                                 string
 	contentType, contentEncoding, acceptEncoding string
-	logRequest, shadow                           bool
+	keepColumns                                  string
+	logRequest, shadow, track                    bool
 }
 
 func templateOfRequest(r *Request) requestTemplate {
 	return requestTemplate{
 		r.Deployment, r.Named, r.Version, r.Protocol, r.Method, r.Path,
-		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.Keep, r.Shadow,
+		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.KeepColumns, r.Keep, r.Shadow, r.Track,
 	}
 }
 
@@ -31,7 +32,7 @@ func (t requestTemplate) encode() proto.Message {
 		Deployment: sanitize(t.deployment), Named: sanitize(t.requestedVersion), Version: t.version, Protocol: uint32(t.protocol),
 		Method: sanitize(t.method), Path: sanitize(t.path),
 		ContentType: sanitize(t.contentType), ContentEncoding: sanitize(t.contentEncoding), AcceptEncoding: sanitize(t.acceptEncoding),
-		Keep: t.logRequest, Shadow: t.shadow,
+		KeepColumns: sanitize(t.keepColumns), Keep: t.logRequest, Shadow: t.shadow, Track: t.track,
 	}
 }
 
@@ -39,8 +40,8 @@ func decodeRequest(f *weirv1.RequestForm) *Request {
 	return &Request{
 		Deployment: f.GetDeployment(), Named: f.GetNamed(), Version: f.GetVersion(), Protocol: Protocol(f.GetProtocol()),
 		Method: f.GetMethod(), Path: f.GetPath(),
-		Header: Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding(), AcceptEncoding: f.GetAcceptEncoding()},
-		Keep:   f.GetKeep(), Shadow: f.GetShadow(),
+		Header:      Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding(), AcceptEncoding: f.GetAcceptEncoding()},
+		KeepColumns: f.GetKeepColumns(), Keep: f.GetKeep(), Shadow: f.GetShadow(), Track: f.GetTrack(),
 	}
 }
 

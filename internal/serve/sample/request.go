@@ -32,7 +32,7 @@ type tensor struct {
 
 // Request builds a request body from records, each a JSON object keyed by input name. An input that only some records
 // have is null in the others. Names that the model lacks are ignored.
-func Request(s *model.Signature, records []string) ([]byte, error) {
+func Request(s *model.Signature, records []string, explain bool) ([]byte, error) {
 	if len(records) == 0 || len(records) > maxRecords {
 		return nil, fmt.Errorf("expected 1 to %d records, got %d; send larger batches directly to a gateway", maxRecords, len(records))
 	}
@@ -66,7 +66,11 @@ func Request(s *model.Signature, records []string) ([]byte, error) {
 		t.Shape = append(t.Shape, shapeOf(t.Data[0])...)
 		tensors = append(tensors, t)
 	}
-	return json.Marshal(map[string][]tensor{"inputs": tensors})
+	body := map[string]any{"inputs": tensors}
+	if explain {
+		body["parameters"] = map[string]bool{"explain": true}
+	}
+	return json.Marshal(body)
 }
 
 // coerce quotes a number or boolean for a string tensor. The model decodes both forms identically.
@@ -97,6 +101,10 @@ type inferResponse struct {
 	Parameters struct {
 		Digest  string `json:"digest"`
 		Unknown string `json:"unknown_categories"`
+		// These are JSON lists. Classes is set if the deployment's order is not the version's.
+		Classes          string `json:"classes"`
+		ExplainedColumns string `json:"explained_columns"`
+		ExplainedClasses string `json:"explained_classes"`
 	} `json:"parameters"`
 	Outputs []tensor `json:"outputs"`
 	Error   string   `json:"error"`
@@ -121,6 +129,16 @@ func ParseResponse(s *model.Signature, body []byte) (*weirv1.PredictResponse, er
 	if a.Parameters.Unknown != "" {
 		response.Unknown = strings.Split(a.Parameters.Unknown, ", ")
 	}
+	if a.Parameters.Classes != "" {
+		arranged := *s
+		if arranged.Classes, s = nil, &arranged; json.Unmarshal([]byte(a.Parameters.Classes), &arranged.Classes) != nil {
+			return nil, errors.New("invalid gateway response: the parameter classes is not a list")
+		}
+	}
+	explanation, err := a.takeExplanation()
+	if err != nil {
+		return nil, err
+	}
 	if len(a.Outputs) == 0 || len(a.Outputs[0].Shape) == 0 {
 		return nil, errors.New("the gateway response has no outputs")
 	}
@@ -137,6 +155,9 @@ func ParseResponse(s *model.Signature, body []byte) (*weirv1.PredictResponse, er
 			if err := addOutput(p, s, out, out.Data[i*width:(i+1)*width]); err != nil {
 				return nil, err
 			}
+		}
+		if explanation != nil {
+			p.Explanation = explanation.Of(i, p.Label)
 		}
 		response.Predictions = append(response.Predictions, p)
 	}

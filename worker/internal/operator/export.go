@@ -34,8 +34,8 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if file, ok := fileSetting(step.Spec.GetConfig(), "model"); ok {
 		return exportFile(ctx, step, file, settings)
 	}
-	if !settings.IsZero() {
-		return nil, Permanent(errors.New("'columns', 'label' and 'classes' apply only to a model file, but this model is trained or registered; remove them"))
+	if !settings.IsZero() || settings.Reference != "" {
+		return nil, Permanent(errors.New("'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
 	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves

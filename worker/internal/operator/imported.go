@@ -3,13 +3,17 @@ package operator
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
@@ -28,11 +32,12 @@ func fileSetting(config, setting string) (file cas.File, ok bool) {
 type importSettings struct {
 	Name string
 	runtime.Names
+	Reference string
 }
 
 // exportFile registers a model file that a command produced.
 func exportFile(ctx context.Context, step Step, file cas.File, config importSettings) (map[string]any, error) {
-	exported, err := importFile(ctx, step, file, config.Names, step.Store, config.Name)
+	exported, err := importFile(ctx, step, file, config, step.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +68,8 @@ func exportCopy(ctx context.Context, step Step, prefix, name string) (map[string
 	return map[string]any{"model": exported}, err
 }
 
-// importFile checks a model file with synthetic records, and writes it to a store under the given name.
-func importFile(ctx context.Context, step Step, file cas.File, names runtime.Names, to blob.Store, name string) (model.Exported, error) {
+// importFile checks a model file with synthetic records, and writes it to a store.
+func importFile(ctx context.Context, step Step, file cas.File, config importSettings, to blob.Store) (model.Exported, error) {
 	dir, err := os.MkdirTemp("", "weir-export-*")
 	if err != nil {
 		return model.Exported{}, err
@@ -76,18 +81,36 @@ func importFile(ctx context.Context, step Step, file cas.File, names runtime.Nam
 	}
 	found, err := runtime.Inspect(ctx, path, "")
 	if err == nil {
-		err = found.Name(path, names)
+		err = found.Name(path, config.Names)
 	}
 	if err != nil {
 		return model.Exported{}, Permanent(err)
 	}
 	for _, note := range found.Notes {
-		step.Logger.Warn(note, "model", name)
+		step.Logger.Warn(note, "model", config.Name)
 	}
 	if found.Coupled {
-		step.Logger.Warn(runtime.CoupledNote, "model", name)
+		step.Logger.Warn(runtime.CoupledNote, "model", config.Name)
 	}
-	return storeImported(ctx, to, name, &found.Description, found.Paths)
+	if config.Reference != "" {
+		if found.Description.Baseline, err = readBaseline(ctx, step, found.Description.Signature, config.Reference); err != nil {
+			return model.Exported{}, fmt.Errorf("reference: %w", err)
+		}
+	}
+	return storeImported(ctx, to, config.Name, &found.Description, found.Paths)
+}
+
+// readBaseline computes the drift baseline of a model from a table or a set of a split.
+func readBaseline(ctx context.Context, step Step, s *model.Signature, table string) (*drift.Baseline, error) {
+	files, err := step.resolve(ctx, table, dataloader.Preparation{})
+	if err != nil {
+		return nil, err
+	}
+	records, err := step.newSource(files, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	return scoring.Baseline(ctx, s, records, step.files().Open)
 }
 
 // storeImported writes a model's files, whose local paths are given by name, and its description.

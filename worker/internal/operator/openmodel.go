@@ -55,7 +55,7 @@ func openModelFile(ctx context.Context, step Step, path string) (m scoring.Model
 		return nil, nil, err
 	}
 	file, _ := source.StoredFile(path) // resolveSettings has checked it.
-	exported, err := importFile(ctx, step, file, runtime.Names{}, store, "model")
+	exported, err := importFile(ctx, step, file, importSettings{Name: "model"}, store)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -92,6 +92,9 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
 			}
+			if err == nil && len(check.Config.KeepColumns) > 0 && !m.Has(state.RuleLayouts) {
+				err = errors.New("keep: not all coordinators support this setting; finish upgrading the cluster")
+			}
 			if err != nil {
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
 				continue

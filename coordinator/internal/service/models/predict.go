@@ -28,9 +28,11 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/measure"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -47,6 +49,11 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 		return nil, err
 	}
 	record, from := c.exampleRecord(ctx, found.run, signature, schema, int(request.GetRecord()))
+	if schema == nil {
+		if baseline := c.importedBaseline(ctx, found.prefix); baseline != nil {
+			record, from = baseline.Typical, "Typical values of the model's reference table."
+		}
+	}
 	response := sample.Describe(signature, schema, record)
 	if schema != nil {
 		response.About = sample.Summary(*spec, *schema)
@@ -134,6 +141,15 @@ func (c *call) describe(ctx context.Context, prefix string) (*model.Signature, *
 		return signature, nil, nil, nil
 	}
 	return signature, description.Spec, description.Schema, nil
+}
+
+// importedBaseline returns the baseline of an imported model, or nil if it has none or cannot be read.
+func (c *call) importedBaseline(ctx context.Context, prefix string) *drift.Baseline {
+	d, err := foreign.Read(ctx, c.Blobs(), prefix)
+	if err != nil {
+		return nil
+	}
+	return d.Baseline
 }
 
 const (
@@ -239,7 +255,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	body, err := sample.Request(signature, request.GetRecords())
+	body, err := sample.Request(signature, request.GetRecords(), request.GetExplain())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -436,7 +452,7 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 			current, since = response.Versions[0], stats.Models[0].Details.Since
 		}
 	}
-	response.Drift, response.Summary = driftsummary.Summarize(current, since, d.Runtime != "")
+	response.Drift, response.Summary = driftsummary.Summarize(current, since, d.Runtime != "" && c.importedBaseline(ctx, d.Prefix) == nil)
 	if d.Point != "" {
 		response.Summary = "Drift is not measured: the deployment serves checkpoints of a training job."
 	}

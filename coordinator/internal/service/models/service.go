@@ -108,7 +108,11 @@ func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploym
 		return nil, leader.UserError(err)
 	}
 	c.fillDeployments(d)
-	return c.rollout.Describe(ctx, d, time.Now()), nil
+	now := time.Now()
+	live := c.rollout.LiveFeedback(ctx, d, now)
+	response := c.rollout.Describe(ctx, d, now)
+	response.Feedback = live
+	return response, nil
 }
 
 // shownGateways is how many gateway addresses are listed: one to use, and fallbacks.

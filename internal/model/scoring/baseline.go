@@ -1,0 +1,142 @@
+package scoring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/model"
+)
+
+// maxCandidates bounds the values of a column among which the most frequent one is chosen.
+const maxCandidates = 1000
+
+// Baseline returns the drift baseline of an imported model with the signature s, given a table like its training data.
+// If the table has the model's label, the baseline also describes that.
+func Baseline(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*drift.Baseline, error) {
+	table, err := runtime.TableOf(s)
+	if err != nil {
+		return nil, err
+	}
+	names, err := source.Names(ctx, open)
+	if err != nil {
+		return nil, err
+	}
+	r := newReference(table.Signature)
+	if s.Label != "" && slices.Contains(names, s.Label) {
+		r.label = s.Label
+	}
+	columns := slices.Concat(r.numbers, r.categories)
+	if r.label != "" {
+		columns = append(columns, r.label)
+	}
+	if len(columns) == 0 {
+		return nil, errors.New("the model has no numeric or categorical input, so drift cannot be measured; omit the reference table")
+	}
+	if err := source.Read(ctx, open, columns, r.add); err != nil {
+		return nil, err
+	}
+	if r.records < drift.MinRecords {
+		return nil, fmt.Errorf("the table has %d records; a baseline needs at least %d", r.records, drift.MinRecords)
+	}
+	return r.baseline(), nil
+}
+
+// reference samples the records of a reference table.
+type reference struct {
+	numbers, categories []string
+	label               string
+	classes             map[uint64]int // index by runtime.CategoryKey; empty for regression
+
+	sampler      drift.Sampler
+	records      int
+	classRecords []int
+	counts       []map[string]int // of the first values of each category
+}
+
+func newReference(s *model.Signature) *reference {
+	r := &reference{classes: make(map[uint64]int), classRecords: make([]int, len(s.Classes))}
+	for i, p := range s.Inputs {
+		switch {
+		case i < s.Numbers && len(r.numbers) < drift.MaxNumbers:
+			r.numbers = append(r.numbers, p.Name)
+		case i >= s.Numbers && len(r.categories) < drift.MaxCategories && p.Kind != model.KindRawText && p.Kind != model.KindFile:
+			r.categories, r.counts = append(r.categories, p.Name), append(r.counts, make(map[string]int))
+		}
+	}
+	for i, class := range s.Classes {
+		r.classes[runtime.CategoryKey(class)] = i
+	}
+	return r
+}
+
+// add counts a record, whose fields are the numbers, the categories and the label.
+func (r *reference) add(fields []string, at *dataloader.Place) (err error) {
+	r.records++
+	last := len(fields) - 1
+	if r.label != "" && len(r.classes) > 0 {
+		text := at.Plain(last, fields[last])
+		if class, known := r.classes[runtime.CategoryKey(text)]; known {
+			r.classRecords[class]++
+		} else if text != "" {
+			return at.Wrong(last, fmt.Errorf("%.40q is not a class of the model; specify 'classes' %s", text, runtime.NamingHint))
+		}
+	}
+	numbers, keys, ok := r.sampler.Next(len(r.numbers)+1, len(r.categories))
+	if !ok {
+		return nil
+	}
+	for i := range r.numbers {
+		if numbers[i], err = at.Number(i, fields[i]); err != nil {
+			return err
+		}
+	}
+	for i, counts := range r.counts {
+		text := at.Plain(len(r.numbers)+i, fields[len(r.numbers)+i])
+		if keys[i] = runtime.CategoryKey(text); text != "" && (counts[text] > 0 || len(counts) < maxCandidates) {
+			counts[strings.Clone(text)]++
+		}
+	}
+	if numbers[len(r.numbers)] = float32(math.NaN()); r.label != "" && len(r.classes) == 0 {
+		numbers[len(r.numbers)], err = at.Number(last, fields[last])
+	}
+	return err
+}
+
+func (r *reference) baseline() *drift.Baseline {
+	b := &drift.Baseline{Label: r.sampler.Moments(len(r.numbers)), Typical: make(map[string]string)}
+	if r.label != "" && len(r.classes) > 0 {
+		b.ClassRecords = r.classRecords
+	}
+	for i, name := range r.numbers {
+		b.Columns = append(b.Columns, r.sampler.Number(name, i))
+		if median, ok := r.sampler.Median(i); ok {
+			b.Typical[name] = strconv.FormatFloat(float64(median), 'f', -1, 32)
+		}
+	}
+	for i, name := range r.categories {
+		b.Columns = append(b.Columns, r.sampler.Category(name, name, i, []uint64{runtime.CategoryKey("")}, true))
+		if mode := mostFrequent(r.counts[i]); mode != "" {
+			b.Typical[name] = mode
+		}
+	}
+	return b
+}
+
+// mostFrequent returns the most frequent value, or "" if all are so rare that they may identify a person.
+func mostFrequent(counts map[string]int) (mode string) {
+	const minCount = 10
+	for text, n := range counts {
+		if n >= minCount && (n > counts[mode] || n == counts[mode] && text < mode) {
+			mode = text
+		}
+	}
+	return mode
+}

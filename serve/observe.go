@@ -1,0 +1,95 @@
+package serve
+
+import (
+	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/feedback"
+)
+
+// observation is a successful request in the form in which every model is monitored. Its fields are empty where an
+// imported model has no named columns or no recognizable prediction.
+type observation struct {
+	records model.Records
+	// values has each record's number, or its probability of each class.
+	values []float32
+	// classes has each record's predicted class, if the model is imported and chooses it itself.
+	classes []int32
+	// numbers has the unrounded predictions of an imported regression model.
+	numbers []float64
+}
+
+// columns returns the signature that describes an observation's records.
+func (l *loadedModel) columns() *model.Signature {
+	if l.importedTable != nil {
+		return l.importedTable.Signature
+	}
+	return l.protocol.Signature()
+}
+
+// monitorImported makes an imported model observable, as far as its signature allows. baseline may be nil.
+func (l *loadedModel) monitorImported(baseline *drift.Baseline) {
+	s := l.protocol.Signature()
+	l.importedOutputs, _ = runtime.FindOutputs(s, len(s.Classes)) // Without them, there are only request statistics.
+	if l.importedTable, _ = runtime.TableOf(s); l.importedTable == nil {
+		return
+	}
+	l.schema = &model.Schema{Classes: s.Classes, Baseline: baseline}
+	if baseline != nil {
+		l.schema.ClassRecords = baseline.ClassRecords
+	}
+	if len(s.Classes) > 0 {
+		return
+	}
+	l.schema.Target = &model.Feature{Scale: 1}
+	if label := labelMoments(l.schema); label != nil && label.Deviation > 0 {
+		l.schema.Target = &model.Feature{Offset: float32(label.Mean), Scale: float32(1 / label.Deviation)}
+	}
+}
+
+// observe returns the observation of a successful job. It shares the job's buffers.
+func observe(j *job) (o observation) {
+	l := j.model.loadedModel
+	if !l.isImported() {
+		return observation{records: j.query.Records, values: j.result.Values}
+	}
+	if l.importedOutputs == nil || l.importedTable == nil && j.query.ID() == "" {
+		return o
+	}
+	values, classes, err := l.importedOutputs.Decode(j.result.Tensors, j.query.Records.Count)
+	if err != nil { // The outputs are not what their shapes suggest, such as logits instead of probabilities.
+		return o
+	}
+	if o.classes = classes; classes == nil {
+		o.numbers = values
+	}
+	if l.importedTable != nil {
+		o.records, o.values = l.importedTable.Records(j.query.Tensors), make([]float32, len(values))
+		for i, x := range values {
+			o.values[i] = runtime.Narrow(x)
+		}
+	}
+	return o
+}
+
+// served returns what later feedback on a job is compared with.
+func served(j *job, o *observation) feedback.Served {
+	s := feedback.Served{
+		Deployment: j.model.name, Version: j.model.version, ID: j.query.ID(), Shadow: j.request.Shadow, Records: j.query.Records.Count,
+		Classes: j.model.protocol.Signature().Classes, Numbers: o.numbers,
+	}
+	switch {
+	case j.model.isImported():
+		for _, class := range o.classes {
+			s.Labels = append(s.Labels, s.Classes[class])
+		}
+	case j.model.isRanking: // Only the order of its predictions has a meaning.
+	case len(s.Classes) > 0:
+		s.Labels = j.model.protocol.Labels(o.values)
+	default:
+		for _, x := range o.values {
+			s.Numbers = append(s.Numbers, float64(x))
+		}
+	}
+	return s
+}

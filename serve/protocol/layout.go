@@ -1,0 +1,211 @@
+package protocol
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/model"
+)
+
+// Clients depend on order wherever a request or a response has no names: in the tensor of all features, in the rows of
+// the V1 protocol, and in the probabilities. A layout lets a version serve them in the order of its predecessor (Y6).
+
+// maxLayoutBytes bounds a layout, which is part of the replicated state and of a frame template.
+const maxLayoutBytes = 32 << 10
+
+// InheritLayout checks that next can serve the clients of current, and returns the layout that it needs for them, or
+// nil if its own order will do. inherited is the layout of current and may be nil. If hasFallback is set, another
+// version serves the requests that next rejects, so next may require an input that was optional.
+func InheritLayout(current, next *model.Signature, inherited *weirv1.Layout, hasFallback bool) (*weirv1.Layout, error) {
+	layout := inherited
+	if layout == nil {
+		layout = layoutOf(current)
+	}
+	before, err := arrange(current, layout)
+	if err != nil {
+		return nil, err
+	}
+	after, err := arrange(next, layout)
+	if err != nil {
+		return nil, err
+	}
+	for i, p := range before.Inputs {
+		if err := checkInput(p, after.Inputs[i], hasFallback); err != nil {
+			return nil, err
+		}
+	}
+	before.Inputs, after.Inputs = nil, nil
+	for _, s := range []*model.Signature{before, after} { // A response states the precision of its numbers.
+		s.Outputs = slices.Clone(s.Outputs)
+		for i, p := range s.Outputs {
+			if p.Datatype == "FP64" {
+				s.Outputs[i].Datatype = model.DatatypeFloat
+			}
+		}
+	}
+	if difference := before.Difference(after); difference != "" {
+		return nil, errors.New(difference)
+	}
+	own := layoutOf(next)
+	if !slices.Equal(own.Classes, layout.Classes) && !slices.ContainsFunc(next.Outputs, func(p model.Port) bool {
+		return p.Name == model.ProbabilitiesOutput && slices.Equal(p.Shape, []int64{int64(len(own.Classes))})
+	}) {
+		return nil, fmt.Errorf("the order of the classes differs, and the model has no output %q to reorder", model.ProbabilitiesOutput)
+	}
+	switch {
+	case proto.Equal(own, layout):
+		return nil, nil
+	case proto.Size(layout) > maxLayoutBytes:
+		return nil, fmt.Errorf("the order of the inputs or classes differs, and their names exceed %d KiB", maxLayoutBytes>>10)
+	}
+	return layout, nil
+}
+
+func layoutOf(s *model.Signature) *weirv1.Layout {
+	layout := &weirv1.Layout{Numbers: uint32(s.Numbers), Matrix: s.Matrix, Classes: s.Classes}
+	for _, p := range s.Inputs {
+		layout.Inputs = append(layout.Inputs, p.Name)
+	}
+	return layout
+}
+
+// checkInput returns an error unless the values that clients send for before mean the same to after.
+func checkInput(before, after model.Port, hasFallback bool) error {
+	switch from, to := valueKind(before), valueKind(after); {
+	case !slices.Equal(before.Shape, after.Shape):
+		return fmt.Errorf("the shape of input %q changed from %s to %s", before.Name, shapeText(before.Shape), shapeText(after.Shape))
+	case from != to && (from != kindInteger || to != model.KindNumber):
+		return fmt.Errorf("input %q changed from %s to %s", before.Name, from, to)
+	case before.Optional && !after.Optional && !hasFallback:
+		return fmt.Errorf("input %q was optional and is now required", before.Name)
+	}
+	return nil
+}
+
+const kindInteger model.Kind = "integer"
+
+// valueKind returns what an input's values are, regardless of their precision.
+func valueKind(p model.Port) model.Kind {
+	switch {
+	case p.Datatype == "BOOL" || strings.Contains(p.Datatype, "INT"):
+		return kindInteger
+	case p.Datatype != model.DatatypeText:
+		return model.KindNumber
+	case p.Kind == "":
+		return model.KindCategory
+	}
+	return p.Kind
+}
+
+// arrange returns a copy of s with its inputs and classes in the order of a layout.
+func arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error) {
+	inputs, err := positions("input", layout.Inputs, layoutOf(s).Inputs)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := positions("class", layout.Classes, s.Classes); err != nil {
+		return nil, err
+	}
+	arranged := *s
+	arranged.Inputs, arranged.Classes = reorder(s.Inputs, inputs, 1), layout.Classes
+	arranged.Numbers, arranged.Matrix = min(int(layout.Numbers), len(inputs)), layout.Matrix
+	return &arranged, nil
+}
+
+// positions returns the index in after of each name in before. It fails unless both have the same names.
+func positions(subject string, before, after []string) ([]int, error) {
+	indexes := make(map[string]int, len(after))
+	for i, name := range after {
+		if _, isRepeated := indexes[name]; isRepeated {
+			return nil, fmt.Errorf("the model has %s %q twice", subject, name)
+		}
+		indexes[name] = i
+	}
+	order := make([]int, len(before))
+	for i, name := range before {
+		index, found := indexes[name]
+		if !found {
+			return nil, fmt.Errorf("%s %q was removed", subject, name)
+		}
+		order[i] = index
+		delete(indexes, name)
+	}
+	for _, name := range after {
+		if _, isLeft := indexes[name]; isLeft {
+			return nil, fmt.Errorf("%s %q was added", subject, name)
+		}
+	}
+	return order, nil
+}
+
+// reorder returns a copy of rows of len(order) elements, in which element i is the original's element order[i]. An
+// element consists of size values.
+func reorder[T any](rows []T, order []int, size int) []T {
+	result := make([]T, 0, len(rows))
+	for ; len(rows) > 0; rows = rows[len(order)*size:] {
+		for _, index := range order {
+			result = append(result, rows[index*size:][:size]...)
+		}
+	}
+	return result
+}
+
+// WithLayout returns a Model that decodes to the same records as m, but presents the order of a layout to clients.
+func (m *Model) WithLayout(layout *weirv1.Layout) (*Model, error) {
+	public, err := arrange(m.signature, layout)
+	if err != nil {
+		return nil, fmt.Errorf("the version does not fit the deployment's layout: %w", err)
+	}
+	arranged := *m
+	arranged.public, arranged.packed, arranged.sole, arranged.groups = public, nil, nil, make(map[string]*group)
+	for _, p := range public.Inputs {
+		arranged.groups[p.Name] = m.groups[p.Name]
+	}
+	arranged.addGroups()
+	if !slices.Equal(public.Classes, m.signature.Classes) {
+		arranged.classOrder, _ = positions("class", public.Classes, m.signature.Classes) // arrange has checked them.
+	}
+	return &arranged, nil
+}
+
+// publicGroup returns the group for a range of the public inputs.
+func (m *Model) publicGroup(name string, first, width int) *group {
+	if m.public == m.signature {
+		return m.newGroup(name, first, width)
+	}
+	// isString bypasses the fast paths for numbers, so that every value reaches Query.add.
+	g := &group{name: name, columns: m.public.Inputs[first : first+width], width: width, isString: true}
+	for _, p := range g.columns {
+		g.parts = append(g.parts, m.groups[p.Name])
+	}
+	return g
+}
+
+// replaceSplit replaces each tensor of a group with parts by the tensors of its parts.
+func (q *Query) replaceSplit() {
+	var inputs []*inputTensor
+	for _, t := range q.inputs {
+		if t.split == nil {
+			inputs = append(inputs, t)
+		}
+		for _, part := range t.split {
+			part.count, part.shape = t.count, []int64{int64(t.count)}
+			inputs = append(inputs, part)
+		}
+	}
+	q.inputs = inputs
+}
+
+// reorderClasses puts an output with one value per class in the public order.
+func (o *output) reorderClasses(order []int) {
+	if o.classes = reorder(o.classes, order, 1); o.data != nil {
+		o.data = reorder(o.data, order, datatypes[o.datatype].size)
+	} else {
+		o.floats = reorder(o.floats, order, 1)
+	}
+}
