@@ -27,6 +27,8 @@ def convert(model: Any) -> tuple[bytes, list[str]]:
         raise ValueError(f"{title} is neither a classifier nor a regressor; {ADVICE}")
     if is_classifier(model) and not hasattr(model, "predict_proba"):
         raise ValueError(f"{title} predicts no probabilities; wrap it in CalibratedClassifierCV")
+    if not hasattr(next(_steps(model)), "n_features_in_"):
+        raise ValueError(f"{title} does not take a table; {ADVICE}")
     try:
         from skl2onnx import to_onnx
     except ImportError as error:
