@@ -10,9 +10,6 @@ import { lastPart, Score } from './score'
 
 const Evaluation = lazy(() => import('./evaluation'))
 
-/** With more versions than this, the evaluation below them is out of sight. */
-const maxVisibleVersions = 12
-
 type Version = Schemas['ModelVersion']
 
 /** Model is the page of one model: its versions, newest first, and a test form and the evaluation of the selected one. */
@@ -64,7 +61,16 @@ export function Model({ name }: { name: string }) {
   return (
     <Page
       title={name}
-      sentence={selected && summarize(name, versions)}
+      sentence={
+        selected && (
+          <>
+            {summarize(name, versions)}{' '}
+            <button type="button" className="models-next" onClick={() => document.getElementById('evaluation')?.scrollIntoView()}>
+              Go to the evaluation
+            </button>
+          </>
+        )
+      }
       actions={
         selected && (
           <>
@@ -75,9 +81,6 @@ export function Model({ name }: { name: string }) {
             >
               Deploy version {selected.version}
             </Button>
-            {versions.length > maxVisibleVersions && (
-              <Button onClick={() => document.getElementById('evaluation')?.scrollIntoView()}>Evaluation</Button>
-            )}
             <Button title={`weir model alias ${name} champion ${selected.version}`} onClick={() => setOpen('alias')}>
               {selected.aliases?.length ? 'Edit aliases' : 'Add alias'}
             </Button>
