@@ -38,7 +38,7 @@ TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) && \
-	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -count 1 -timeout 10m -run '^TestPython' \
+	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -count 1 -timeout $(if $(WEIR_SOAK),60m,10m) -run '^TestPython' \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '"github.com/weir-ml/weir/test/python"' . | xargs -n 1 dirname | sort -u)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
@@ -53,7 +53,7 @@ test-slurm: ## run the same batch scripts on Weir and on Slurm, if it is install
 	export WEIR_TEST_SLURM=1; go test -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
 	go test -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
-soak: build ## run the long suites (two hours): race detector, mutation tests, simulator, fault drills
+soak: build ## run the long suites (2.5 hours): race detector, mutation tests, simulator, fault drills
 	@test/soak
 
 lint: ## check formatting, and run static analysis on Go and protobuf files

@@ -172,6 +172,9 @@ func TestPythonLoopPatterns(t *testing.T) {
 		"Dropout", "MovingAverage", "ShuffledLoader", "ShardedLoader", "LossScaling", "ClippedMean",
 	} {
 		t.Run(pattern, func(t *testing.T) {
+			if i%2 == 1 && os.Getenv("WEIR_SOAK") == "" {
+				t.Skip("belongs to the long suites: set WEIR_SOAK=1")
+			}
 			const tolerance = 1e-5 // float32 rounding over some 30 steps
 			singleDiff := f.local(t, "weir", pattern, 1).maxDiff(f.local(t, "torch", pattern, 1))
 			want, states := f.replicate(t, pattern, edition.Newest, nil)
