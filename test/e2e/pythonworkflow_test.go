@@ -100,14 +100,14 @@ func TestPythonPipelineIsServed(t *testing.T) {
 	c := newPythonCluster(t, interpreter)
 	example := filepath.Join("..", "..", "examples", "scikit-learn")
 	var auc float64
-	c.mustSucceed(t, filepath.Join(example, "tips.py"), "-p", "trees=20").step(t, "score").output(t, "auc", &auc)
+	c.mustSucceed(t, filepath.Join(example, "tips.py"), "-p", "trees=20").step(t, "evaluate").output(t, "auc", &auc)
 	if auc < 0.75 {
 		t.Errorf("AUC = %v, want at least 0.75", auc)
 	}
 	got := c.runPython(t, interpreter, example, "-c", `
 import weir
 prediction = weir.predict("tips", [{"distance": 3.2, "price": 12.5, "hour": 14, "payment": payment, "borough": "Harbour"} for payment in ("card", "cash")])
-print(prediction["label"])`)
+print(prediction.labels())`)
 	if got != "[1, 0]\n" {
 		t.Errorf("predictions for card and cash = %s, want [1, 0]", got)
 	}
