@@ -127,6 +127,9 @@ class Cluster:
         workers: int | str | None = None,
         validation: float | None = None,
         categories: Sequence[str] | None = None,
+        weight: str | None = None,
+        group: str | None = None,
+        stratify: bool | None = None,
         python: Mapping[str, Any] | None = None,
         settings: Mapping[str, Any] | None = None,
         tags: Mapping[str, str] | None = None,
@@ -156,6 +159,10 @@ class Cluster:
             workers: The number of worker processes.
             validation: The fraction of rows to hold out as a validation set.
             categories: The categorical columns.
+            weight: The weight of each row: a column, or a formula such as `"click == 1 ? 5 : 1"`.
+            group: A column whose rows stay in the same set of the split, such as a patient id.
+            stratify: Whether each class gets its exact share of every set. If the module's constructor accepts `weight`,
+                `group` or `stratify`, the value is passed to it instead; use `settings={"split.weight": …}` in that case.
             python: The module's Python environment, such as `{"requirements": ["torch", "numpy"]}`. A file is relative to
                 the module's directory.
             settings: Any other step settings, such as `{"train.clip_norm": 1}`.
@@ -177,6 +184,8 @@ class Cluster:
         optimizer = aliases.resolve(optimizer, aliases.OPTIMIZER)
         options: dict[str, Any] = {"epochs": epochs, "batch": batch, "rate": rate, "optimizer": optimizer, "workers": workers}
         options |= {"validation": validation, "categories": categories, "python": python}
+        for key, value in {"weight": weight, "group": group, "stratify": stratify}.items():
+            (arguments if value is not None and proposal.accepts(model, key) else options)[key] = value
         spec, inputs = proposal.plan(self, model, data, label, name, deploy, options, settings or {}, arguments)
         return self.submit(spec, inputs, tags=tags, note=note, fresh=fresh)
 
