@@ -77,6 +77,8 @@ type Bundle struct {
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
+	// Forest summarizes a model of trees. Marshal fills it in.
+	Forest *ForestSummary `json:"forest,omitempty"`
 	// Parameters is the flat vector.
 	Parameters []float32 `json:"-"`
 	// Rows is the embedding table, or nil for a model without categories.
@@ -130,7 +132,7 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 
 // Describe returns the content of DescriptionFile.
 func (b Bundle) Describe() ([]byte, error) {
-	b.Format = b.format()
+	b.Format, b.Forest = b.format(), b.summarizeTrees()
 	description, err := json.MarshalIndent(b, "", "  ")
 	if err != nil {
 		return nil, fmt.Errorf("model: describe %s: %w", b.Name, err)

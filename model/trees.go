@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -131,6 +132,33 @@ func (b *Bundle) Trees() *forest.Predictor {
 		return n.predictor
 	}
 	return nil
+}
+
+// ForestSummary describes a model of trees to readers that do not load it.
+type ForestSummary struct {
+	Trees  int `json:"trees"`
+	Leaves int `json:"leaves"`
+	// Importance has the share of each of Schema.TreeFeatures in the total gain of all splits.
+	Importance []float64 `json:"importance"`
+}
+
+// summarizeTrees returns nil unless the bundle has a forest.
+func (b *Bundle) summarizeTrees() *ForestSummary {
+	if b.Trees() == nil {
+		return nil
+	}
+	f := b.Trees().Forest()
+	s, total := &ForestSummary{Trees: len(f.Trees), Importance: f.Importance()}, 0.0
+	for _, t := range f.Trees {
+		s.Leaves += (len(t.Nodes) + 1) / 2
+	}
+	for _, gain := range s.Importance {
+		total += gain
+	}
+	for i := range s.Importance {
+		s.Importance[i] /= cmp.Or(total, 1)
+	}
+	return s
 }
 
 // TakeTrees loads a serialized forest into the bundle and verifies its digest. The bundle takes ownership of encoded.

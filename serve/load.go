@@ -90,7 +90,7 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	}
 	table, err := reader.ReadAfter(ctx, c.store, manifest, bundle, m, c.tableOf(bundle.Training))
 	if err != nil {
-		return nil, 0, err
+		return nil, 0, asNotFound(err)
 	}
 	l, err := c.newNative(ctx, "", bundle, m)
 	if err == nil {

@@ -12,13 +12,13 @@ import (
 // with PyTorch or trains trees, or loads a trained model. Deployments are sized by their serving pool.
 func memoryDependsOnModel(op *operator.Operator, step *weirv1.Step) bool {
 	if op.Trains {
-		return pythonProcesses(step) > 0 || trainsTrees(step)
+		return pythonProcesses(step) > 0 || TrainsTrees(step)
 	}
 	return !op.Outlives && slices.ContainsFunc(op.Settings.Settings, func(s Setting) bool { return s.Type.Kind == Model })
 }
 
-// trainsTrees reports whether a compiled step trains gradient-boosted trees.
-func trainsTrees(step *weirv1.Step) bool {
+// TrainsTrees reports whether a compiled step trains gradient-boosted trees.
+func TrainsTrees(step *weirv1.Step) bool {
 	var config struct{ Model struct{ Trees any } }
 	return json.Unmarshal([]byte(step.GetConfig()), &config) == nil && config.Model.Trees != nil
 }

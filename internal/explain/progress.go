@@ -53,6 +53,9 @@ func (f Facts) progress() []*weirv1.Headway {
 		for _, p := range f.Progress {
 			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {
 				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
+				if p.GetTotalRounds() > 0 {
+					h.Done, h.Total, h.Unit = uint64(p.GetRound()), uint64(p.GetTotalRounds()), "rounds"
+				}
 				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), "examples/s"
 				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
 				if h.Done > 0 {

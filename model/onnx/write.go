@@ -27,7 +27,11 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	defer recoverError(&err)
 	w := &writer{bundle: b, model: m, graph: &onnxpb.GraphProto{Name: b.Name}}
 	opset, format := int64(exportOpset), int64(exportIRVersion)
-	if x := w.features(); b.Spec.Program != nil {
+	mlOpset := int64(2)
+	if x := w.features(); b.Trees() != nil {
+		w.nativeTrees(b.Trees().Forest(), x)
+		mlOpset = treesOpset
+	} else if b.Spec.Program != nil {
 		x, opset, format = w.program(x)
 		w.predictions(x)
 	} else {
@@ -47,7 +51,7 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 		return nil, err
 	}
 	return proto.Marshal(&onnxpb.ModelProto{
-		IrVersion: format, ProducerName: "weir", Graph: w.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: 2}},
+		IrVersion: format, ProducerName: "weir", Graph: w.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: mlOpset}},
 		MetadataProps: []*onnxpb.StringStringEntryProto{{Key: "model_digest", Value: b.Digest}, {Key: model.FeaturesInput, Value: string(columns)}, {Key: classesKey, Value: string(classes)}},
 	})
 }
@@ -155,6 +159,8 @@ func (w *writer) features() string {
 		fill := float32(0)
 		if f.Missing != nil {
 			fill, hasMissing = *f.Missing, true
+		} else if f.KeepMissing {
+			fill, hasMissing = float32(math.NaN()), true
 		}
 		clip := [2]float32{-math.MaxFloat32, math.MaxFloat32}
 		if f.Clip != nil {

@@ -146,7 +146,11 @@ func Result(step *weirv1.Step) string {
 		return ""
 	}
 	var parts []string
-	for _, phrase := range operator.Summary {
+	phrases := operator.Summary
+	if operator.Trains && outputs["rounds"] != "" {
+		phrases = []string{"{rounds} rounds", "loss {loss}", "best model at round {best}"}
+	}
+	for _, phrase := range phrases {
 		before, rest, _ := strings.Cut(phrase, "{")
 		name, after, _ := strings.Cut(rest, "}")
 		if value := outputs[name]; value != "" && !strings.ContainsAny(value[:1], "{[") {

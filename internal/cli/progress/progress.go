@@ -52,6 +52,9 @@ func Round(value string) string {
 // the line. eta is zero if it is unknown.
 func Training(p *weirv1.Progress, eta time.Duration) string {
 	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions()), fmt.Sprintf("loss %.4f", p.GetLoss())}
+	if p.GetTotalRounds() > 0 {
+		parts[0] = fmt.Sprintf("round %d/%d", p.GetRound(), p.GetTotalRounds())
+	}
 	if name := p.GetScoreName(); name != "" {
 		parts = append(parts, fmt.Sprintf("val_%s %.4f", name, p.GetScore()))
 	}
@@ -61,7 +64,9 @@ func Training(p *weirv1.Progress, eta time.Duration) string {
 	if rate := p.GetExamplesPerSecond(); rate > 0 {
 		parts = append(parts, formatThroughput(rate)+" examples/s")
 	}
-	parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))
+	if p.GetTotalRounds() == 0 {
+		parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))
+	}
 	if p.GetScoreName() != "" && p.GetBestScore() != p.GetScore() {
 		parts = append(parts, fmt.Sprintf("best val_%s %.4f", p.GetScoreName(), p.GetBestScore()))
 	}

@@ -27,3 +27,11 @@ func TestSummary(t *testing.T) {
 		}
 	}
 }
+
+func TestTreesSummary(t *testing.T) {
+	schema := model.Schema{Features: []model.Feature{{Name: "age"}, {Name: "unused"}}, Categories: []string{"city"}}
+	got := sample.TreesSummary(&model.ForestSummary{Trees: 120, Leaves: 1900, Importance: []float64{0.25, 0, 0.75}}, schema)
+	if want := `The model has 120 gradient-boosted trees with 1,900 leaves in total. Feature importance by gain: "city" 75.0%, "age" 25.0%.`; got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

@@ -13,7 +13,7 @@ var _ = register(Operator{
 	Name: "train", position: 2,
 	Traits:   Traits{Trains: true},
 	Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
-	Tunable:  []string{"optimizer.name", "optimizer.rate", "epochs", "batch"},
+	Tunable:  []string{"optimizer.name", "optimizer.rate", "epochs", "batch", "model.trees.learning_rate", "model.trees.leaves", "model.trees.rounds"},
 	Computes: true,
 	Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
 	Settings: ObjectOf(

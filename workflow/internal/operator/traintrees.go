@@ -96,7 +96,11 @@ func treesRule(config map[string]any, with *syntax.Node) (setting, problem strin
 		}
 	}
 	setDefault("workers", 1)
-	setDefault("servers", max(syntax.ToUint64(config["copies"]), 1))
+	copies := uint64(1)
+	if config["copies"] != nil {
+		copies = syntax.ToUint64(config["copies"])
+	}
+	setDefault("servers", copies)
 	_, workers := processRange(config["workers"])
 	setDefault("replicas", max(workers, defaultTreeReplicas))
 	setDefault("partitions", max(syntax.ToUint64(config["servers"]), defaultTreePartitions))

@@ -205,12 +205,14 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 	if err != nil {
 		return "", "", fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
 	}
-	var steps, customLoops []string
+	var steps, customLoops, trees []string
 	for _, s := range run.Steps {
 		switch traits := workflow.TraitsOf(s.Operator); {
 		case step != "" && s.Name != step:
 		case traits.CustomLoop:
 			customLoops = append(customLoops, s.Name)
+		case traits.Trains && workflow.TrainsTrees(s):
+			trees = append(trees, s.Name)
 		case traits.Trains:
 			steps = append(steps, s.Name)
 		}
@@ -220,6 +222,9 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 		return "", "", fmt.Errorf("follow_run: step %s of run %d has a custom training loop, whose checkpoints hold parameters "+
 			"but no network to serve; write an ONNX file in the script, register it in an export step, and deploy it with 'follow'",
 			customLoops[0], run.Number)
+	case len(steps) == 0 && len(trees) > 0:
+		return "", "", fmt.Errorf("follow_run: step %s of run %d trains trees, which can predict only after the last round; "+
+			"register them in an export step, and deploy them with 'follow'", trees[0], run.Number)
 	case len(steps) == 0 && step != "":
 		return "", "", fmt.Errorf("follow_run: run %d has no training job %q", run.Number, step)
 	case len(steps) == 0:

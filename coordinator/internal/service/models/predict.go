@@ -56,7 +56,7 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	}
 	response := sample.Describe(signature, schema, record)
 	if schema != nil {
-		response.About = sample.Summary(*spec, *schema)
+		response.About = c.summarize(ctx, found.prefix, *spec, *schema)
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
 	if record != nil && schema != nil {
@@ -150,6 +150,19 @@ func (c *call) importedBaseline(ctx context.Context, prefix string) *drift.Basel
 		return nil
 	}
 	return d.Baseline
+}
+
+// summarize describes a native model to users, or returns "" if that fails.
+func (c *call) summarize(ctx context.Context, prefix string, spec model.Spec, schema model.Schema) string {
+	if spec.Trees == nil {
+		return sample.Summary(spec, schema)
+	}
+	var description struct{ Forest *model.ForestSummary }
+	content, err := c.Blobs().Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	if err != nil || json.Unmarshal(content, &description) != nil {
+		return ""
+	}
+	return sample.TreesSummary(description.Forest, schema)
 }
 
 const (

@@ -188,11 +188,11 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 	for _, step := range s.Rollbacks() {
 		add(step, "back", fmt.Sprintf("rolled back to training step %d and repeated the later steps", step))
 	}
-	perVersion := uint64(1)
+	perVersion, countsRounds := uint64(1), false
 	for _, step := range from.Run.GetSteps() {
 		var config workflow.TrainConfig
 		if step.GetName() == from.Step && workflow.TraitsOf(step.GetOperator()).BuiltInLoop() && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
-			perVersion = config.PerVersion()
+			perVersion, countsRounds = config.PerVersion(), config.Model.Trees != nil
 		}
 	}
 	for _, event := range from.Run.GetEvents() {
@@ -201,7 +201,11 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 		case event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			add(s.StepAt(event.GetTime().AsTime()), "lost", event.GetMessage())
 		case event.GetKind() == weirv1.EventKind_EVENT_KIND_CHECKPOINT:
-			add(min(event.GetVersion()*perVersion, max(s.Last(), 1)), "checkpoint", strings.TrimPrefix(event.GetMessage(), from.Step+" has a "))
+			at := min(event.GetVersion()*perVersion, max(s.Last(), 1))
+			if countsRounds { // The series counts rounds, and a checkpoint's round is not recorded.
+				at = s.StepAt(event.GetTime().AsTime())
+			}
+			add(at, "checkpoint", strings.TrimPrefix(event.GetMessage(), from.Step+" has a "))
 		}
 	}
 	slices.SortStableFunc(marks, func(a, b *weirv1.CurveMark) int { return int(int64(a.Step) - int64(b.Step)) })

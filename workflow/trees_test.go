@@ -1,0 +1,69 @@
+package workflow
+
+import (
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func compileTrees(with string) (*weirv1.Step, error) {
+	w, err := Compile("spec.yaml", `apiVersion: weir/v1
+kind: Workflow
+name: w
+inputs: {data: {type: file, default: a.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y, validation: 0.1}}
+  train: {operator: train, with: {data: "${steps.split.train}", `+with+`}}
+`, Options{})
+	if err != nil {
+		return nil, err
+	}
+	return w.Steps()[1], nil
+}
+
+func TestDefaultsOfTrees(t *testing.T) {
+	for with, want := range map[string][]string{
+		"":                        {`"workers":1`, `"servers":1`, `"replicas":8`, `"partitions":2`, `"rounds":2000`, `"leaves":16`},
+		"workers: 12, servers: 3": {`"replicas":12`, `"partitions":3`},
+		"copies: 2, mode: sync":   {`"servers":2`},
+		`validation: "${steps.split.validation}"`: {`"patience":50`},
+	} {
+		step, err := compileTrees("model: {trees: {}}, " + with)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, setting := range want {
+			if !strings.Contains(step.Config, setting) {
+				t.Errorf("%s: %s lacks %s", with, step.Config, setting)
+			}
+		}
+		if strings.Contains(step.Config, "epochs") || strings.Contains(step.Config, "batch") {
+			t.Errorf("%s has defaults that do not apply", step.Config)
+		}
+	}
+}
+
+func TestSettingsThatTreesReject(t *testing.T) {
+	const trees = "model: {trees: {}}, "
+	for with, want := range map[string]string{
+		trees + "optimizer: {name: sgd, rate: 1}":                 "'optimizer' does not apply to trees",
+		trees + "epochs: 10":                                      "set rounds under model.trees",
+		trees + "codec: none":                                     "'codec' does not apply to trees",
+		trees + "speculate_after: 2":                              "'speculate_after' does not apply to trees",
+		trees + "mode: async":                                     "trees require mode 'sync'",
+		trees + "patience: 5":                                     "patience requires a validation set",
+		trees + "workers: 4, replicas: 2":                         "4 workers for 2 replicas",
+		"model: {trees: {}, factors: 4}":                          "'factors' does not apply to trees",
+		"model: {trees: {}, loss: ranking}":                       `loss "ranking" does not apply to trees`,
+		"model: {trees: {quantile: 0.9}}":                         "quantile applies only to the quantile loss",
+		"model: {trees: {leaves: 1}}":                             "leaves must be",
+		"model: {loss: poisson}, optimizer: {name: sgd, rate: 1}": "applies only to trees",
+		"model: {}": `the field "optimizer" is missing`,
+	} {
+		_, err := compileTrees(with)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(with, "trees") && strings.Contains(err.Error(), "is missing") {
+			t.Errorf("%s: got %v, want %q", with, err, want)
+		}
+	}
+}
