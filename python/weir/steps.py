@@ -101,6 +101,26 @@ if TYPE_CHECKING:
         rank: int
         """For a cross layer with many inputs: rank of a low-rank factorization of its weight matrix."""
 
+    class TrainModelTrees(TypedDict, total=False):
+        rounds: int
+        """Maximum number of boosting rounds. A round adds one tree, or one per class if there are more than two. Default: 2000."""
+        learning_rate: float
+        """Factor by which the values of each tree are scaled. A lower rate needs more rounds and usually generalizes better. Default: 0.05."""
+        leaves: int
+        """Maximum number of leaves of a tree. Default: 16."""
+        min_leaf_rows: int
+        """Minimum number of training records in a leaf. Default: 5."""
+        feature_fraction: float
+        """Fraction of the features that each round samples. Default: 0.5."""
+        row_fraction: float
+        """Fraction of the training records that each round samples. Default: 0.8."""
+        l2: float
+        """L2 penalty on the values of the leaves. Default: 0."""
+        bins: int
+        """Maximum number of bins of a feature. A categorical feature distinguishes this many of its most frequent values. Default: 255."""
+        quantile: float
+        """For 'loss: quantile': the quantile to predict. Default: 0.5, the median."""
+
     TrainModelWords = TypedDict("TrainModelWords", {"class": str | type[Any]}, total=False)
 
     class TrainModel(TrainModelWords, total=False):
@@ -112,8 +132,10 @@ if TYPE_CHECKING:
         """Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."""
         pairs: bool
         """Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."""
-        loss: Literal["cross_entropy", "mse", "ranking"]
-        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Default: cross_entropy or mse, depending on the label."""
+        loss: Literal["cross_entropy", "mse", "ranking", "poisson", "quantile"]
+        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Trees also accept 'poisson' for counts, and 'quantile'. Default: cross_entropy or mse, depending on the label."""
+        trees: TrainModelTrees
+        """Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."""
         command: Sequence[str]
         """Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."""
         arguments: Mapping[str, Any]
@@ -368,6 +390,12 @@ def split(
     holdout_rows: Literal["random", "last"] | None = None,
     hold_out: Literal["random", "last"] | None = None,
     validation: float | None = None,
+    stratify: bool | None = None,
+    folds: int | None = None,
+    fold: int | None = None,
+    weight: str | None = None,
+    group: str | None = None,
+    group_split: Literal["together", "within", "none"] | None = None,
     threshold: float | None = None,
     ignore: Sequence[str] | None = None,
     categories: Sequence[str] | None = None,
@@ -393,12 +421,18 @@ def split(
     holdout_rows: Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time. Default: "random".
     hold_out: Same as holdout_rows, which is the preferred name.
     validation: Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set.
+    stratify: Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md.
+    folds: Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted.
+    fold: Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}.
+    weight: Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1.
+    group: Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid.
+    group_split: How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together.
     threshold: Convert a numeric label into two classes: below the threshold, and at or above it.
     ignore: Columns to exclude from the features.
     categories: Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md.
     text: Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md.
     zone: Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC.
-    missing: Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, or 'fail', which rejects the record. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which "*" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail.
+    missing: Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which "*" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail, or keep if the split trains only trees.
     missing_values: Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'.
     missing_indicator: Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting.
     bad_records: Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones. Default: 0.
@@ -410,7 +444,7 @@ def split(
 class Train(graph.Outputs):
     """Outputs of train."""
 
-    _kinds = {"model": "trained model", "digest": "string", "loss": "number", "versions": "integer", "skipped": "integer", "lost": "integer", "score": "number", "best": "integer", "rows": "integer"}
+    _kinds = {"model": "trained model", "digest": "string", "loss": "number", "versions": "integer", "rounds": "integer", "skipped": "integer", "lost": "integer", "score": "number", "best": "integer", "rows": "integer"}
     model: Model
     """Trained model."""
     digest: str
@@ -419,6 +453,8 @@ class Train(graph.Outputs):
     """Mean loss of the last training step."""
     versions: int
     """Number of training steps."""
+    rounds: int
+    """For trees: number of boosting rounds that were run."""
     skipped: int
     """Number of training steps that were skipped because the gradient was not finite."""
     lost: int
@@ -426,7 +462,7 @@ class Train(graph.Outputs):
     score: float
     """Validation score of the model."""
     best: int
-    """Training step with the best validation score. The output model is from this step."""
+    """Training step, or round of trees, with the best validation score. The output model is from this step."""
     rows: int
     """Number of rows in the embedding table, one per learned categorical value."""
 
@@ -443,7 +479,7 @@ def train(
     again: bool | None = None,
     model: TrainModel | type[Any] | None = None,
     environment: Mapping[str, str] | None = None,
-    optimizer: TrainOptimizer,
+    optimizer: TrainOptimizer | None = None,
     table: TrainTable | None = None,
     replicas: int | None = None,
     partitions: int | None = None,
@@ -472,14 +508,14 @@ def train(
     data: Training set.
     validation: Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'.
     validate_every: Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does.
-    patience: Early stopping: stop after this many consecutive validations without an improvement on the best score. Default: no early stopping.
+    patience: Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping.
     score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking.
     from_: Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns.
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
     again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
     model: Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label.
     environment: Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.
-    optimizer: Optimizer and its hyperparameters.
+    optimizer: Optimizer and its hyperparameters. Required unless the model has 'trees'.
     table: Embedding table for categorical features.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
     partitions: Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result. Default: 6.
@@ -560,6 +596,10 @@ def export(
     model: Model | str,
     name: str,
     alias: str | None = None,
+    columns: Sequence[str] | None = None,
+    label: str | None = None,
+    classes: Sequence[str] | None = None,
+    reference: File | None = None,
     **options: Unpack[Options],
 ) -> Export:
     """Convert a trained model to the serving format and add it to the model registry as a new version.
@@ -567,6 +607,10 @@ def export(
     model: Model to export: the output of a training step, a registered model, or a file output of a command. The file is an ONNX model or a directory that contains one; see docs/guides/plugins.md for other formats.
     name: Name of the model in the registry.
     alias: Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves.
+    columns: For a model file: names of the columns of its matrix input, or of its inputs, in the order of training.
+    label: For a model file: column that the model predicts.
+    classes: For a model file: values of the label, in the order of the model's probabilities.
+    reference: For a model file: table like its training data, such as ${steps.split.train}, against which deployments measure drift. Only a summary is stored.
     """
     return _add(Export, "export", locals())
 
@@ -596,6 +640,8 @@ def deploy(
     shadow: float | bool | None = None,
     by: str | None = None,
     log: float | bool | None = None,
+    keep: Sequence[str] | None = None,
+    keep_columns: Sequence[str] | None = None,
     metrics: Mapping[str, str] | None = None,
     slices: Sequence[str] | None = None,
     follow: bool | None = None,
@@ -616,6 +662,8 @@ def deploy(
     shadow: Shadow rollout: mirror all requests, or this fraction of them, to the candidate. Its predictions are compared with those of the current version and are not returned to clients.
     by: Input to use as the routing key, such as user. Requests with the same key go to the same version. The Weir-Key request header takes precedence. Without a key, each request is routed independently.
     log: Fraction of the requests to store with their predictions in the request log, for training or inspection. Default: unchanged, or 0 for a new deployment.
+    keep: Columns of a request, such as an order ID, that the request log stores although the model does not read them. An empty list removes all. Default: unchanged.
+    keep_columns: Same as keep, which is the preferred name.
     metrics: Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged.
     slices: Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged.
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
@@ -731,7 +779,7 @@ def predict(
 ) -> Predict:
     """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. An interrupted step resumes where it stopped.
 
-    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. Columns are matched by name. The label column is optional.
+    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns. Columns are matched by name. The label column is optional.
     header: Column names, for CSV files without a header row.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     model: Model that makes the predictions.
@@ -766,7 +814,7 @@ def check(
 ) -> Check:
     """Validate a table against data quality expectations before it is used for training.
 
-    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads.
+    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns.
     header: Column names, for CSV files without a header row.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     expect: Conditions to check. A condition applies either to every record ('age in 0..120', 'city in ["Rome", "Oslo"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md.
@@ -807,7 +855,7 @@ def transform(
 ) -> Transform:
     """Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.
 
-    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads.
+    data: File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns.
     header: Column names, for CSV files without a header row.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     sample: Fraction of the records to keep, sampled with the workflow's seed.
