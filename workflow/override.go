@@ -30,6 +30,9 @@ func WriteValues(source string, values map[string]string) string {
 // get.
 func WriteSettings(source string, settings map[string]string) (text string, inputs map[string]string, err error) {
 	text, inputs = syntax.NewReporter("", source).Source, make(map[string]string)
+	for _, name := range sortedKeys(settings) {
+		text = replaceTrees(text, name, settings[name])
+	}
 	written := make(map[string]string) // names by path in the file
 	for _, name := range sortedKeys(settings) {
 		text = makeExportExplicit(text, name)
@@ -60,6 +63,39 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 		}
 	}
 	return text, inputs, nil
+}
+
+// withoutTrees is the field of a train step that holds the settings of another model. 'weir init' writes it, because a
+// script that overrides the epochs of a generated workflow cannot know which model won the trial.
+const withoutTrees = operator.FreePrefix + "without-trees"
+
+// replaceTrees returns the spec with the settings of withoutTrees in place of a step's trees, if these would reject the
+// given override.
+func replaceTrees(source, name, value string) string {
+	root := syntax.Parse(syntax.NewReporter("", source))
+	path, _ := pathOfSetting(root, name)
+	if len(path) < 4 || path[2] != "with" {
+		return source
+	}
+	step := root.AtPath(path[:2])
+	if step.Get(withoutTrees) == nil || step.Get("with").Get("model").Get("trees") == nil {
+		return source
+	}
+	value, _ = collectionFor(root, path, value) // WriteSettings reports the error.
+	if operator.SuitsTrees(path[3:], syntax.DecodeOrNil(value)) {
+		return source
+	}
+	text, settings := source, step.Get(withoutTrees)
+	if settings.Get("model") == nil {
+		settings = settings.WithField("model", syntax.NodeOf(map[string]any{"layers": []any{}}, syntax.Span{}))
+	}
+	for _, f := range settings.FieldsOrNil() {
+		var ok bool
+		if text, ok = syntax.SetValue(text, append(path[:3:3], f.Name), syntax.EncodeJSON(f.Value.JSONValue())); !ok {
+			return source // Compile explains that the override does not apply to trees.
+		}
+	}
+	return text
 }
 
 // pathOfSetting returns the YAML path at which a setting is or would be written. ok is false if there is no such step.

@@ -32,7 +32,7 @@ class DevCluster(Cluster):
 
     def __init__(self, directory: Path | None = None) -> None:
         source.check_not_imported()
-        program, private = _find_binary(), frames.temp_directory()
+        program, private = find_binary(), frames.temp_directory()
         self._directory = directory or private / "dev"
         self._context = private / "context.json"
         self._replaced: dict[str, str | None] = {}  # the selectors before this cluster became the default
@@ -167,7 +167,7 @@ def cluster() -> Cluster:
     return DevCluster()
 
 
-def _find_binary() -> str:
+def find_binary() -> str:
     """Return the binary that was installed with this package, or else the one on PATH."""
     candidates = [Path(__file__).parents[1] / "bin" / "weir"]  # pip install --target
     with contextlib.suppress(metadata.PackageNotFoundError):

@@ -57,7 +57,7 @@ var areas = []area{
 	{"coordinator", "coordinator", "platform state consensus http control service"},
 
 	{"cli", `cmd/... internal/bench internal/bootstrap internal/cli/... internal/devcluster
-		internal/drill/...`, "platform model data checkpoint training slurm inference workflow runtime state client paramserver worker serve agent http control coordinator"},
+		internal/drill/... internal/trial`, "platform model data checkpoint training slurm inference workflow runtime state client paramserver worker serve agent http control coordinator"},
 	{"tools", "test/... training/sim web/notices web/openapi examples/experts", "platform training state sdk agent http"},
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -55,10 +56,15 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 	if o.Settings["train.model"] != "" {
 		p.Training.Units = nil
 	}
-	text := renderTemplate("workflow", struct {
-		*Proposal
-		Overrides
-	}{p, o})
+	// Trees reject the settings of gradient descent.
+	var chosen struct{ Trees *boost.Params }
+	if json.Unmarshal([]byte(o.Settings["train.model"]), &chosen) == nil && chosen.Trees != nil {
+		p.Training, p.WithoutTrees = Training{Why: "Gradient-boosted trees.", Trees: chosen.Trees}, nil
+		if chosen.Trees.Rounds == 0 {
+			p.Training.Patience = TreePatience
+		}
+	}
+	text := renderTemplate("workflow", workflowData{p, o})
 	text, _, err := workflow.WriteSettings(text, o.Settings)
 	if err != nil {
 		return "", err

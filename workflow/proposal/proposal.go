@@ -2,8 +2,8 @@
 // to train.
 //
 // It is pure: the input is a dataloader.Profile, and the output is the settings or the YAML of a workflow. It uses a
-// few simple heuristics and trains nothing. Each heuristic writes its reason into the workflow as a comment. Start with
-// New.
+// few simple heuristics and trains nothing, but adopts the winner of a Trial. Each choice writes its reason into the
+// workflow as a comment. Start with New.
 package proposal
 
 import (
@@ -65,7 +65,11 @@ type Proposal struct {
 	FixedMemory bool
 
 	Training Training
-	Bar      Baseline
+	// Trial is the comparison that Training won, or nil if a heuristic chose it.
+	Trial *Trial
+	// WithoutTrees is the heuristic's choice if trees won the trial. It keeps a script working that overrides epochs.
+	WithoutTrees *Training
+	Bar          Baseline
 }
 
 // Decision is an entry of the split's "ignore" or "categories", with its reason unless that is obvious.

@@ -73,37 +73,23 @@ steps:
 {{- end}}
 {{- end}}
       holdout: {{.Holdout}}
+{{- if .Training.Patience}}
+      validation: 0.1 # For early stopping.
+{{- end}}
 {{- if .Order}}
       holdout_rows: last # The records are sorted by {{line .Order}}, so test on the most recent ones.
 {{- end}}
 {{end}}`
 
-const workflowTemplate = splitTemplate + `# Trains a {{if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}{{if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
-#
-#   weir submit workflow.yaml --watch
-{{- range .Warnings}}
-#
-# Warning: {{line .}}
-{{- end}}
-apiVersion: weir/v1
-kind: Workflow
-name: {{quote .Name}}
-seed: 1 # Deterministic: the same seed, data and settings produce the same model, even after failures.
-
-{{template "split" .Proposal}}
-  train:
-    operator: train
-    with:
-      data: ${steps.split.train}
-{{- with .Training}}
-      # {{line .Why}}
-{{- if $.Class}}
-      model: {class: {{quote $.Class}}}
+// descentTemplate generates the settings of a model that is trained by gradient descent.
+const descentTemplate = `{{define "descent"}}
+{{- if .Class}}
+      model: {class: {{quote .Class}}}
 {{- else if .Units}}
       model:
 {{- if .Factors}}
         factors: {{.Factors}} # Embedding size of each categorical column.
-{{- if $.OneOutput}}
+{{- if .OneOutput}}
         pairs: false # No pairwise terms; the layers learn the interactions.
 {{- end}}
 {{- end}}
@@ -123,7 +109,52 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
       replicas: {{.Replicas}} # Data-parallel replicas. Like batch, this affects the result.
       clip_norm: 10 # Gradient clipping, so that outliers do not destabilize training.
       workers: 2 # Process counts affect only the speed, not the result.
+{{- end}}`
+
+const workflowTemplate = splitTemplate + descentTemplate + `# Trains a {{if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}{{if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
+#
+#   weir submit workflow.yaml --watch
+{{- range .Warnings}}
+#
+# Warning: {{line .}}
+{{- end}}
+apiVersion: weir/v1
+kind: Workflow
+name: {{quote .Name}}
+seed: 1 # Deterministic: the same seed, data and settings produce the same model, even after failures.
+
+{{template "split" .Proposal}}
+{{- with .Trial}}
+{{- range .Leaderboard}}
+  # {{.}}
+{{- end}}
+{{- end}}
+  train:
+    operator: train
+    with:
+      data: ${steps.split.train}
+{{- with .Training}}
+      # {{line .Why}}
+{{- if .Trees}}
+{{- if not (index $.Settings "train.model")}}
+      model:
+        trees: {{flow .Trees}}
+{{- end}}
+{{- if .Patience}}
+      validation: ${steps.split.validation}
+      patience: {{.Patience}} # Stops after this many rounds without improvement, and keeps the best round.
+{{- end}}
+      workers: 1 # Process counts affect only the speed, not the result.
       servers: 1
+{{- with $.WithoutTrees}}
+    # Replaces the trees in a run that overrides a setting that they lack, as in --set train.epochs=5.
+    x-without-trees:
+{{- template "descent" $.Descent .}}
+{{- end}}
+{{- else}}
+{{- template "descent" $.Descent .}}
+      servers: 1
+{{- end}}
 {{- end}}
 
   evaluate:
@@ -153,7 +184,7 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
 
 var templates = template.Must(template.New("workflow").Funcs(template.FuncMap{
 	"quote": strconv.Quote, "name": yamlName, "names": yamlNames, "line": oneLine, "count": humanize.Amount,
-	"deref": func(text *string) string { return *text },
+	"deref": func(text *string) string { return *text }, "flow": flowMapping,
 }).Parse(workflowTemplate))
 
 // ReadSetting returns the value of the setting read, or "" if no option is set.
@@ -188,10 +219,22 @@ func (p *Proposal) Split() string { return renderTemplate("split", p) }
 
 // Workflow returns the YAML of a complete workflow.
 func (p *Proposal) Workflow(name string) string {
-	return renderTemplate("workflow", struct {
-		*Proposal
-		Overrides
-	}{p, Overrides{Name: name}})
+	return renderTemplate("workflow", workflowData{p, Overrides{Name: name}})
+}
+
+// workflowData is the input of workflowTemplate.
+type workflowData struct {
+	*Proposal
+	Overrides
+}
+
+// Descent returns the input of descentTemplate.
+func (d workflowData) Descent(t Training) any {
+	return struct {
+		Training
+		Class     string
+		OneOutput bool
+	}{t, d.Class, d.OneOutput()}
 }
 
 func renderTemplate(name string, data any) string {
@@ -200,6 +243,12 @@ func renderTemplate(name string, data any) string {
 		panic(fmt.Sprintf("proposal: template %s: %v", name, err)) // The templates work for every Proposal.
 	}
 	return text.String()
+}
+
+// flowMapping formats a struct of numbers as YAML on one line.
+func flowMapping(v any) (string, error) {
+	text, err := json.Marshal(v)
+	return strings.NewReplacer(`"`, "", ":", ": ", ",", ", ").Replace(string(text)), err
 }
 
 // oneLine makes a string safe for a YAML comment. Column names can contain line breaks.

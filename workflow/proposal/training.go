@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/boost"
 )
 
 // Training is a proposed model with its hyperparameters.
@@ -20,6 +21,9 @@ type Training struct {
 	Epochs           int
 	// Batch is the batch size of each of the Replicas.
 	Batch, Replicas int
+	// Trees, if not nil, replaces all of the above but Why. If Patience is not 0, the trees stop early on a validation set.
+	Trees    *boost.Params
+	Patience int
 }
 
 // Optimizer holds the optimizer settings that a proposal uses.
@@ -62,42 +66,67 @@ func (p *Proposal) effectiveRecords(label dataloader.Column, records int) int {
 // chooseTraining proposes a small neural network, or a linear model if there is free text or too few records per
 // categorical value.
 func (p *Proposal) chooseTraining(records, effective int, values valueCount) Training {
-	n := max(float64(records-p.BadRecords)*(1-holdout), 1)
+	s := Shape{
+		Records: max(float64(records-p.BadRecords)*(1-holdout), 1), Regression: p.Deviation > 0,
+		Categories: len(p.Categories) > 0, Words: values.textColumns > 0,
+	}
+	if s.Words || values.categories*recordsForValue > effective && len(p.Categories) > p.Features {
+		return s.Linear()
+	}
+	return s.network(records >= recordsForDepth)
+}
+
+// Shape describes a training set, as far as the hyperparameters of a model depend on it.
+type Shape struct {
+	Records float64
+	// Regression is set for a numeric label, Categories for categorical features, and Words if some are free text.
+	Regression, Categories, Words bool
+}
+
+// schedule returns a Training with the batch size, and with the epochs unless they amount to too few steps.
+func (s Shape) schedule(steps, epochs int) Training {
 	batch := minBatch
-	for float64(batch*stepsPerEpoch) < n && batch < maxBatch {
+	for float64(batch*stepsPerEpoch) < s.Records && batch < maxBatch {
 		batch *= 2
 	}
-	t := Training{Batch: batch / replicas, Replicas: replicas}
-	isLinear := values.textColumns > 0 || values.categories*recordsForValue > effective && len(p.Categories) > p.Features
-	steps, epochs := minSteps, maxEpochs
-	if isLinear {
-		steps, epochs = minSteps/2, 5 // The problem is convex.
-	}
-	perEpoch := math.Ceil(n / float64(batch))
-	t.Epochs = max(min(epochs, int(maxRecords/n)), int(math.Ceil(float64(steps)/perEpoch)), 1)
-	if isLinear {
-		t.Why = "A linear model with one weight per column and value: there are too few records per value for a larger model."
-		t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.1}
+	perEpoch := math.Ceil(s.Records / float64(batch))
+	epochs = max(min(epochs, int(maxRecords/s.Records)), int(math.Ceil(float64(steps)/perEpoch)), 1)
+	return Training{Epochs: epochs, Batch: batch / replicas, Replicas: replicas}
+}
+
+// Linear proposes a linear model.
+func (s Shape) Linear() Training {
+	t := s.schedule(minSteps/2, 5) // The problem is convex.
+	t.Why = "A linear model with one weight per column and value: there are too few records per value for a larger model."
+	t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.1}
+	if s.Categories {
 		t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: 0.001}
-		if values.textColumns > 0 { // The model averages over the words, so each word needs a large weight.
-			t.Why = "A linear model with one weight per column, value and word."
-			t.Table = &Optimizer{Name: "adagrad", Rate: 3}
-		}
-		return t
 	}
+	if s.Words { // The model averages over the words, so each word needs a large weight.
+		t.Why = "A linear model with one weight per column, value and word."
+		t.Table = &Optimizer{Name: "adagrad", Rate: 3}
+	}
+	return t
+}
+
+// Network proposes a small neural network.
+func (s Shape) Network() Training { return s.network(s.Records >= recordsForDepth*(1-holdout)) }
+
+func (s Shape) network(deep bool) Training {
+	t := s.schedule(minSteps, maxEpochs)
 	t.Why = "A small neural network, with weight_decay to limit overfitting."
-	if t.Units = []int{100}; records >= recordsForDepth {
+	if t.Units = []int{100}; deep {
 		t.Units = []int{100, 50}
 	}
-	if len(p.Categories) > 0 {
+	if s.Categories {
 		t.Factors = 8
 		// Adam would move the row of a rare value as far as that of a frequent one.
 		t.Table = &Optimizer{Name: "sgd", Rate: 0.1}
 	}
 	decay := classificationDecay
-	if p.Deviation > 0 {
+	if s.Regression {
 		decay = regressionDecay
 	}
-	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003, WeightDecay: min(1, decay*float64(batch)/n)}
+	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003, WeightDecay: min(1, decay*float64(t.Batch*replicas)/s.Records)}
 	return t
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -27,14 +28,18 @@ func NewInitCommand() *cobra.Command {
 		Short: "Generate a workflow for a data file",
 		Long: `Read a data file, such as a CSV file with a header, and generate a workflow that trains a
 model on it. The workflow is written to DIR/workflow.yaml, with comments that explain each
-choice. The model is a
-classifier, or a regression model if the label column has many distinct numeric values.
-Without --data, the data file in DIR is used.
+choice. The model is a classifier, or a regression model if the label column has many
+distinct numeric values. Without --data, the data file in DIR is used.
 
-The command reads all records once; 'weir data inspect' shows the statistics that it
-collects. For very large data, --records reads only the first records, but you may then
-have to adjust the workflow for values that appear only later in the data.`,
+To choose the model, the command runs a trial on this machine: it compares a constant, a
+linear model, gradient-boosted trees and a neural network on records outside the test
+set, and prints the leaderboard. The trial uses a sample of a large table.
+
+The command reads all records; 'weir data inspect' shows the statistics that it collects.
+For very large data, --records reads only the first records and skips the trial, but you
+may then have to adjust the workflow for values that appear only later in the data.`,
 		Example: `  weir init churn --data churn.csv --label churned
+  weir init churn --data churn.csv --model trees
   weir init clicks --data 'days/*.parquet' --records 100000
   weir init digits --data digits.csv --class net:Net  # train your own PyTorch module`,
 		Args: cobra.ExactArgs(1),
@@ -45,6 +50,8 @@ have to adjust the workflow for values that appear only later in the data.`,
 	cmd.Flags().StringVar(&opts.data, "data", "", "data file, directory or glob; see 'weir data --help' for formats")
 	cmd.Flags().StringVar(&opts.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
 	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	cmd.Flags().StringVar(&opts.model, "model", "", "kind of model to try: linear, trees or network (default: all, keeping the best)")
+	cmd.Flags().BoolVar(&opts.noTrial, "no-trial", false, "skip the trial, and choose a linear model or a network from the shape of the data")
 	opts.addFlags(cmd)
 	return cmd
 }
@@ -54,6 +61,9 @@ type initOptions struct {
 	data, label string
 	// class is the user's PyTorch module; if it is empty, a built-in model is chosen for the data.
 	class string
+	// model restricts the trial to one kind of model.
+	model   string
+	noTrial bool
 	readOptions
 }
 
@@ -61,6 +71,9 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	target := filepath.Join(directory, "workflow.yaml")
 	if _, err := os.Stat(target); err == nil {
 		return exitcode.Usagef("%s already exists; delete it or choose another directory", target)
+	}
+	if err := opts.checkModel(); err != nil {
+		return err
 	}
 	data := opts.data
 	if data == "" {
@@ -85,6 +98,9 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
 	p.Read = opts.read
+	if err := opts.chooseModel(ctx, p, profile, progress); err != nil {
+		return err
+	}
 	absDir, err := filepath.Abs(directory)
 	if err != nil {
 		return err
@@ -118,6 +134,9 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	}
 	fmt.Fprintf(out, "wrote %s: predicts %s (%s) from %s and %s, based on %s\n", target, p.Label, kind,
 		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"), describeRecordCount(profile))
+	if p.Trial != nil {
+		fmt.Fprintf(out, "\n%s\n\n", strings.Join(p.Trial.Leaderboard(), "\n"))
+	}
 	for _, warning := range p.ColumnWarnings(nil) {
 		fmt.Fprintln(out, warning)
 	}

@@ -53,6 +53,27 @@ var notForTrees = []struct{ setting, advice string }{
 	{"again", ""},
 }
 
+// SuitsTrees reports whether a train step can keep its trees if the setting at path gets the given value.
+func SuitsTrees(path []string, value any) bool {
+	switch {
+	case path[0] == "mode":
+		return value == training.ModeSync
+	case path[0] == "model" && len(path) == 1:
+		model, _ := value.(map[string]any)
+		return model["trees"] != nil
+	case path[0] == "model" && path[1] == "loss":
+		return value == boost.CrossEntropy || value == boost.MSE || value == boost.Poisson || value == boost.Quantile
+	case path[0] == "model":
+		return path[1] == "trees"
+	}
+	for _, s := range notForTrees {
+		if s.setting == path[0] || Named("train").Settings.SettingNamed(s.setting).PreferredName() == path[0] {
+			return false
+		}
+	}
+	return true
+}
+
 // Defaults of a job that trains trees. One worker and one server are fastest for a small table, because the histograms
 // of a step have the same size for any number of rows. Replicas and partitions do not affect the result, and only leave
 // room for 'weir run scale'.

@@ -1,0 +1,197 @@
+"""Compare Weir's gradient-boosted trees, and the model that `weir init` chooses, with other libraries.
+
+    PYTHONPATH=python python3 internal/bench/trees.py speed [FLIGHTS.parquet]
+    PYTHONPATH=python python3 internal/bench/trees.py tables [--splits N] [--only trees|init] [--cache FILE] TABLE.csv:LABEL...
+
+It needs Linux, weir on the PATH, pandas, scikit-learn, LightGBM and, for tables, XGBoost and CatBoost. Every library uses
+one thread. Weir's CPU time is that of the whole local cluster during the train step, including the coordinator and the agent.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+os.environ["OMP_NUM_THREADS"] = "1"
+
+import lightgbm
+import numpy
+import pandas
+import yaml
+from sklearn import metrics
+
+import weir
+
+
+def descendants_cpu() -> float:
+    """Return the CPU seconds of all descendants of this process, including those that have exited."""
+    children: dict[int, list[tuple[int, int]]] = {}
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        try:
+            fields = path.read_text().rpartition(")")[2].split()
+        except OSError:
+            continue
+        children.setdefault(int(fields[1]), []).append((int(path.parent.name), sum(map(int, fields[11:15]))))
+
+    def below(pid: int) -> int:
+        return sum(ticks + below(child) for child, ticks in children.get(pid, []))
+
+    return below(os.getpid()) / os.sysconf("SC_CLK_TCK")
+
+
+def submit(cluster, directory: Path, **steps: dict):
+    workflow = {"apiVersion": "weir/v1", "kind": "Workflow", "name": "bench", "steps": steps}
+    (directory / "bench.yaml").write_text(yaml.safe_dump(workflow, sort_keys=False))
+    return cluster.submit(directory / "bench.yaml").wait(quiet=True)
+
+
+def train(cluster, directory: Path, split: dict, settings: dict):
+    """Return a run that trains on train.* and evaluates on test.*, and the CPU seconds of its train step."""
+    steps = {"split": {"operator": "split", "with": split}}
+    submit(cluster, directory, **steps)  # The step cache keeps each run from repeating the steps of the previous one.
+    steps["train"] = {"operator": "train", "with": {"data": "${steps.split.train}", **settings}}
+    start = descendants_cpu()
+    submit(cluster, directory, **steps)
+    seconds = descendants_cpu() - start
+    steps["evaluate"] = {"operator": "evaluate", "with": {"data": "${steps.split.test}", "model": "${steps.train.model}"}}
+    return submit(cluster, directory, **steps), seconds
+
+
+def synthetic() -> pandas.DataFrame:
+    random = numpy.random.default_rng(0)
+    x = random.standard_normal((600_000, 50), dtype=numpy.float32)
+    logit = x[:, :20] @ random.normal(0, 0.3, 20) + x[:, 0] * x[:, 1] + numpy.sin(2 * x[:, 2]) + (x[:, 3] > 0.5) * x[:, 4]
+    return pandas.DataFrame(x).add_prefix("x").assign(y=(random.logistic(size=len(x)) < logit).astype("int32"))
+
+
+def flights(path: str) -> pandas.DataFrame:
+    table = pandas.read_parquet(path)
+    at = table["date"].dt
+    columns = {"minute": at.hour * 60 + at.minute, "weekday": at.weekday, "day": at.dayofyear, "distance": table["distance"]}
+    columns |= {name: table[name].astype("category") for name in ("origin", "destination")}
+    return pandas.DataFrame(columns).assign(y=(table["delay"] >= 15).astype("int32"))
+
+
+def speed(cluster, directory: Path, options: argparse.Namespace) -> None:
+    tables = {"synthetic": (synthetic(), 500_000)} | ({"flights": (flights(options.flights), 2_700_000)} if options.flights else {})
+    print(f"{'CPU seconds / AUC':18}{'LightGBM':>16}{'Weir':>16}")
+    for name, (table, rows) in tables.items():
+        x, y = table.drop(columns="y"), table["y"]
+        start = time.process_time()
+        booster = lightgbm.train({"objective": "binary", "num_threads": 1, "verbose": -1}, lightgbm.Dataset(x[:rows], y[:rows]), 100)
+        peer = f"{time.process_time() - start:.1f} / {metrics.roc_auc_score(y[rows:], booster.predict(x[rows:])):.4f}"
+        table[:rows].to_parquet(directory / "train.parquet", index=False)
+        table[rows:].to_parquet(directory / "test.parquet", index=False)
+        split = {"data": "train.parquet", "test": "test.parquet", "label": "y"}
+        if categories := list(x.select_dtypes("category")):
+            split["categories"] = categories
+        trees = {"rounds": 100, "leaves": 31, "learning_rate": 0.1, "min_leaf_rows": 20, "feature_fraction": 1, "row_fraction": 1}
+        run, seconds = train(cluster, directory, split, {"model": {"trees": trees}, "workers": 1})
+        ours = f"{seconds:.1f} / {run['evaluate.auc']:.4f}"
+        print(f"{name:18}{peer:>16}{ours:>16}", flush=True)
+
+
+def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dict[str, tuple[float, float]]:
+    """Return the test error and the CPU seconds of each library with its defaults. CatBoost has 500 trees."""
+    import catboost
+    import xgboost
+
+    x, y = table.drop(columns=label), table[label]
+    x.columns = [f"x{i}" for i in range(x.shape[1])]  # LightGBM rejects some characters.
+    categories = [name for name in x if not pandas.api.types.is_numeric_dtype(x[name])]
+    x = x.assign(**{name: pandas.Categorical(pandas.factorize(x[name], use_na_sentinel=False)[0]) for name in categories})
+    y = pandas.factorize(y)[0] if classify else y.to_numpy()
+    kind, results = "Classifier" if classify else "Regressor", {}
+    for name, model in {
+        "CatBoost": getattr(catboost, f"CatBoost{kind}")(500, cat_features=categories, thread_count=1, verbose=0, allow_writing_files=False),
+        "LightGBM": getattr(lightgbm, f"LGBM{kind}")(n_jobs=1, verbose=-1),
+        "XGBoost": getattr(xgboost, f"XGB{kind}")(n_jobs=1, enable_categorical=True),
+    }.items():
+        start = time.process_time()
+        model.fit(x[:rows], y[:rows])
+        seconds = time.process_time() - start
+        if classify:
+            results[name] = metrics.log_loss(y[rows:], model.predict_proba(x[rows:]), labels=numpy.unique(y)), seconds
+        else:
+            results[name] = metrics.root_mean_squared_error(y[rows:], model.predict(x[rows:])), seconds
+    return results
+
+
+def weir_models(cluster, directory: Path, label: str, classify: bool, test_rows: int, only: str) -> tuple[dict, str]:
+    """Return the test error and the seconds of the default trees (CPU) and of `weir init` (wall clock), and its choice."""
+    (directory / "workflow.yaml").unlink(missing_ok=True)
+    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label]
+    start = time.monotonic()
+    printed = subprocess.run(command + ["--no-trial"] * (only == "trees"), check=True, capture_output=True, text=True).stdout
+    seconds = time.monotonic() - start
+    steps = yaml.safe_load((directory / "workflow.yaml").read_text())["steps"]
+    # The final model trains on the same rows as the peers. The trial has seen only four fifths of them.
+    split = {name: value for name, value in steps["split"]["with"].items() if not name.startswith("holdout")}
+    split |= {"data": "train.csv", "test": "test.csv"}
+
+    def error(run) -> float:
+        if run["evaluate.records"] != test_rows:
+            raise SystemExit(f"{label}: Weir scored {run['evaluate.records']} of {test_rows} test rows")
+        return run["evaluate.log_loss" if classify else "evaluate.rmse"]
+
+    results = {}
+    if only != "trees":
+        start = time.monotonic()
+        run, _ = train(cluster, directory, split, steps["train"]["with"])
+        results["init"] = error(run), seconds + time.monotonic() - start
+    if only != "init":
+        stopping = {"model": {"trees": {}}, "validation": "${steps.split.validation}", "patience": 50}
+        run, first = train(cluster, directory, split | {"validation": 0.1}, stopping)
+        split.pop("validation", None)
+        run, second = train(cluster, directory, split, {"model": {"trees": {"rounds": max(1, run["train.rounds"] * 11 // 10)}}})
+        results["trees"] = error(run), first + second
+    return results, next((line.split()[0] for line in printed.splitlines() if line.endswith("(chosen)")), "")
+
+
+def tables(cluster, directory: Path, options: argparse.Namespace) -> None:
+    cache = json.loads(options.cache.read_text()) if options.cache and options.cache.exists() else {}
+    ratios, seconds = [], []
+    print("Test error relative to CatBoost's (log loss or RMSE), and seconds")
+    for path, _, label in (argument.rpartition(":") for argument in options.tables):
+        whole = pandas.read_csv(path).dropna(subset=label)
+        classify = not pandas.api.types.is_numeric_dtype(whole[label]) or whole[label].nunique() == 2
+        for seed in range(options.splits):
+            table, rows = whole.iloc[numpy.random.default_rng(seed).permutation(len(whole))], len(whole) * 4 // 5
+            table[:rows].to_csv(directory / "train.csv", index=False)
+            table[rows:].to_csv(directory / "test.csv", index=False)
+            if (key := f"{Path(path).stem}/{seed}") not in cache:
+                cache[key] = peers(table, label, rows, classify)
+                if options.cache:
+                    options.cache.write_text(json.dumps(cache))
+            results, choice = weir_models(cluster, directory, label, classify, len(table) - rows, options.only)
+            results = cache[key] | results
+            ratios.append({name: error / results["CatBoost"][0] for name, (error, _) in results.items()})
+            seconds.append({name: spent for name, (_, spent) in results.items()})
+            print(f"{key:20}", *(f"{name} {ratios[-1][name] - 1:+6.1%} {seconds[-1][name]:4.1f} " for name in results), choice, flush=True)
+    summary = {"geometric mean, %": 100 * numpy.expm1(numpy.log(pandas.DataFrame(ratios)).mean())}
+    summary |= {"total seconds": pandas.DataFrame(seconds).sum(), "longest": pandas.DataFrame(seconds).max()}
+    print(pandas.DataFrame(summary).round(2))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    commands = parser.add_subparsers(required=True)
+    command = commands.add_parser("speed")
+    command.add_argument("flights", nargs="?", help="flights-3m.parquet; see examples/flights")
+    command.set_defaults(measure=speed)
+    command = commands.add_parser("tables")
+    command.add_argument("tables", nargs="+", metavar="TABLE.csv:LABEL")
+    command.add_argument("--splits", type=int, default=3)
+    command.add_argument("--only", choices=["trees", "init"], default="")
+    command.add_argument("--cache", type=Path, help="file that keeps the peers' results between runs")
+    command.set_defaults(measure=tables)
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as directory, weir.dev() as cluster:
+        options.measure(cluster, Path(directory), options)
+
+
+if __name__ == "__main__":
+    main()
