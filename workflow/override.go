@@ -85,13 +85,14 @@ func replaceTrees(source, name, value string) string {
 	if operator.SuitsTrees(path[3:], syntax.DecodeOrNil(value)) {
 		return source
 	}
-	text, settings := source, step.Get(withoutTrees)
-	if settings.Get("model") == nil {
-		settings = settings.WithField("model", syntax.NodeOf(map[string]any{"layers": []any{}}, syntax.Span{}))
+	settings := map[string]string{"model": `{"layers": []}`} // A linear model needs no setting.
+	for _, f := range step.Get(withoutTrees).FieldsOrNil() {
+		settings[f.Name] = syntax.EncodeJSON(f.Value.JSONValue())
 	}
-	for _, f := range settings.FieldsOrNil() {
+	text := source
+	for _, setting := range sortedKeys(settings) {
 		var ok bool
-		if text, ok = syntax.SetValue(text, append(path[:3:3], f.Name), syntax.EncodeJSON(f.Value.JSONValue())); !ok {
+		if text, ok = syntax.SetValue(text, append(path[:3:3], setting), settings[setting]); !ok {
 			return source // Compile explains that the override does not apply to trees.
 		}
 	}

@@ -128,5 +128,8 @@ func runSplit(ctx context.Context, w *workflow.Workflow, output string, validati
 	if err != nil {
 		return dataloader.Dataset{}, err
 	}
+	if d, ok := outputs[output].(*dataloader.Dataset); ok { // the validation set, which is optional
+		return *d, nil
+	}
 	return outputs[output].(dataloader.Dataset), nil
 }
