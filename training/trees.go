@@ -31,14 +31,18 @@ func NewTrees(c *Config, seed uint64) (*Trees, error) {
 		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes),
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
 	}}
-	perRound := t.Leaves
-	if t.Classes > 2 {
-		perRound *= t.Classes
-	}
-	if t.Rounds*perRound > maxTotalLeaves {
-		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves", t.Rounds, perRound, maxTotalLeaves)
+	if leaves := t.Leaves * t.PerRound(); t.Rounds*leaves > maxTotalLeaves {
+		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves", t.Rounds, leaves, maxTotalLeaves)
 	}
 	return t, t.Validate()
+}
+
+// PerRound returns the number of trees in a round.
+func (t *Trees) PerRound() int {
+	if t.Classes > 2 {
+		return t.Classes
+	}
+	return 1
 }
 
 // stride returns the length of a partition, which holds its candidates. It is a whole number of cache lines, so that

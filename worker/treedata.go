@@ -63,12 +63,9 @@ func (t *trainer) openTreeData(ctx context.Context, config *training.Trees) (d *
 // treeMemory estimates the bytes that a worker needs while it also runs the replicas of one lost peer.
 func (t *trainer) treeMemory(c *training.Trees) int64 {
 	const overhead, perRow, perOutput, histogram = 128 << 20, 32, 32, 4 << 10
-	rows, features, outputs := int64(t.config.Data.Records), int64(c.Numbers+c.Categories), int64(1)
+	rows, features, outputs := int64(t.config.Data.Records), int64(c.Numbers+c.Categories), int64(c.PerRound())
 	if v := t.config.Validation; v != nil {
 		rows += int64(v.Records)
-	}
-	if c.Classes > 2 {
-		outputs = int64(c.Classes)
 	}
 	rows = min(rows, 2*rows/int64(max(t.config.Workers, 1)))
 	histograms := outputs * int64(c.Leaves) * int64(c.FeatureFraction*float64(features)+4) * histogram
@@ -128,10 +125,12 @@ type rowRange struct {
 	applied  uint64
 	records  []float32
 	payloads [][]int64 // by partition
+	// recomputed is the number of rounds whose scores had to be recomputed to restore the range.
+	recomputed int
 }
 
-// restore returns a range in the state after the given records.
-func (d *treeData) restore(ctx context.Context, s shard.Subtree, records []float32) (*rowRange, error) {
+// restore returns a range in the state after the given records. scores may be nil.
+func (d *treeData) restore(ctx context.Context, s shard.Subtree, records []float32, scores []byte) (*rowRange, error) {
 	first, end := d.rangeOf(d.training, s)
 	r := &rowRange{Subtree: s, Replica: d.problem.NewReplica(first), rows: end - first}
 	if err := feed(ctx, d.training, first, end, r.AddTraining); err != nil {
@@ -143,7 +142,10 @@ func (d *treeData) restore(ctx context.Context, s shard.Subtree, records []float
 			return nil, fmt.Errorf("validation: %w", err)
 		}
 	}
-	return r, r.Restore(records, nil, func(int) error { return context.Cause(ctx) })
+	return r, r.Restore(records, scores, func(int) error {
+		r.recomputed++
+		return context.Cause(ctx)
+	})
 }
 
 // divide returns subtrees that cover the given replicas: the fewest possible, or up to one per CPU if they are large.

@@ -26,6 +26,9 @@ type treeTrainer struct {
 	// ranges are in ascending order. They outlive an assignment, because rebuilding one reads all its rows once per tree.
 	ranges []*rowRange
 
+	savedRounds int           // rounds in the scores that this worker stored last
+	saving      chan struct{} // semaphore, held while they are being stored
+
 	candidates    []float32
 	contributions []paramserver.Contribution
 	reported      int // rounds whose losses are in the metric series
@@ -54,7 +57,7 @@ func (t *trainer) trainTrees(ctx context.Context) (map[string]any, error) {
 	t.cfg.Faults.At(fault.RecordsOpened, fault.LatestVersion)
 	t.plan, t.parameters = dataloader.Plan{Replicas: t.config.Replicas}, make([]float32, config.DenseLen())
 	fraction := max(int(t.step.Spec.GetFraction()), 1)
-	t.trees = &treeTrainer{trainer: t, data: data, lastRound: (config.Rounds + fraction - 1) / fraction}
+	t.trees = &treeTrainer{trainer: t, data: data, lastRound: (config.Rounds + fraction - 1) / fraction, saving: make(chan struct{}, 1)}
 	return t.runJob(ctx)
 }
 
@@ -150,17 +153,22 @@ func (t *treeTrainer) restoreRanges(ctx context.Context, client *paramserver.Cli
 	if err != nil {
 		return err
 	}
-	start, subtrees := time.Now(), t.data.divide(func(replica int) bool { return missing[replica] })
+	start := time.Now()
+	subtrees := t.loadScores(ctx, t.data.divide(func(replica int) bool { return missing[replica] }))
 	ranges := make([]*rowRange, len(subtrees))
 	if err := inParallel(len(ranges), func(i int) (err error) {
-		if ranges[i], err = t.data.restore(ctx, subtrees[i], records); err == nil {
+		if ranges[i], err = t.data.restore(ctx, subtrees[i].Subtree, records, subtrees[i].scores); err == nil {
 			ranges[i].applied = stored
 		}
 		return err
 	}); err != nil {
 		return err
 	}
-	t.cfg.Logger.Info("scores rebuilt from the trees", "replicas", len(missing), "rounds", ranges[0].Rounds(), "took", time.Since(start))
+	if rounds := ranges[0].Rounds(); rounds > 0 {
+		recomputed := slices.MaxFunc(ranges, func(a, b *rowRange) int { return a.recomputed - b.recomputed }).recomputed
+		t.cfg.Logger.Info("scores restored", "replicas", len(missing), "rounds", rounds, "recomputed", recomputed, "took", time.Since(start))
+		t.savedRounds = min(t.savedRounds, rounds-recomputed)
+	}
 	t.ranges = append(t.ranges, ranges...)
 	slices.SortFunc(t.ranges, func(a, b *rowRange) int { return a.Lo - b.Lo })
 	return nil
@@ -257,6 +265,9 @@ func (t *treeTrainer) runStep(taskCtx context.Context, client *paramserver.Clien
 	if summary.Frozen {
 		t.requestedCheckpoint = version + 1
 		t.timer.recordRequest(computeEnd)
+		if !isLast {
+			t.saveScores(taskCtx, version+1)
+		}
 	}
 	if !isLead {
 		return nil
@@ -317,6 +328,7 @@ func (t *treeTrainer) finish(ctx context.Context, client *paramserver.Client) (m
 	if err := t.storeMetrics(ctx); err != nil {
 		return nil, err
 	}
+	t.deleteScores(ctx)
 	best := r.History()[r.Best()]
 	outputs := map[string]any{
 		"model":  model.Trained{Checkpoint: committed.GetManifest(), Version: t.last, Digest: digest, Spec: t.config.Model, Schema: t.config.Data.Schema},
