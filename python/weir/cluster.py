@@ -124,6 +124,7 @@ class Cluster:
         learning_rate: float | None = None,
         rate: float | None = None,
         optimizer: str | Mapping[str, Any] | None = None,
+        trees: Mapping[str, Any] | None = None,
         workers: int | str | None = None,
         validation: float | None = None,
         categories: Sequence[str] | None = None,
@@ -156,6 +157,8 @@ class Cluster:
                 is passed to the constructor instead; use `rate` for the optimizer in that case.
             rate: An alias of `learning_rate` that always applies to the optimizer.
             optimizer: An optimizer name, or a dictionary of optimizer settings.
+            trees: Train gradient-boosted trees with these settings, such as `{"leaves": 31}`, or `{}` for the defaults.
+                With a module, the value is an argument for its constructor.
             workers: The number of worker processes.
             validation: The fraction of rows to hold out as a validation set.
             categories: The categorical columns.
@@ -186,6 +189,10 @@ class Cluster:
         options |= {"validation": validation, "categories": categories, "python": python}
         for key, value in {"weight": weight, "group": group, "stratify": stratify}.items():
             (arguments if value is not None and proposal.accepts(model, key) else options)[key] = value
+        if trees is not None and data is not None and model is not None:
+            arguments["trees"] = trees
+        elif trees is not None:
+            settings = {"train.model": {"trees": dict(trees)}, **(settings or {})}
         spec, inputs = proposal.plan(self, model, data, label, name, deploy, options, settings or {}, arguments)
         return self.submit(spec, inputs, tags=tags, note=note, fresh=fresh)
 
