@@ -24,8 +24,9 @@ type Predictor struct {
 	groups []group
 	// sets holds the bitsets of the category splits. Bit 0 is clear, for the other steps.
 	sets []uint64
-	// unexplainable is the reason why Contributions fails, or nil.
+	// unexplainable is the reason why Contributions fails. If it is nil, rule integrates the polynomials of every tree.
 	unexplainable error
+	rule          []quadraturePoint
 }
 
 // step is a compiled node. The walk continues at next, or at next+1 if the row's key exceeds threshold or has its bit
@@ -54,6 +55,8 @@ type group struct {
 // input is one encoding of a feature. A feature has several if its splits treat missing values differently.
 type input struct {
 	encoding
+	// missing is the key of a missing number: below or above every threshold.
+	missing uint64
 	// codes lists the categories that any split on the feature mentions, in increasing order. The key of codes[i] is
 	// firstCodeKey+i, so the size of a bitset does not depend on the magnitude of the codes.
 	codes []int32
@@ -95,7 +98,7 @@ func (f *Forest) Compile() (*Predictor, error) {
 		g.numSteps, g.hasSets = len(p.steps)-numSteps, len(p.sets) > numWords
 		p.groups = append(p.groups, g)
 	}
-	p.unexplainable = f.checkExplainable()
+	p.rule, p.unexplainable = f.explanationRule()
 	return p, nil
 }
 
@@ -114,7 +117,11 @@ func (p *Predictor) defineInputs() (map[encoding]uint32, error) {
 			if n := &t.Nodes[i]; !n.IsLeaf() {
 				e := encodingOf(n)
 				if numSplits[e]++; numSplits[e] == 1 {
-					indices[e], p.inputs = uint32(len(p.inputs)), append(p.inputs, input{encoding: e})
+					indices[e] = uint32(len(p.inputs))
+					p.inputs = append(p.inputs, input{encoding: e})
+					if !e.missingLeft {
+						p.inputs[indices[e]].missing = math.MaxUint64
+					}
 				}
 				in := &p.inputs[indices[e]]
 				in.codes = append(in.codes, n.Categories...)
@@ -178,23 +185,21 @@ func (p *Predictor) addSet(n *Node, in *input) uint32 {
 	p.sets = append(p.sets, make([]uint64, in.setWords())...)
 	p.sets[start] = uint64(bit(n.MissingLeft)) << missingKey
 	for _, code := range n.Categories {
-		key := in.key(float64(code))
+		key := in.categoryKey(float64(code))
 		p.sets[start+int(key/64)] |= 1 << (key % 64)
 	}
 	return uint32(64 * start)
 }
 
-// key encodes a value of the input's feature.
-func (in *input) key(x float64) uint64 {
-	if in.isSet {
-		return in.categoryKey(x)
-	}
+// numberKey encodes a value for threshold splits.
+func (in *input) numberKey(x float64) uint64 {
 	if x != x || in.zeroIsMissing && math.Abs(x) <= ZeroBand {
-		return uint64(bit(in.missingLeft)) - 1 // below or above every threshold
+		return in.missing
 	}
 	return orderedKey(x)
 }
 
+// categoryKey encodes a value for category splits.
 func (in *input) categoryKey(x float64) uint64 {
 	switch code, ok := asCode(x); {
 	case x != x:
@@ -211,10 +216,8 @@ func (in *input) categoryKey(x float64) uint64 {
 
 // orderedKey maps numbers to integers of the same order. Both zeros have the same key.
 func orderedKey(x float64) uint64 {
-	bits := math.Float64bits(x)
-	sign := uint64(int64(bits) >> 63)
-	magnitude := bits &^ (1 << 63)
-	return 1<<63 + ((magnitude ^ sign) - sign)
+	bits := math.Float64bits(x + 0) // -0 + 0 is 0.
+	return bits ^ (uint64(int64(bits)>>63) | 1<<63)
 }
 
 // bit compiles to an instruction without a branch.

@@ -103,7 +103,7 @@ func compile(t *testing.T, f *Forest) *Predictor {
 }
 
 func TestPredictorEqualsAPlainWalk(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(25) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		f := randomForest(r)
 		if seed == 0 { // several tiles of trees
@@ -111,10 +111,10 @@ func TestPredictorEqualsAPlainWalk(t *testing.T) {
 				f.Trees = append(f.Trees, randomForest(r).Trees...)
 			}
 		}
-		p, rows := compile(t, f), randomRows(r, 300)
-		scores, single := slices.Repeat([]float64{7}, 3*300), make([]float64, 3)
+		p, rows := compile(t, f), randomRows(r, 700)
+		scores, single := slices.Repeat([]float64{7}, 3*700), make([]float64, 3)
 		p.Raw(scores, rows)
-		for i := range 300 {
+		for i := range 700 {
 			row := rows[4*i:][:4]
 			if want := expectation(f, row, 0b1111); !slices.Equal(scores[3*i:][:3], want) {
 				t.Fatalf("seed %d, row %v: got %v, want %v", seed, row, scores[3*i:][:3], want)
@@ -152,6 +152,28 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 		got, err := compile(t, f).Contributions(row)
 		if err != nil || !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-12 }) {
 			t.Fatalf("seed %d: got %v, %v, want %v", seed, got, err, want)
+		}
+	}
+}
+
+// Sparse data yields long chains of splits on distinct features. In this one only the last leaf has a value, and every
+// split keeps the same share of the data, so the features have equal contributions.
+func TestContributionsOfDeepTrees(t *testing.T) {
+	for _, depth := range []int{1, 2, 7, 100, MaxExplainedDepth} {
+		const share = 0.99
+		nodes := []Node{{Cover: 1}}
+		for feature := range int32(depth) {
+			n := &nodes[2*feature]
+			n.Feature, n.Right, n.Left = feature, 2*feature+1, 2*feature+2
+			nodes = append(nodes, Node{Cover: n.Cover * (1 - share)}, Node{Cover: n.Cover * share})
+		}
+		nodes[2*depth].Value = 1
+		f := &Forest{Features: make([]Feature, depth), Base: []float64{0}, Trees: []Tree{{Nodes: nodes}}}
+		bias := math.Pow(share, float64(depth))
+		want := append(slices.Repeat([]float64{(1 - bias) / float64(depth)}, depth), bias)
+		got, err := compile(t, f).Contributions(make([]float64, depth))
+		if err != nil || !slices.EqualFunc(got, want, func(a, b float64) bool { return math.Abs(a-b) < 1e-12 }) {
+			t.Errorf("depth %d: got %v…, %v, want %v", depth, got[0], err, want[0])
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 // A batch is evaluated in tiles of rows and trees, so that both stay in the CPU cache.
 const (
-	tileKeys  = 2048
+	tileKeys  = 8192
 	tileSteps = 1024
 )
 
@@ -46,7 +46,11 @@ func raw[T float32 | float64](p *Predictor, scores []float64, rows []T) {
 		for r := range count {
 			row, rowKeys := rows[(first+r)*numFeatures:], keys[r*numKeys:]
 			for i := range p.inputs {
-				rowKeys[i] = p.inputs[i].key(float64(row[p.inputs[i].feature]))
+				if in := &p.inputs[i]; in.isSet {
+					rowKeys[i] = in.categoryKey(float64(row[in.feature]))
+				} else {
+					rowKeys[i] = in.numberKey(float64(row[in.feature]))
+				}
 			}
 		}
 		for groups := p.groups; len(groups) > 0; {

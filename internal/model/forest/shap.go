@@ -12,16 +12,19 @@ const MaxExplainedDepth = 512
 // Explainable returns the reason why Contributions fails for this forest, or nil.
 func (p *Predictor) Explainable() error { return p.unexplainable }
 
-func (f *Forest) checkExplainable() error {
+// explanationRule returns the quadrature rule for Contributions, or the reason why the forest cannot be explained.
+func (f *Forest) explanationRule() ([]quadraturePoint, error) {
+	depth := 0
 	for _, t := range f.Trees {
 		if len(t.Nodes) > 1 && t.Nodes[0].Cover == 0 {
-			return errors.New("the model does not record how much training data reached each node")
+			return nil, errors.New("the model does not record how much training data reached each node")
 		}
-		if depth := t.depth(); depth > MaxExplainedDepth {
-			return fmt.Errorf("a tree has depth %d, which exceeds the limit of %d for explanations", depth, MaxExplainedDepth)
+		if depth = max(depth, t.depth()); depth > MaxExplainedDepth {
+			return nil, fmt.Errorf("a tree has depth %d, which exceeds the limit of %d for explanations", depth, MaxExplainedDepth)
 		}
 	}
-	return nil
+	// A path with n distinct features has polynomials of degree n-1.
+	return gaussLegendre((min(depth, len(f.Features)) + 1) / 2), nil
 }
 
 // depth returns the number of splits on the longest path.
@@ -39,7 +42,8 @@ func (t *Tree) depth() int {
 // which is the mean raw score of the training data; together they add up to the row's raw score. This is the layout of
 // LightGBM's pred_contrib. It panics unless the row has one value per feature.
 //
-// Source: path-dependent TreeSHAP, Lundberg, Erion & Lee 2018, Algorithm 2.
+// The values are those of path-dependent TreeSHAP (Lundberg, Erion & Lee 2018). That paper's recurrence loses all its
+// digits on paths with more than about 50 distinct features, so they are computed as integrals instead; see explainer.
 func (p *Predictor) Contributions(row []float64) ([]float64, error) {
 	f := p.forest
 	if len(row) != len(f.Features) {
@@ -48,122 +52,116 @@ func (p *Predictor) Contributions(row []float64) ([]float64, error) {
 	if p.unexplainable != nil {
 		return nil, p.unexplainable
 	}
-	e := explainer{row: row, values: make([]float64, f.Outputs()*(len(row)+1))}
+	width := len(row) + 1
+	values := make([]float64, f.Outputs()*width)
+	e := explainer{rule: p.rule, row: row, path: slices.Repeat([]condition{{share: 1, met: true}}, len(row))}
+	root := e.level(0)
+	for i, point := range p.rule {
+		root.reach[i] = point.weight
+	}
 	for i := range f.Trees {
 		e.tree = &f.Trees[i]
-		e.visit(0, 0, nil, pathElement{feature: -1, zero: 1, one: 1}, 1)
+		for e.component = 0; e.component < max(e.tree.Width, 1); e.component++ {
+			e.values = values[(e.tree.Output+e.component)*width:][:width]
+			e.values[len(row)] += e.visit(0, 0)
+		}
 	}
 	for output, base := range f.Base {
-		e.add(output, len(row), base)
+		values[output*width+len(row)] += base
 	}
-	return e.values, nil
+	return values, nil
 }
 
-// pathElement is a feature that the path from the root has split on.
-type pathElement struct {
-	feature int32
-	// zero is the fraction of the training data that follows the path at those splits, and one is 1 if the row does.
-	zero, one float64
-	// weight, at position i of a path, is the total Shapley weight of the subsets of i features.
-	weight float64
-}
-
+// explainer computes the SHAP values of one tree at a time.
+//
+// Let each feature be known with probability x. A split on a known feature follows the row, and any other follows the
+// training data. The probability of reaching a leaf is then a product with one factor per feature on its path, and the
+// Shapley value of a feature is the integral, over x in [0, 1], of the expected score's derivative with respect to that
+// feature's probability (Owen 1972). The integrand is a polynomial, so quadrature is exact. As in Linear TreeSHAP (Yu et
+// al. 2022), each edge is credited once for all the leaves below it.
 type explainer struct {
-	row, values []float64
-	tree        *Tree
-	paths       [][]pathElement // one buffer per depth
+	rule []quadraturePoint
+	row  []float64
+
+	tree      *Tree
+	component int       // of a vector leaf
+	values    []float64 // the contributions to the component's output
+
+	path   []condition // by feature
+	levels []level     // by depth
 }
 
-func (e *explainer) add(output, feature int, value float64) {
-	e.values[output*(len(e.row)+1)+feature] += value
+// condition summarizes the splits on one feature between the root and a node.
+type condition struct {
+	// share is the fraction of the training data that follows the path at those splits, and met is whether the row does.
+	share float64
+	met   bool
 }
 
-// visit adds the contributions of a subtree, which the fraction share of the training data reaches. Its path is parent
-// extended by last.
-func (e *explainer) visit(index int32, depth int, parent []pathElement, last pathElement, share float64) {
-	if last.zero == 0 && last.one == 0 {
-		return // No subset of the features leads here.
+// factor returns the probability of following the path at the condition's splits, and its derivative divided by it.
+func (c condition) factor(x float64) (probability, slope float64) {
+	probability = float64(c.share * (1 - x))
+	if !c.met {
+		return probability, -1 / (1 - x)
 	}
-	if depth == len(e.paths) {
-		e.paths = append(e.paths, make([]pathElement, 0, depth+1))
+	return probability + x, (1 - c.share) / (probability + x)
+}
+
+// level describes the current node of one depth, at each point of the rule.
+type level struct {
+	// reach is the probability of reaching the node times the point's weight. score is the sum of reach times value over
+	// the leaves below the node.
+	reach, score []float64
+}
+
+func (e *explainer) level(depth int) level {
+	if depth == len(e.levels) {
+		e.levels = append(e.levels, level{make([]float64, len(e.rule)), make([]float64, len(e.rule))})
 	}
-	path := extend(append(e.paths[depth], parent...), last)
-	n := &e.tree.Nodes[index]
+	return e.levels[depth]
+}
+
+// visit adds the contributions of the splits in a subtree, and returns its mean value over the training data. It reads
+// the reach of its level and sets the score.
+func (e *explainer) visit(index int32, depth int) (mean float64) {
+	n, here := &e.tree.Nodes[index], e.level(depth)
 	if n.IsLeaf() {
-		leaf := e.tree.Leaf(int(index))
-		for i := 1; i < len(path); i++ {
-			weight := unwoundSum(path, i) * (path[i].one - path[i].zero)
-			for j, value := range leaf {
-				e.add(e.tree.Output+j, int(path[i].feature), float64(weight*value))
-			}
+		value := e.tree.Leaf(int(index))[e.component]
+		for i, reach := range here.reach {
+			here.score[i] = reach * value
 		}
-		for j, value := range leaf {
-			e.add(e.tree.Output+j, len(e.row), float64(share*value))
-		}
-		return
+		return value
 	}
-	earlier := pathElement{zero: 1, one: 1}
-	if i := slices.IndexFunc(path, func(p pathElement) bool { return p.feature == n.Feature }); i >= 0 {
-		earlier = path[i]
-		path = unwind(path, i)
-	}
-	hot, cold := n.Right, n.Left
-	if n.GoesLeft(e.row[n.Feature]) {
-		hot, cold = cold, hot
-	}
+	clear(here.score)
+	below, before, goesLeft := e.level(depth+1), e.path[n.Feature], n.GoesLeft(e.row[n.Feature])
 	// The children's covers are normalized by their sum, not by the parent's cover, so that the contributions add up
 	// even if a file has rounded them.
-	hotShare, coldShare := 0.5, 0.5
-	if total := e.tree.Nodes[hot].Cover + e.tree.Nodes[cold].Cover; total > 0 {
-		hotShare, coldShare = e.tree.Nodes[hot].Cover/total, e.tree.Nodes[cold].Cover/total
+	total := e.tree.Nodes[n.Left].Cover + e.tree.Nodes[n.Right].Cover
+	for _, child := range [2]int32{n.Left, n.Right} {
+		share := 0.5
+		if total > 0 {
+			share = e.tree.Nodes[child].Cover / total
+		}
+		after := condition{share: float64(before.share * share), met: before.met && goesLeft == (child == n.Left)}
+		for i, point := range e.rule {
+			ratio := share
+			if before.met { // Otherwise the old factor may be 0.
+				old, _ := before.factor(point.x)
+				current, _ := after.factor(point.x)
+				ratio = current / old
+			}
+			below.reach[i] = here.reach[i] * ratio
+		}
+		e.path[n.Feature] = after
+		mean += float64(share * e.visit(child, depth+1))
+		// An earlier split on the feature is credited for these leaves too, with a slope that this one supersedes.
+		for i, point := range e.rule {
+			_, old := before.factor(point.x)
+			_, current := after.factor(point.x)
+			e.values[n.Feature] += float64(below.score[i] * (current - old))
+			here.score[i] += below.score[i]
+		}
 	}
-	e.visit(hot, depth+1, path, pathElement{feature: n.Feature, zero: earlier.zero * hotShare, one: earlier.one}, share*hotShare)
-	e.visit(cold, depth+1, path, pathElement{feature: n.Feature, zero: earlier.zero * coldShare}, share*coldShare)
-}
-
-// extend appends an element to a path and updates the weights.
-func extend(path []pathElement, last pathElement) []pathElement {
-	size := len(path)
-	last.weight = float64(bit(size == 0))
-	path = append(path, last)
-	zero, one := last.zero/float64(size+1), last.one/float64(size+1)
-	for i := size - 1; i >= 0; i-- {
-		path[i+1].weight += float64(one * path[i].weight * float64(i+1))
-		path[i].weight *= zero * float64(size-i)
-	}
-	return path
-}
-
-// unwind removes element i from a path. It is the inverse of extend.
-func unwind(path []pathElement, i int) []pathElement {
-	last, removed := len(path)-1, path[i]
-	carry := path[last].weight
-	for j := last - 1; j >= 0; j-- {
-		path[j].weight, carry = unwoundWeight(path[j].weight, carry, removed, j, last)
-	}
-	for j := i; j < last; j++ {
-		path[j].feature, path[j].zero, path[j].one = path[j+1].feature, path[j+1].zero, path[j+1].one
-	}
-	return path[:last]
-}
-
-// unwoundSum returns the total weight that the path would have without element i.
-func unwoundSum(path []pathElement, i int) (total float64) {
-	last := len(path) - 1
-	carry := path[last].weight
-	for j := last - 1; j >= 0; j-- {
-		var weight float64
-		weight, carry = unwoundWeight(path[j].weight, carry, path[i], j, last)
-		total += weight
-	}
-	return total
-}
-
-// unwoundWeight returns the weight at position j without the removed element, and the carry for position j-1.
-func unwoundWeight(weight, carry float64, removed pathElement, j, last int) (unwound, nextCarry float64) {
-	if removed.one == 0 {
-		return weight * float64(last+1) / (removed.zero * float64(last-j)), 0
-	}
-	unwound = float64(carry * (float64(last+1) / float64(j+1)))
-	return unwound, weight - float64(unwound*(removed.zero*float64(last-j)/float64(last+1)))
+	e.path[n.Feature] = before
+	return mean
 }
