@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import importlib.util
 import typing
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, ParamSpec, TypeVar, overload
@@ -68,9 +67,11 @@ def _is_dataset(value: Any) -> bool:
 
 
 def _as_table(dataset: Reference) -> Reference:
-    """Add a step that writes the records of a split's set, which is only a selection from files, as a table."""
-    to = "table.parquet" if importlib.util.find_spec("pyarrow") else "table.csv"
-    step = graph.current().add(f"{dataset.names[-1]}_table", {}, operator="transform", settings={"data": dataset, "to": to})
+    """Add a step that writes the records of a split's set, which is only a selection from files, as a table.
+
+    The table keeps the format of those files, so that its columns get the types that they have in the whole table.
+    """
+    step = graph.current().add(f"{dataset.names[-1]}_table", {}, operator="transform", settings={"data": dataset, "to": "auto"})
     return Reference(step, ("table",), Kind("file"))
 
 

@@ -17,7 +17,7 @@ inputs: {data: {type: file}}
 steps:
   split:
     operator: split
-    with: {data: "${inputs.data}", test: "${inputs.data}", normalize: none, weight: w, group: g, %s}
+    with: {data: "${inputs.data}", holdout: 0, normalize: none, weight: w, group: g, %s}
   train:
     operator: train
     with: {data: "${steps.split.train}", model: %s, optimizer: {name: sgd, learning_rate: 0.1}, replicas: 4, batch: 24, epochs: 20}

@@ -32,10 +32,7 @@ func (step Step) storeDataset(ctx context.Context, value string, p dataloader.Pr
 	if err != nil {
 		return "", err
 	}
-	file := cas.File{Name: "dataset.csv"}
-	if data.Format == "parquet" || data.Format == "jsonl" { // CSV would lose their types.
-		file.Name = "dataset." + data.Format
-	}
+	file := cas.File{Name: "dataset" + extensionFor(data.Format)}
 	writer := cas.New(step.Store).Writer(ctx)
 	if err := data.WriteTable(ctx, step.files().Of(data), file.Name, writer); err != nil {
 		return "", fmt.Errorf("data: %w", err)
@@ -43,4 +40,12 @@ func (step Step) storeDataset(ctx context.Context, value string, p dataloader.Pr
 	ref, err := writer.Close()
 	file.Digest = ref.Digest
 	return source.PathOf(file), err
+}
+
+// extensionFor returns the file extension for a copy of a table in the given format.
+func extensionFor(format string) string {
+	if format == "parquet" || format == "jsonl" { // CSV would lose their types.
+		return "." + format
+	}
+	return ".csv"
 }

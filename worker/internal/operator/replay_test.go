@@ -186,3 +186,20 @@ func TestSetsOfASplitAreTables(t *testing.T) {
 		t.Errorf("a header for a dataset: got %v, want a permanent error", err)
 	}
 }
+
+func TestTransformKeepsTheFormatOfASet(t *testing.T) {
+	f := newImportFixture(t)
+	for format, want := range map[string]string{"tsv": "table.csv", "jsonl": "table.jsonl", "parquet": "table.parquet"} {
+		path := filepath.Join(t.TempDir(), "data."+format)
+		content := readObject(t, f.store, f.run("transform", object{"data": f.table, "to": "data." + format})["table"])
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		f := f
+		f.table = path
+		table := f.run("transform", object{"data": asTable(f.split("kind")["test"]), "to": "auto"})["table"]
+		if got := asTable(table); !strings.Contains(got, `"`+want+`"`) {
+			t.Errorf("%s: got %s, want %s", format, got, want)
+		}
+	}
+}

@@ -44,7 +44,7 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	if err := t.plan(ctx); err != nil {
 		return nil, DataError(err)
 	}
-	output, err := newTableOutput(ctx, step, config.To, t.outputFields(), t.markers, "")
+	output, err := newTableOutput(ctx, step, t.config.To, t.outputFields(), t.markers, "")
 	if err != nil {
 		return nil, err
 	}
@@ -245,6 +245,10 @@ func (t *transformation) plan(ctx context.Context) error {
 		return err
 	}
 	t.markers = t.source.Markers()
+	if t.config.KeepsFormat() {
+		format, _ := dataloader.FormatOf(files[0].Path) // A name without a known extension yields CSV.
+		t.config.To = "table" + extensionFor(format)
+	}
 	if t.columns, err = fieldsOf(ctx, t.step.files().Open, t.source, t.config.To, nil); err != nil {
 		return err
 	}

@@ -44,6 +44,12 @@ type TransformConfig struct {
 // SortsFirst reports whether Sort decides which records Unique keeps.
 func (c *TransformConfig) SortsFirst() bool { return c.SortFirst != nil && *c.SortFirst }
 
+// autoName is the value of To that derives the output format from the data.
+const autoName = "auto"
+
+// KeepsFormat reports whether the format of the data selects the name of the output table.
+func (c *TransformConfig) KeepsFormat() bool { return c.To == autoName }
+
 // HidesSort reports whether the settings appear to keep the first record of each key in sorted order, although they
 // keep the first in file order.
 func (c *TransformConfig) HidesSort() bool {
@@ -103,6 +109,19 @@ var keyType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
 	return edition.First
 }}
 
+// transformTo returns the setting "to" of transform, which also accepts autoName.
+func transformTo() Setting {
+	s := toSetting("table.csv")
+	s.Doc += " With 'auto', Parquet and JSON Lines data keep their format, and other data is written as CSV."
+	s.Type.minEditionOf = func(name string) edition.Edition {
+		if name == autoName {
+			return edition.ImportedModels
+		}
+		return edition.First
+	}
+	return s
+}
+
 var joinType = ObjectOf(
 	Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "Table to join. Its keys and the added columns are held in memory."},
 	readSetting,
@@ -131,7 +150,7 @@ var _ = register(Operator{
 		Setting{Name: "sort_first", Since: edition.TypedFormulas, Type: Type{Kind: Boolean}, Doc: "Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Cannot be combined with 'group'."},
 		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the output table, in order. Default: all."},
 		Setting{Name: "rename", Type: Type{Kind: Map, Items: &Type{Kind: Text}}, Doc: "Columns to rename, as {old: new}."},
-		toSetting("table.csv"),
+		transformTo(),
 	),
 	Outputs: []Output{
 		{Name: "table", Kind: File, Doc: "Output table."},
@@ -150,6 +169,9 @@ var _ = register(Operator{
 			if _, problem = formulaRule("new", []any{formulas[name]}, 0); problem != "" {
 				return "new." + name, problem
 			}
+		}
+		if config["to"] == autoName {
+			return "", ""
 		}
 		return toRule(config, with)
 	},
