@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -59,10 +60,10 @@ steps:
 
 // treesInputs writes a table with missing numbers, a category with rare values, and three labels: two classes, three
 // classes and a number.
-func treesInputs(t *testing.T) map[string]string {
+func treesInputs(t *testing.T, rows int) map[string]string {
 	t.Helper()
 	random, table := rand.New(rand.NewPCG(1, 2)), []byte("x,y,city,late,grade,delay\n")
-	for range 500 {
+	for range rows {
 		x, y, city := random.Float64(), random.Float64(), int(random.ExpFloat64()*4)
 		text := fmt.Sprintf("%.3f", x)
 		if random.IntN(10) == 0 {
@@ -157,7 +158,7 @@ func wantTreesOfOneProcess(t *testing.T, c *cluster, run *weirv1.Run) *boost.Res
 
 func TestTreesEqualThoseOfOneProcess(t *testing.T) {
 	t.Parallel()
-	inputs := treesInputs(t)
+	inputs := treesInputs(t, 500)
 	for _, tt := range []struct {
 		name, metric string
 		job          treesJob
@@ -189,42 +190,77 @@ func TestTreesEqualThoseOfOneProcess(t *testing.T) {
 	}
 }
 
-// TestTreesSurviveKills kills 20 workers and servers of each job. Without copies, the loss of a server is a rollback.
+// treesGangs have 1, 2 and 5 workers. Without copies, the loss of a server is a rollback.
+var treesGangs = []string{"workers: 1, servers: 2, copies: 2,", "workers: 2, servers: 2, copies: 1,", "workers: 5, servers: 3, copies: 2,"}
+
+// killWhileTraining runs a job, kills 20 of its workers and servers at least gap rounds apart, and checks its trees. It
+// reports whether the job stored scores.
+func killWhileTraining(t *testing.T, job treesJob, inputs map[string]string, seed uint64, gap uint32) (storedScores bool) {
+	withCluster(t, 1, []uint32{8, 8}, func(c *cluster, client *control.Client, nodes []*launcher) {
+		spec := strings.Replace(job.spec(), "    resources:", "    restarts: 30\n    resources:", 1)
+		random, kills, next := rand.New(rand.NewPCG(seed, 0)), 0, uint32(0)
+		run := c.submit(client, spec, inputs)
+		scores := model.TrainingsOf(run.Number) + "/train/scores/"
+		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if kills == 20 || len(update.Progress) == 0 || update.Progress[0].Round < next {
+				return
+			}
+			next = update.Progress[0].Round + gap
+			stored, _ := c.blobs.List(t.Context(), scores)
+			storedScores = storedScores || len(stored) > 0
+			time.Sleep(time.Duration(random.IntN(20_000)) * time.Microsecond) // any moment of a step
+			node := nodes[random.IntN(len(nodes))]
+			if len(node.tasks()) == 0 {
+				node = nodes[1-slices.Index(nodes, node)]
+			}
+			if tasks := node.tasks(); len(tasks) > 0 && node.kill(tasks[random.IntN(len(tasks))]) {
+				kills++
+			}
+		})
+		wantTreesOfOneProcess(t, c, run)
+		if kills < 20 {
+			t.Errorf("the job ended after %d kills", kills)
+		}
+		if stored, err := c.blobs.List(t.Context(), scores); len(stored) > 0 || err != nil {
+			t.Errorf("the job left %d objects of scores behind (%v)", len(stored), err)
+		}
+	})
+	return storedScores
+}
+
 func TestTreesSurviveKills(t *testing.T) {
 	t.Parallel()
-	inputs := treesInputs(t)
+	inputs := treesInputs(t, 500)
 	seeds, _ := strconv.Atoi(os.Getenv("WEIR_TEST_SEEDS"))
 	for seed := range uint64(1 + seeds) {
-		for _, gang := range []string{"workers: 1, servers: 2, copies: 2,", "workers: 2, servers: 2, copies: 1,", "workers: 5, servers: 3, copies: 2,"} {
+		for _, gang := range treesGangs {
 			t.Run(fmt.Sprint(gang, " seed ", seed), func(t *testing.T) {
-				withCluster(t, 1, []uint32{8, 8}, func(c *cluster, client *control.Client, nodes []*launcher) {
-					job := treesJob{label: "late", model: "{trees: {rounds: 60, leaves: 6}}", settings: gang + " checkpoint_every: 2,"}
-					spec := strings.Replace(job.spec(), "    resources:", "    restarts: 30\n    resources:", 1)
-					random, kills, next := rand.New(rand.NewPCG(seed, 0)), 0, uint64(1)
-					run := c.watch(client, c.submit(client, spec, inputs).Id, func(update *weirv1.WatchRunResponse) {
-						if kills == 20 || len(update.Progress) == 0 || update.Progress[0].Version < next {
-							return
-						}
-						next = update.Progress[0].Version + 1
-						time.Sleep(time.Duration(random.IntN(20_000)) * time.Microsecond) // any moment of a step
-						node := nodes[random.IntN(len(nodes))]
-						if tasks := node.tasks(); len(tasks) > 0 && node.kill(tasks[random.IntN(len(tasks))]) {
-							kills++
-						}
-					})
-					wantTreesOfOneProcess(t, c, run)
-					if kills < 20 {
-						t.Errorf("the job ended after %d kills", kills)
-					}
-				})
+				job := treesJob{label: "late", model: "{trees: {rounds: 60, leaves: 6}}", settings: gang + " checkpoint_every: 2,"}
+				killWhileTraining(t, job, inputs, seed, 1)
 			})
 		}
 	}
 }
 
+// The table is large enough for workers to store their scores.
+func TestLargeTreesSurviveKills(t *testing.T) {
+	if os.Getenv("WEIR_SOAK") == "" {
+		t.Skip("set WEIR_SOAK=1")
+	}
+	inputs := treesInputs(t, 250_000)
+	for seed, gang := range treesGangs {
+		t.Run(gang, func(t *testing.T) {
+			job := treesJob{label: "grade", model: "{trees: {rounds: 300, leaves: 5}}", settings: gang + " checkpoint_every: 10, patience: 300,"}
+			if !killWhileTraining(t, job, inputs, uint64(seed), 10) {
+				t.Error("no scores were stored")
+			}
+		})
+	}
+}
+
 func TestTreesSurviveScalingAndPreemption(t *testing.T) {
 	t.Parallel()
-	inputs := treesInputs(t)
+	inputs := treesInputs(t, 500)
 	withCluster(t, 1, []uint32{6}, func(c *cluster, client *control.Client, _ []*launcher) {
 		id := c.submit(client, treesJob{label: "late", model: "{trees: {rounds: 60, leaves: 6}}"}.spec(), inputs).Id
 		scale := func(workers, servers uint32) func() {
