@@ -2,7 +2,7 @@
 // models nor files, and its results are bit-for-bit reproducible. Every metric and curve follows scikit-learn's
 // definition, with the records' weights as sample_weight.
 //
-// Start with [Report], whose JSON encoding is a stable public format.
+// Start with [Report], whose JSON encoding is a stable public format, and with [Records], from which it is computed.
 package evaluation
 
 // Format is the format number of the reports that this package writes. New fields do not change it.
@@ -48,6 +48,7 @@ type Report struct {
 	//	binary       also calibration, calibration_error, and group_auc if the records have groups
 	//	ranking      auc, average_precision, group_auc
 	//	regression   rmse, mae, r2
+	//	with groups  also ndcg, unless there are more than two classes
 	//
 	// With two classes, precision, recall and f1 are those of the second, positive class. With more, they are macro
 	// averages over the classes that occur or are predicted.
@@ -81,6 +82,8 @@ type Data struct {
 	// Digest identifies the records. The metrics of two reports are comparable only if it is equal.
 	Digest  string `json:"digest"`
 	Records int    `json:"records"`
+	// Sampled, if not 0, is the size of the random sample from which the report of a very large dataset is computed.
+	Sampled int `json:"sampled,omitempty"`
 	// Label, Weight and Group name the columns or formulas with those roles.
 	Label  string `json:"label"`
 	Weight string `json:"weight,omitempty"`

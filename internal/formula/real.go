@@ -11,6 +11,9 @@ const (
 	ln2Low  = math.Ln2 - ln2High
 )
 
+// Log returns the natural logarithm of a positive number, with the same bits on every machine.
+func Log(x float64) float64 { return logarithm(x) }
+
 // logarithm sums the series ln m = 2 (s + s³/3 + s⁵/5 + …), where s = (m-1)/(m+1) and m is the mantissa of x.
 func logarithm(x float64) float64 {
 	if x <= 0 {

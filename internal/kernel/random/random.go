@@ -23,6 +23,7 @@ const (
 	RoundRow   Purpose = 8  // stochastic rounding of embedding rows
 	Sample     Purpose = 9  // record sampling in table transforms
 	Search     Purpose = 10 // which hyperparameter combinations a sweep tries
+	Evaluate   Purpose = 20 // samples and permutations of an evaluation report
 )
 
 // Key identifies a sequence of 2^64 values. Do not use the same key with both [Uint64] and [Uniform], because they read

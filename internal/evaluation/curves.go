@@ -1,0 +1,215 @@
+package evaluation
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+)
+
+// ranked is a record in the ranking of one class against all others.
+type ranked struct {
+	score, weight float64
+	record        int32 // position in Records.list
+	isPositive    bool
+}
+
+// ranking is sorted by descending score.
+type ranking struct {
+	records              []ranked
+	negatives, positives float64 // total weights
+}
+
+// rank sorts the records by their score for a class, which must be the second if there are two.
+func (r *Records) rank(class int) ranking {
+	k, width := ranking{records: make([]ranked, len(r.list))}, r.width()
+	for i, record := range r.list {
+		k.records[i] = ranked{r.scores[i*width+class%width], record.Weight, int32(i), int(record.Label) == class}
+	}
+	slices.SortFunc(k.records, func(a, b ranked) int {
+		if a.score != b.score {
+			return cmp.Compare(b.score, a.score)
+		}
+		return int(a.record - b.record)
+	})
+	for c := range k.cuts() { // Summing in this order makes the last rates exactly 1.
+		k.negatives, k.positives = c.negatives, c.positives
+	}
+	return k
+}
+
+// cut selects the first end records of a ranking, which are those whose score is at least threshold.
+type cut struct {
+	end                  int
+	threshold            float64
+	negatives, positives float64 // their weights
+}
+
+// cuts yields a cut for each distinct score.
+func (k ranking) cuts() iter.Seq[cut] {
+	return func(yield func(cut) bool) {
+		var c cut
+		for i, record := range k.records {
+			if record.isPositive {
+				c.positives += record.weight
+			} else {
+				c.negatives += record.weight
+			}
+			if c.end, c.threshold = i+1, record.score; (c.end == len(k.records) || k.records[c.end].score != record.score) && !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+func (k ranking) point(c cut) Point {
+	return Point{Threshold: c.threshold, FalsePositiveRate: c.negatives / k.negatives, Recall: c.positives / k.positives, Precision: c.positives / (c.positives + c.negatives)}
+}
+
+func (k ranking) hasBothSides() bool { return k.negatives > 0 && k.positives > 0 }
+
+// areas returns the area under the ROC curve and the average precision.
+func (k ranking) areas() (auc, averagePrecision float64) {
+	var last Point
+	for c := range k.cuts() {
+		p := k.point(c)
+		auc += float64((p.FalsePositiveRate - last.FalsePositiveRate) * (p.Recall + last.Recall) / 2)
+		averagePrecision += float64((p.Recall - last.Recall) * p.Precision)
+		last = p
+	}
+	return auc, averagePrecision
+}
+
+// points returns the first and the last operating point, and others at even distances along the ROC curve.
+func (k ranking) points() (points []Point) {
+	total := 0
+	for range k.cuts() {
+		total++
+	}
+	const step = 2.0 / (maxCurvePoints - 2) // The two rates add up to 2 in the end.
+	reached := -1
+	for c := range k.cuts() {
+		p := k.point(c)
+		if steps := int((p.FalsePositiveRate + p.Recall) / step); steps > reached || total <= maxCurvePoints || c.end == len(k.records) {
+			points, reached = append(points, p), steps
+		}
+	}
+	return points
+}
+
+// numBins is the number of bins of a calibration curve and of the residuals by prediction.
+const numBins = 20
+
+// bins divides records that are sorted by ascending score into runs of about equal weight. Equal scores stay together.
+func bins(records []ranked) (result [][]ranked) {
+	total := 0.0
+	for _, record := range records {
+		total += record.weight
+	}
+	size := math.Ceil(float64(len(records))/numBins) * total / float64(len(records))
+	start, weight := 0, 0.0
+	for i, record := range records {
+		if weight += record.weight; i+1 == len(records) || weight >= size && records[i+1].score != record.score {
+			result, start, weight = append(result, records[start:i+1]), i+1, 0
+		}
+	}
+	return result
+}
+
+// calibration returns the calibration curve. It reverses the ranking, which is unusable afterward.
+func (k ranking) calibration() (curve []CalibrationBin) {
+	slices.Reverse(k.records)
+	for _, bin := range bins(k.records) {
+		var predicted mean
+		positives := 0.0
+		for _, record := range bin {
+			if predicted.add(record.score, record.weight); record.isPositive {
+				positives += record.weight
+			}
+		}
+		curve = append(curve, CalibrationBin{Predicted: predicted.value(), Observed: positives / predicted.weight, Records: len(bin)})
+	}
+	return curve
+}
+
+// curves returns the curves of each class that has scores, and both positive and negative records.
+func (r *Records) curves() (curves []Curves) {
+	for class := len(r.Classes) - r.width(); class < len(r.Classes); class++ {
+		k := r.rank(class)
+		if !k.hasBothSides() {
+			continue
+		}
+		c := Curves{Class: Truncate(r.Classes[class]), Points: k.points()}
+		if c.AUC, c.AveragePrecision = k.areas(); r.Task != Ranking {
+			c.Calibration = k.calibration()
+		}
+		curves = append(curves, c)
+	}
+	return curves
+}
+
+// Objective states what a decision threshold should achieve. The zero value maximizes F1. At most one field is set.
+type Objective struct {
+	// MinPrecision selects the highest recall with at least this precision, and MinRecall the reverse.
+	MinPrecision, MinRecall float64
+}
+
+func (o Objective) String() string {
+	switch {
+	case o.MinPrecision > 0:
+		return fmt.Sprint("precision >= ", o.MinPrecision)
+	case o.MinRecall > 0:
+		return fmt.Sprint("recall >= ", o.MinRecall)
+	}
+	return "f1"
+}
+
+// value returns the quantity to maximize, and one that breaks ties. ok is false if p violates the constraint.
+func (o Objective) value(p Point) (first, second float64, ok bool) {
+	switch {
+	case o.MinPrecision > 0:
+		return p.Recall, p.Precision, p.Precision >= o.MinPrecision
+	case o.MinRecall > 0:
+		return p.Precision, p.Recall, p.Recall >= o.MinRecall
+	}
+	return ratio(2*p.Precision*p.Recall, p.Precision+p.Recall), 0, true
+}
+
+// Choose returns the best threshold for the second of two classes. Of equally good ones, it takes the highest. The
+// threshold is halfway between two scores, so that rounding does not change the class of these records.
+func (r *Records) Choose(o Objective) (threshold float64, err error) {
+	k := r.rank(1)
+	if !k.hasBothSides() {
+		return 0, fmt.Errorf("the records must include both %q and %q; use more records", r.Classes[0], r.Classes[1])
+	}
+	var best cut
+	var bestFirst, bestSecond, maxPrecision float64
+	for c := range k.cuts() {
+		p := k.point(c)
+		maxPrecision = max(maxPrecision, p.Precision)
+		if first, second, ok := o.value(p); ok && (best.end == 0 || first > bestFirst || first == bestFirst && second > bestSecond) {
+			best, bestFirst, bestSecond = c, first, second
+		}
+	}
+	switch best.end {
+	case 0:
+		return 0, fmt.Errorf("no threshold achieves %v, since the highest precision is %.4g; lower 'min_precision', or improve the model", o, maxPrecision)
+	case len(k.records):
+		return best.threshold, nil
+	}
+	below := k.records[best.end].score
+	return max((best.threshold+below)/2, math.Nextafter(below, 1)), nil
+}
+
+// MetricsAt returns the precision, recall and f1 of the second of two classes with a decision threshold.
+func (r *Records) MetricsAt(threshold float64) map[string]float64 {
+	var t tally
+	for i, record := range r.list {
+		positive := float64(float64(record.Label) * record.Weight)
+		if t.actual += positive; r.scores[i] >= threshold {
+			t.predicted, t.correct = t.predicted+record.Weight, t.correct+positive
+		}
+	}
+	return map[string]float64{"precision": t.precision(), "recall": t.recall(), "f1": t.f1()}
+}
