@@ -51,6 +51,7 @@ type (
 	DeployConfig    = operator.DeployConfig
 	CommandConfig   = operator.CommandConfig
 	CompareConfig   = operator.CompareConfig
+	ThresholdConfig = operator.ThresholdConfig
 	PredictConfig   = operator.PredictConfig
 	CheckConfig     = operator.CheckConfig
 	TransformConfig = operator.TransformConfig

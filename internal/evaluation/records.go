@@ -47,8 +47,8 @@ func (r *Records) width() int {
 	return 0
 }
 
-// Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 150 MB.
-func (r *Records) Capacity() int { return 16_000_000 / (7 + max(r.width(), 1)) }
+// Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 100 MB.
+func (r *Records) Capacity() int { return 8_000_000 / (7 + max(r.width(), 1)) }
 
 // Add appends a record, given its predicted number or the probabilities of all classes, which must be finite. It ignores
 // a record without weight.

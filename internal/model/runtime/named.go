@@ -39,6 +39,9 @@ func withNames(m Model, s *model.Signature) (Model, error) {
 
 // Unwrap returns the model with the signature of its file, on which callers look for further capabilities.
 func Unwrap(m Model) Model {
+	if d, ok := m.(decided); ok {
+		m = d.Model
+	}
 	if n, ok := m.(named); ok {
 		return n.Model
 	}

@@ -96,8 +96,10 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		m, declared = p, p.records
 	}
 	// A cancelled probe would make a coupled model look independent.
-	if m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared); d.Declared == nil {
-		return m, nil
+	if m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared); d.Declared != nil {
+		if m, err = withNames(m, signature); err != nil {
+			return nil, err
+		}
 	}
-	return withNames(m, signature)
+	return withDecision(m, d.Decision)
 }

@@ -40,7 +40,18 @@ func WithClasses(m Model, classes []string) (Model, error) {
 			r.positions[i], r.info.Classes = int32(len(r.info.Classes)), append(r.info.Classes, own[i])
 		}
 	}
+	if d := r.info.Decision; d != nil {
+		r.info.Decision = &model.Decision{Class: int(r.positions[d.Class]), Threshold: d.Threshold, Objective: d.Objective}
+	}
 	return r, nil
+}
+
+// OwnClass returns the index that a class of m has in the model's file, before WithClasses.
+func OwnClass(m Model, class int) int {
+	if r, ok := m.(*reordered); ok {
+		return slices.Index(r.positions, int32(class))
+	}
+	return class
 }
 
 // looseValue ignores case, and equates booleans with the integers to which libraries convert them.

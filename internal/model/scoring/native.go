@@ -8,7 +8,7 @@ import (
 
 // Native returns the Model for a model that Weir trained.
 func Native(p *model.Predictor) Model {
-	info := Info{Label: p.Bundle.Schema.Label}
+	info := Info{Label: p.Bundle.Schema.Label, Decision: p.Bundle.Decision, Digest: p.Bundle.Digest, Cost: costOf(p)}
 	if !p.Bundle.Schema.IsNumber() {
 		info.Classes = p.Bundle.Schema.Classes
 	}
@@ -26,6 +26,20 @@ func Native(p *model.Predictor) Model {
 		info.TakesFiles = info.TakesFiles || c.Kind == model.KindFile
 	}
 	return &native{p, info}
+}
+
+// costOf estimates Info.Cost. The factors stand for a convolution's reuse of its weights, for the tokens of a text, and
+// for a forest of typical size.
+func costOf(p *model.Predictor) int64 {
+	const perActivation, tokens, perTreeOutput = 20, 100, 20_000
+	if p.Bundle.Trees() != nil {
+		return perTreeOutput * int64(max(p.Model.NumOutputs()-1, 1))
+	}
+	cost := int64(p.Model.NumParameters()) + perActivation*int64(p.Model.NumActivations()) + p.Bundle.Spec.Program.Base().Bytes/4
+	if p.Model.Prepares() {
+		cost *= tokens
+	}
+	return cost
 }
 
 type native struct {
@@ -67,7 +81,7 @@ func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
 	if n.info.Classes != nil {
 		p.Classes = make([]int32, b.Rows)
 		for row := range p.Classes {
-			p.Classes[row] = int32(model.Class(values[row*width:][:width]))
+			p.Classes[row] = int32(n.info.Decision.Decide(values[row*width:][:width]))
 		}
 	}
 	return p, nil

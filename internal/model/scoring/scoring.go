@@ -4,7 +4,11 @@
 // Start with Model. Native and Imported implement it, and a BatchBuilder fills a Batch from the records of a table.
 package scoring
 
-import "context"
+import (
+	"context"
+
+	"github.com/weir-ml/weir/model"
+)
 
 // Model predicts from the raw values of named columns. It is safe for concurrent use.
 type Model interface {
@@ -24,6 +28,12 @@ type Info struct {
 	Classes []string
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool
+	// Decision, if not nil, determines the predicted class. Its class is an index into Classes.
+	Decision *model.Decision
+	// Digest is the digest that the model has, or will have, in the registry.
+	Digest string
+	// Cost is a rough estimate of the multiplications per record.
+	Cost int64
 	// Double reports whether predictions have float64 precision. Otherwise they convert to float32 exactly.
 	Double bool
 	// Alignment, if not 0, is the number of records that the model pads to a common length. Padding affects rounding, so

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
-// Evaluate implements the "evaluate" operator, which scores a trained model on a dataset. It outputs the metrics of
-// model.Evaluation, overall and for each configured slice.
+// Evaluate implements the "evaluate" operator, which scores a model on a dataset. It outputs the metrics of
+// model.Evaluation, overall and for each configured slice, and an evaluation.Report.
 var Evaluate = define("evaluate", runEvaluate)
 
 func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig) (map[string]any, error) {
@@ -24,9 +25,15 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	}
 	defer release()
 	records := s.Table.Records()
+	if edition.Edition(step.Spec.GetEdition()).Has(edition.Reports) {
+		s.collect(data)
+	}
 	evaluation := s.Model.NewEvaluation()
 	if err := s.evaluateAll(ctx, evaluation, data); err != nil {
 		return nil, err
+	}
+	if s.collected != nil && len(s.collected.All()) == 0 {
+		return nil, Permanent(errNoWeight)
 	}
 	outputs := metricsOf(evaluation, records)
 	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
@@ -38,11 +45,15 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 				"check its values and its label", 100*d.Share, records, d.Metric, d.Without, outputs[d.Metric])))
 	}
 	step.Logger.Info("model evaluated", "metrics", outputs)
-	if len(categories) == 0 {
-		return outputs, nil
+	if len(categories) > 0 {
+		if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
+			return nil, DataError(fmt.Errorf("slices: %w", err))
+		}
 	}
-	if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
-		return nil, DataError(fmt.Errorf("slices: %w", err))
+	if s.collected != nil {
+		if err := s.addReport(ctx, step, config, data, outputs); err != nil {
+			return nil, err
+		}
 	}
 	return outputs, nil
 }

@@ -30,7 +30,7 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	if err != nil {
 		return nil, nil, CheckpointError(err)
 	}
-	bundle := &model.Bundle{Digest: t.Digest, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
+	bundle := &model.Bundle{Digest: t.Digest, Decision: t.Decision, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
 	if err := reader.Read(ctx, step.Store, manifest, bundle, m); err != nil {
 		return nil, nil, CheckpointError(err)
 	}
@@ -57,9 +57,10 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, nil, Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
-	if bundle.Digest != t.Digest {
+	if bundle.ParametersDigest() != t.ParametersDigest() {
 		return nil, nil, Permanent(fmt.Errorf("%s: model digest mismatch: expected %.12s… (from the export), got %.12s…", t.Prefix, t.Digest, bundle.Digest))
 	}
+	bundle.Digest, bundle.Decision = t.Digest, t.Decision // A step may have chosen another threshold since the export.
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))
 }
 

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,9 +24,9 @@ import (
 func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model, stop func(), err error) {
 	switch {
 	case t.File != "":
-		return openModelFile(ctx, step, t.File)
+		return openModelFile(ctx, step, t.File, t.Decision)
 	case t.Runtime != "":
-		return openImported(ctx, step, step.Store, t.Prefix)
+		return openImported(ctx, step, step.Store, t.Prefix, t.Decision)
 	}
 	bundle, layout, err := readTrained(ctx, step, t)
 	if err != nil {
@@ -44,7 +45,7 @@ func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model
 
 // openModelFile is openModel for a file output of a step. It registers the file in a temporary store, so that the model
 // runs exactly as it would after an export.
-func openModelFile(ctx context.Context, step Step, path string) (m scoring.Model, stop func(), err error) {
+func openModelFile(ctx context.Context, step Step, path string, decision *model.Decision) (m scoring.Model, stop func(), err error) {
 	dir, err := os.MkdirTemp("", "weir-model-*")
 	if err != nil {
 		return nil, nil, err
@@ -59,11 +60,11 @@ func openModelFile(ctx context.Context, step Step, path string) (m scoring.Model
 	if err != nil {
 		return nil, nil, err
 	}
-	return openImported(ctx, step, store, exported.Prefix)
+	return openImported(ctx, step, store, exported.Prefix, decision)
 }
 
-// openImported is openModel for a registered imported model.
-func openImported(ctx context.Context, step Step, store blob.Store, prefix string) (m scoring.Model, stop func(), err error) {
+// openImported is openModel for a registered imported model. A decision that is not nil replaces its own.
+func openImported(ctx context.Context, step Step, store blob.Store, prefix string, decision *model.Decision) (m scoring.Model, stop func(), err error) {
 	d, err := foreign.Read(ctx, store, prefix)
 	if err != nil {
 		return nil, nil, CheckpointError(err)
@@ -87,7 +88,11 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 		return nil, nil, fmt.Errorf("load the model: %w", CheckpointError(err))
 	}
 	stop = func() { _ = loaded.Close() } // No prediction is pending.
-	if m, err = scoring.Imported(loaded, &signature); err != nil {
+	if m, err = scoring.Imported(loaded, &signature); err == nil {
+		d.Decision = cmp.Or(decision, d.Decision)
+		m, err = scoring.Described(m, d)
+	}
+	if err != nil {
 		stop()
 		return nil, nil, Permanent(err)
 	}

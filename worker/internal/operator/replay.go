@@ -42,7 +42,7 @@ func openReplay(ctx context.Context, step Step, trained model.Trained, from data
 	if s.Model, err = model.New(model.Spec{}, schema); err != nil {
 		return nil, data, nil, Permanent(err)
 	}
-	if err := RequireMemory(step.Spec, 128<<20+12*int64(data.Records)*int64(m.Info().Width())); err != nil {
+	if err := RequireMemory(step.Spec, 128<<20+20*int64(data.Records)*int64(m.Info().Width())); err != nil {
 		return nil, data, nil, err
 	}
 	outputs, err := s.predictAll(ctx, step, data)
@@ -128,12 +128,14 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	}
 	width, builder := info.Width(), scoring.NewBatchBuilder(info, source.Markers())
 	outputs, overruled := make([]float32, 0, data.Records*width), 0
+	s.replayed = make([]float64, 0, cap(outputs))
 	var failure error // of the model, which unlike an error in the data may be transient
 	flush := func() error {
 		p, err := s.Predictor.Predict(ctx, builder.Take())
 		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
 			err = Permanent(atRecord(ctx, s.open, data, len(outputs)/width+rejected.Record, rejected))
 		}
+		s.replayed = append(s.replayed, p.Values...)
 		for _, x := range p.Values {
 			if info.Classes != nil {
 				x = max(x, minProbability)
@@ -160,7 +162,7 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	if err != nil {
 		return nil, cmp.Or(failure, DataError(err))
 	}
-	if overruled > 0 {
+	if overruled > 0 && info.Decision == nil {
 		step.Notes.Notef("the model's label is not its most probable class for %d records; the metrics use the most probable class", overruled)
 	}
 	if info.Classes != nil {

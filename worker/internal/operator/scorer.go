@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
 )
@@ -55,7 +56,7 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 		release()
 		return nil, data, nil, Permanent(err)
 	}
-	s = &Scorer{Model: m, Params: b.Parameters, Network: b.Network, Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data)}
+	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data)}
 	if b.Rows != nil {
 		s.Rows = make([]float32, len(table.Keys())*m.Tables()[0].Dimension)
 		s.Unknown = make([]bool, len(table.Keys()))
@@ -71,7 +72,7 @@ type Scorer struct {
 	// Network computes a model that is not made of built-in layers.
 	Network model.Network
 	Table   *dataloader.Table
-	// Predictor is the same model for raw records; see readInputs. Its classes are those of the table. Only openScorer
+	// Predictor is the same model for raw records. Its classes are those of the table. Only openScorer
 	// sets it.
 	Predictor scoring.Model
 	open      dataloader.Opener // opens the files of the dataset
@@ -80,6 +81,9 @@ type Scorer struct {
 	Rows    []float32
 	Unknown []bool
 	batch   model.Batch // buffer for non-contiguous records
+	// replayed has the predictions that openReplay passes to the network, before they lose precision.
+	replayed  []float64
+	collected *evaluation.Records // see collect
 }
 
 // score returns the metrics and the count of the given number of records. block returns a range of them.
@@ -99,9 +103,10 @@ func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 	return metrics
 }
 
-// evaluateAll is Evaluate for the table that holds data, but fails if a prediction is not
-// finite.
+// evaluateAll is Evaluate for the table that holds data, but applies the decision threshold, and fails if a prediction
+// is not finite.
 func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset) error {
+	s.observe(evaluation, data.Schema)
 	if err := s.Evaluate(ctx, evaluation); err != nil {
 		return LocateRecord(ctx, s.open, data, nil, err)
 	}

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -110,6 +111,7 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 		return Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
 	t.Checkpoint, t.Version, t.Spec, t.Schema, t.History = bundle.Checkpoint, bundle.TrainingVersion, bundle.Spec, bundle.Schema, bundle.History
+	t.Decision = cmp.Or(t.Decision, bundle.Decision)
 	return nil
 }
 

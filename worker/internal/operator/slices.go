@@ -35,6 +35,12 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 			if err != nil {
 				return nil, err
 			}
+			if s.Predictor.Info().Decision != nil {
+				delete(metrics, model.Accuracy) // Only the collected classes follow the threshold.
+			}
+			if s.collected != nil {
+				mergeMetrics(metrics, s.collected.Select(p.records).Metrics())
+			}
 			metrics["slice"], metrics["value"] = category.String(), p.value
 			scores = append(scores, metrics)
 		}

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -11,6 +12,8 @@ type EvaluateConfig struct {
 	Model model.Trained      `json:"model"`
 	// Slices are categorical features (see model.ParseCategory) whose values are also scored separately.
 	Slices []string `json:"slices,omitempty"`
+	// Importance turns permutation importance on or off. If it is nil, the cost decides.
+	Importance *bool `json:"importance,omitempty"`
 }
 
 var _ = register(Operator{
@@ -18,20 +21,32 @@ var _ = register(Operator{
 	Traits:   Traits{ReadsTables: true, Scores: true},
 	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
 	Computes: true,
-	Doc:      "Compute metrics for a trained model on held-out data.",
+	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
+		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
 		{Name: "log_loss", Kind: Number, Doc: "Classification: mean negative log probability of the true class."},
 		{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."},
-		{Name: "group_auc", Kind: Number, Doc: "For a model that sets 'group': mean AUC within the groups."},
+		{Name: "group_auc", Kind: Number, Doc: "Binary classification and ranking, if the model or the split sets 'group': mean AUC within the groups."},
 		{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."},
 		{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."},
 		{Name: "rmse", Kind: Number, Doc: "Regression: root mean squared error, in the units of the label."},
+		{Name: "precision", Kind: Number, Doc: "Classification: fraction of the predictions of the second class that are correct. For more than two classes, the mean over the classes."},
+		{Name: "recall", Kind: Number, Doc: "Classification: fraction of the records of the second class that are predicted as such. For more than two classes, the mean over the classes."},
+		{Name: "f1", Kind: Number, Doc: "Classification: harmonic mean of precision and recall. For more than two classes, the mean over the classes."},
+		{Name: "average_precision", Kind: Number, Doc: "Binary classification and ranking: area under the precision-recall curve. For 3 to 20 classes, the one-vs-rest mean."},
+		{Name: "ndcg", Kind: Number, Doc: "With groups, for two classes or a non-negative numeric label: mean normalized discounted cumulative gain of the 10 highest scores of each group."},
+		{Name: "mae", Kind: Number, Doc: "Regression: mean absolute error, in the units of the label."},
+		{Name: "r2", Kind: Number, Doc: "Regression: coefficient of determination. It is 1 for perfect predictions and 0 for the mean label."},
+		{Name: "baseline", Kind: Number, Doc: "The log_loss, the rmse, or for ranking the auc, of the best constant prediction."},
+		{Name: "beats_baseline", Kind: Boolean, Doc: "Whether the model is better than the baseline."},
+		{Name: "report", Kind: File, Doc: "Evaluation report, as a JSON file; see docs/guides/evaluation.md."},
+		{Name: "model_digest", Kind: Text, Doc: "Digest of the evaluated model."},
 		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},

@@ -1,0 +1,146 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/model"
+)
+
+// Permutation importance may take importanceFactor times as many predictions as the evaluation itself, or else
+// importanceWork in the units of scoring.Info.Cost, which is a fraction of a second. The budget is not measured in time,
+// because the report must be reproducible.
+const (
+	importanceFactor = 2
+	importanceWork   = 1 << 30
+	// costPerInput accounts for converting an input value.
+	costPerInput = 200
+)
+
+// explain adds the parts of a report that need the raw records: the places and values of the worst errors, and the
+// importance of the columns. importance is the step's setting. Since the metrics are valid without these parts, a problem
+// that a retry would repeat is only a warning.
+func (s *Scorer) explain(ctx context.Context, step Step, importance *bool, data dataloader.Dataset, report *evaluation.Report) error {
+	info := s.Predictor.Info()
+	isRequired := importance != nil && *importance
+	columns := distinct(info.Columns())
+	if info.TakesFiles {
+		for i := range report.Worst {
+			path, _ := data.FileOf(report.Worst[i].Record)
+			report.Worst[i].Place = evaluation.Truncate(path)
+		}
+		if isRequired {
+			return Permanent(errors.New("importance: the model reads files, so it has no columns to shuffle; remove the setting"))
+		}
+		return nil
+	}
+	budget := max(importanceFactor*int64(s.Table.Records()), importanceWork/(info.Cost+costPerInput*int64(len(info.Inputs))))
+	plan, fits := evaluation.PlanPermutation(reportSeed, len(s.collected.All()), len(columns), int(budget))
+	var sample []evaluation.Record
+	switch {
+	case isRequired, importance == nil && fits && len(columns) > 1:
+		sample = plan.Sample(s.collected)
+	case importance == nil && !fits && len(columns) > 1:
+		report.Warnings = append(report.Warnings, "permutation importance is omitted, because it would take much longer than the evaluation; "+
+			"to compute it anyway, set 'importance: true'")
+	}
+	inputs, values, err := s.readExamples(ctx, data, sample, report.Worst)
+	if err == nil && sample != nil {
+		report.Importance, err = s.measureImportance(ctx, plan, columns, sample, inputs)
+	}
+	for i, fields := range values {
+		if fields != nil {
+			report.Worst[i].SetValues(columns, fields, report.Importance)
+		}
+	}
+	if IsPermanent(err) && !isRequired {
+		step.Logger.Warn("report is incomplete", "error", err)
+		report.Warnings = append(report.Warnings, fmt.Sprintf("the report lacks permutation importance or the values of errors: %.500v", err))
+		return nil
+	}
+	return err
+}
+
+// distinct returns names without repetitions, in the order of their first occurrences.
+func distinct(names []string) []string {
+	seen := make(map[string]bool, len(names))
+	return slices.DeleteFunc(names, func(name string) (isRepeated bool) {
+		isRepeated, seen[name] = seen[name], true
+		return isRepeated
+	})
+}
+
+// readExamples reads the data once. It returns the model's inputs for a sample, which is sorted by index, and the values
+// of the distinct input columns for each error. It also sets the places of the errors.
+func (s *Scorer) readExamples(ctx context.Context, data dataloader.Dataset, sample []evaluation.Record, worst []evaluation.Error) (_ scoring.Batch, values [][]string, err error) {
+	if len(sample) == 0 && len(worst) == 0 {
+		return scoring.Batch{}, nil, nil
+	}
+	source, info := data.Source(), s.Predictor.Info()
+	positions := make(map[int]int, len(worst)) // in worst, by record
+	for i, e := range worst {
+		positions[e.Record] = i
+	}
+	values = make([][]string, len(worst))
+	builder, columns, index := scoring.NewBatchBuilder(info, source.Markers()), info.Columns(), -1
+	err = source.Read(ctx, s.open, columns, func(fields []string, at *dataloader.Place) error {
+		index++
+		if i, isWorst := positions[index]; isWorst {
+			worst[i].Place = evaluation.Truncate(at.Where(0))
+			seen := make(map[string]bool, len(columns))
+			for j, name := range columns {
+				if !seen[name] {
+					values[i], seen[name] = append(values[i], evaluation.Truncate(fields[j])), true
+				}
+			}
+		}
+		if len(sample) == 0 || sample[0].Index != index {
+			return nil
+		}
+		sample = sample[1:]
+		return builder.Add(fields, at)
+	})
+	return builder.Take(), values, DataError(err)
+}
+
+// measureImportance shuffles each of the columns in inputs, the raw values of the sample.
+func (s *Scorer) measureImportance(ctx context.Context, plan evaluation.Permutation, columns []string, sample []evaluation.Record, inputs scoring.Batch) (*evaluation.Importance, error) {
+	info := s.Predictor.Info()
+	width, size := info.Width(), batchSize(info)
+	importance, err := plan.Measure(columns, func(column int, order []int) (*evaluation.Records, error) {
+		shuffled := scoring.Batch{Rows: inputs.Rows, Columns: slices.Clone(inputs.Columns)}
+		for i, input := range info.Inputs {
+			if column >= 0 && input.Name == columns[column] {
+				shuffled.Columns[i] = inputs.Columns[i].Select(order)
+			}
+		}
+		records := s.collected.Empty()
+		records.Grow(len(sample))
+		for first := 0; first < len(sample); first += size {
+			p, err := s.Predictor.Predict(ctx, shuffled.Slice(first, min(first+size, len(sample))))
+			if err != nil {
+				return nil, err
+			}
+			if slices.ContainsFunc(p.Values, func(x float64) bool { return math.IsNaN(x) || math.IsInf(x, 0) }) {
+				return nil, Permanent(errors.New("a prediction for shuffled values is NaN or infinite"))
+			}
+			for row := range len(p.Values) / width {
+				records.Add(sample[first+row], p.Values[row*width:][:width])
+			}
+		}
+		return records, nil
+	})
+	if _, isRejected := errors.AsType[*model.RecordError](err); isRejected || errors.Is(err, evaluation.ErrUndefined) {
+		err = Permanent(err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("importance: %w", ProgramError(err))
+	}
+	return importance, nil
+}

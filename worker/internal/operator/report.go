@@ -1,0 +1,110 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// addReport writes the report of the predictions that s has collected, and adds it and its further metrics to outputs.
+func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.EvaluateConfig, data dataloader.Dataset, outputs map[string]any) (err error) {
+	records, info := s.collected, s.Predictor.Info()
+	report := records.Report()
+	report.Metrics = mergeMetrics(outputs, report.Metrics)
+	report.Model.Digest = config.Model.Digest
+	if t := config.Model; t.IsImported() && (t.File != "" || t.Decision != nil) {
+		report.Model.Digest = info.Digest // the one that it gets when it is exported
+	}
+	report.Data = evaluation.Data{Records: s.Table.Records(), Label: data.Schema.Label, Weight: data.Schema.Weight, Group: data.Schema.Group}
+	if report.Data.Digest, err = digestOfRecords(data); err != nil {
+		return err
+	}
+	if d := info.Decision; d != nil {
+		report.Threshold = &evaluation.Threshold{Value: d.Threshold, Class: evaluation.Truncate(info.Classes[d.Class]), Objective: d.Objective}
+	}
+	scores, _ := outputs["slices"].([]map[string]any)
+	for _, score := range scores {
+		report.Slices = append(report.Slices, evaluation.Slice{
+			Slice: score["slice"].(string), Value: evaluation.Truncate(score["value"].(string)), Records: score["records"].(int), Metrics: mergeMetrics(score, nil),
+		})
+	}
+	if s.Table.Records() > records.Capacity() {
+		report.Data.Sampled = records.Capacity()
+		step.Notes.Notef("the report, and metrics such as precision, recall and mae, are computed from a random sample of %d records", records.Capacity())
+	}
+	baseline := report.Baseline
+	if score, defined := report.Metrics[baseline.Metric]; defined && !baseline.Beaten {
+		step.Notes.Notef("the model is no better than a constant prediction: its %s is %.4g, and the constant's is %.4g; "+
+			"check the label, the features and the training curve", baseline.Metric, score, baseline.Metrics[baseline.Metric])
+	}
+	if err := s.explain(ctx, step, config.Importance, data, report); err != nil {
+		return err
+	}
+	report.Warnings = append(step.Notes.all(), report.Warnings...)
+
+	content, err := json.Marshal(report)
+	if err != nil {
+		return Permanent(fmt.Errorf("report: %w", err))
+	}
+	ref, err := cas.New(step.Store).Put(ctx, append(content, '\n'))
+	if err != nil {
+		return fmt.Errorf("store the report: %w", err)
+	}
+	outputs["report"], outputs["model_digest"] = cas.File{Name: "report.json", Bytes: ref.Bytes, Digest: ref.Digest}, report.Model.Digest
+	if score, defined := baseline.Metrics[baseline.Metric]; defined {
+		outputs["baseline"], outputs["beats_baseline"] = score, baseline.Beaten
+	}
+	return nil
+}
+
+// mergeMetrics adds to outputs the metrics that it lacks, and returns all of its finite metrics. Those that it has come
+// from a model.Evaluation, whose rounding earlier releases have fixed.
+func mergeMetrics(outputs map[string]any, more map[string]float64) map[string]float64 {
+	for name, value := range more {
+		if outputs[name] == nil {
+			outputs[name] = value
+		}
+	}
+	all := make(map[string]float64)
+	for name, value := range outputs {
+		if x, isMetric := value.(float64); isMetric && !math.IsNaN(x) && !math.IsInf(x, 0) {
+			all[name] = x
+		}
+	}
+	return all
+}
+
+// digestOfRecords identifies the records of a dataset, with their label and their roles. It ignores the paths of the
+// files and the encoding of the features, which differ between models.
+func digestOfRecords(data dataloader.Dataset) (string, error) {
+	schema, inFiles := data.Schema, 0
+	parts := []any{data.Records, schema.Label, schema.Threshold, schema.Weight, schema.Group}
+	for _, f := range data.Files {
+		parts, inFiles = append(parts, f.SHA256, f.Skip), inFiles+f.Records
+		if f.Labels != nil {
+			parts = append(parts, f.Labels.SHA256)
+		}
+	}
+	if data.Selection != nil && inFiles != data.Records {
+		parts = append(parts, data.Selection)
+	}
+	content, err := json.Marshal(parts)
+	return cas.Digest(content), err
+}
+
+// all returns the warnings so far.
+func (n *Notes) all() []string {
+	if n == nil {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Clone(n.messages)
+}

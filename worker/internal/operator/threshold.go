@@ -1,0 +1,59 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// DecisionThreshold implements the "decision_threshold" operator, which outputs its model with a model.Decision.
+var DecisionThreshold = define("decision_threshold", runThreshold)
+
+func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfig) (map[string]any, error) {
+	if config.Model.IsImported() { // Opening it with any decision shows early whether it can have one.
+		config.Model = config.Model.WithDecision(model.Decision{})
+	}
+	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	records := s.collect(data)
+	if records.Task != evaluation.Binary {
+		return nil, Permanent(fmt.Errorf("a decision threshold needs a binary classifier, but this is a %s model; remove the step", records.Task))
+	}
+	if err := s.evaluateAll(ctx, s.Model.NewEvaluation(), data); err != nil {
+		return nil, err
+	}
+	if len(records.All()) == 0 {
+		return nil, Permanent(errNoWeight)
+	}
+	decision := model.Decision{Class: scoring.OwnClass(s.Predictor, 1), Threshold: config.Value, Objective: "fixed"}
+	if config.Value == 0 {
+		objective := evaluation.Objective{MinPrecision: config.MinPrecision, MinRecall: config.MinRecall}
+		if decision.Threshold, err = records.Choose(objective); err != nil {
+			return nil, Permanent(err)
+		}
+		decision.Threshold, decision.Objective = min(max(decision.Threshold, 0), 1), objective.String()
+		if set := data.Selection; set != nil && !set.Validates {
+			step.Notes.Notef("the threshold is chosen on a training or test set, so its precision and recall there are optimistic; " +
+				"set 'validation' in the split step, and use that set as the data")
+		}
+		if s.Table.Records() > records.Capacity() {
+			step.Notes.Notef("the threshold is chosen on a random sample of %d records", records.Capacity())
+		}
+	}
+	outputs := map[string]any{"model": config.Model.WithDecision(decision), "threshold": decision.Threshold}
+	for name, value := range records.MetricsAt(decision.Threshold) {
+		outputs[name] = value
+	}
+	step.Logger.Info("threshold chosen", "class", records.Classes[1], "threshold", decision.Threshold, "objective", decision.Objective)
+	return outputs, nil
+}
+
+var errNoWeight = errors.New("all records have the weight 0; check 'weight' in the split step")
