@@ -23,6 +23,8 @@ type Signature struct {
 	// Matrix is the name that an imported model's file gives to the tensor of the first Numbers inputs. Requests may use
 	// it in place of FeaturesInput.
 	Matrix string `json:"matrix,omitempty"`
+	// Decision, if not nil, determines which of two classes is predicted.
+	Decision *Decision `json:"decision,omitempty"`
 }
 
 // Port is a named input or output.

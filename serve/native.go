@@ -54,6 +54,7 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	if err != nil {
 		return nil, err
 	}
+	signature.Decision = bundle.Decision
 	return &loadedModel{
 		engine: &nativeModel{predictor: p}, digest: bundle.Digest, protocol: protocol.New(signature, p),
 		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly(), explainer: nativeExplainer(p, signature),

@@ -113,7 +113,7 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 	if err := json.Unmarshal(description, &b); err != nil {
 		return err
 	}
-	w.base = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
+	w.base = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
 	return nil
 }
 

@@ -24,8 +24,8 @@ import (
 )
 
 // Versions of the description format. Releases that support only native models reject format, and those that would
-// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names, or lack Trees,
-// reject formatTables.
+// ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names or a
+// decision threshold, or lack Trees, reject formatTables.
 const (
 	format       = 3
 	formatLock   = 5
@@ -114,6 +114,11 @@ func parse(content []byte) (*Description, error) {
 	if s := d.Signature; s != nil && !hasValidMatrix(s) {
 		return nil, fmt.Errorf("the model's first %d inputs are not the columns of a numeric matrix", s.Numbers)
 	}
+	if s := d.Signature; s != nil {
+		if err := s.Decision.Check(len(s.Classes)); err != nil {
+			return nil, err
+		}
+	}
 	if d.Records < 0 {
 		return nil, fmt.Errorf("invalid maximum batch size %d", d.Records)
 	}
@@ -144,7 +149,7 @@ func (d *Description) Marshal() ([]byte, error) {
 	if _, isLocked := d.Files[model.LockFile]; isLocked || d.Settings[MethodsSetting] != "" {
 		d.Format = formatLock
 	}
-	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil {
+	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil || d.Signature != nil && d.Signature.Decision != nil {
 		d.Format = formatTables
 	}
 	return json.MarshalIndent(d, "", "  ")

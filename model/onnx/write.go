@@ -25,7 +25,7 @@ const classesKey = "classes"
 // unnormalized numeric features, named model.FeaturesInput, and one string input per categorical column.
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	defer recoverError(&err)
-	w := &writer{bundle: b, model: m, graph: &onnxpb.GraphProto{Name: b.Name}}
+	w := &writer{bundle: b, model: m, decision: b.Decision, graph: &onnxpb.GraphProto{Name: b.Name}}
 	opset, format := int64(exportOpset), int64(exportIRVersion)
 	mlOpset := int64(2)
 	if x := w.features(); b.Trees() != nil {
@@ -66,10 +66,11 @@ func featureNames(s model.Schema) []string {
 
 // writer builds an ONNX graph. Intermediate values and weights get sequential names.
 type writer struct {
-	bundle *model.Bundle
-	model  *model.Model
-	graph  *onnxpb.GraphProto
-	values int
+	decision *model.Decision // may be nil
+	bundle   *model.Bundle
+	model    *model.Model
+	graph    *onnxpb.GraphProto
+	values   int
 }
 
 func (w *writer) name() string {
@@ -334,8 +335,23 @@ func (w *writer) predictions(x string) {
 		w.node("Softmax", intAttribute("axis", 1), x)
 	}
 	output(model.ProbabilitiesOutput, onnxpb.TensorProto_FLOAT, int64(len(schema.Classes)))
-	best := w.node("ArgMax", append(intAttribute("axis", 1), intAttribute("keepdims", 0)...), model.ProbabilitiesOutput)
-	w.node("Gather", nil, w.strs(schema.Classes), best)
+	w.label(model.ProbabilitiesOutput, schema.Classes)
 	output(model.LabelOutput, onnxpb.TensorProto_STRING)
 	w.graph.Output[0], w.graph.Output[1] = w.graph.Output[1], w.graph.Output[0]
+}
+
+// label adds the name of each record's predicted class.
+func (w *writer) label(probabilities string, classes []string) string {
+	d := w.decision
+	if d == nil {
+		best := w.node("ArgMax", append(intAttribute("axis", 1), intAttribute("keepdims", 0)...), probabilities)
+		return w.node("Gather", nil, w.strs(classes), best)
+	}
+	threshold := float32(d.Threshold)
+	if float64(threshold) < d.Threshold { // Rounding up keeps the class of every float32 probability.
+		threshold = math.Nextafter32(threshold, 1)
+	}
+	p := w.node("Reshape", nil, w.node("Gather", intAttribute("axis", 1), probabilities, w.ints(int64(d.Class))), w.ints(-1))
+	isOther := w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_INT64)), w.node("Less", nil, p, w.floats(nil, []float32{threshold})))
+	return w.node("Gather", nil, w.strs([]string{classes[d.Class], classes[1-d.Class]}), isOther)
 }

@@ -23,7 +23,7 @@ func WriteTrees(f *forest.Forest, s *model.Signature) (content []byte, err error
 	if len(s.Inputs) != len(f.Features) {
 		fail("the signature has %d inputs, but the trees have %d", len(s.Inputs), len(f.Features))
 	}
-	w := &writer{graph: &onnxpb.GraphProto{Name: "trees"}}
+	w := &writer{decision: s.Decision, graph: &onnxpb.GraphProto{Name: "trees"}}
 	var columns []string
 	for i, feature := range f.Features {
 		x, kind := s.Inputs[i].Name, onnxpb.TensorProto_DOUBLE
@@ -82,8 +82,7 @@ func (w *writer) treePredictions(f *forest.Forest, x string, classes []string) {
 		if f.Outputs() == 1 {
 			x = w.node("Concat", intAttribute("axis", 1), w.node("Sub", nil, w.floats(nil, []float32{1}), x), x)
 		}
-		best := w.node("ArgMax", append(intAttribute("axis", 1), intAttribute("keepdims", 0)...), x)
-		output(model.LabelOutput, w.node("Gather", nil, w.strs(classes), best), onnxpb.TensorProto_STRING)
+		output(model.LabelOutput, w.label(x, classes), onnxpb.TensorProto_STRING)
 		output(model.ProbabilitiesOutput, x, onnxpb.TensorProto_FLOAT, int64(len(classes)))
 	case f.Outputs() > 1:
 		output(model.PredictionOutput, x, onnxpb.TensorProto_FLOAT, int64(f.Outputs()))

@@ -20,10 +20,11 @@ const (
 type Column struct {
 	Name string
 	// Kind is formula.Number or formula.Text.
-	Kind    formula.Kind
-	part    part
-	index   int      // index within the part
-	classes []string // for predictionPart
+	Kind     formula.Kind
+	part     part
+	index    int             // index within the part
+	classes  []string        // for predictionPart
+	decision *model.Decision // for predictionPart
 }
 
 // part identifies where a column's value is stored in a Record.
@@ -33,7 +34,7 @@ const (
 	numbersPart part = iota
 	stringsPart
 	outputsPart
-	predictionPart  // the most probable class
+	predictionPart  // the predicted class
 	probabilityPart // its probability
 )
 
@@ -59,7 +60,7 @@ func Columns(s *model.Signature) []Column {
 	if len(s.Classes) == 0 {
 		return append(columns, Column{Name: Prediction, Kind: formula.Number, part: outputsPart})
 	}
-	columns = append(columns, Column{Name: Prediction, Kind: formula.Text, part: predictionPart, classes: s.Classes})
+	columns = append(columns, Column{Name: Prediction, Kind: formula.Text, part: predictionPart, classes: s.Classes, decision: s.Decision})
 	if len(s.Classes) > maxNamedClasses {
 		return append(columns, Column{Name: Probability, Kind: formula.Number, part: probabilityPart})
 	}
@@ -81,7 +82,7 @@ func (c *Column) Value(r *Record, kind formula.Kind) formula.Value {
 	case probabilityPart:
 		return fromNumber(r.Outputs[model.Class(r.Outputs)], kind)
 	}
-	return fromString(c.classes[model.Class(r.Outputs)], kind)
+	return fromString(c.classes[c.decision.Decide(r.Outputs)], kind)
 }
 
 func fromNumber(x float32, kind formula.Kind) formula.Value {

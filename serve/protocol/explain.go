@@ -71,7 +71,7 @@ func (q *Query) nameLists(result *Result) (lists []nameList) {
 		content, _ := json.Marshal(names) // Strings always marshal.
 		lists = append(lists, nameList{name, string(content)})
 	}
-	if q.model.classOrder != nil {
+	if q.model.classOrder != nil || q.model.signature.Decision != nil { // The label need not be the most probable class.
 		add("classes", q.model.public.Classes)
 	}
 	if e := result.Explanation; q.options.explain {

@@ -81,7 +81,7 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 				o.data = t.Data
 			}
 		case port.Name == model.LabelOutput:
-			o.shape, o.labels = []int64{int64(q.Records.Count)}, labels(result.Values, len(m.classes))
+			o.shape, o.labels = []int64{int64(q.Records.Count)}, m.labels(result.Values)
 		default:
 			o.shape, o.floats = append([]int64{int64(q.Records.Count)}, port.Shape...), result.Values
 		}
@@ -104,17 +104,18 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 // Labels returns the output label of a model that Weir trained, given its probabilities.
 func (m *Model) Labels(probabilities []float32) []string {
 	names := make([]string, len(probabilities)/len(m.classes))
-	for i, class := range labels(probabilities, len(m.classes)) {
+	for i, class := range m.labels(probabilities) {
 		names[i] = m.classes[class].name
 	}
 	return names
 }
 
-// labels returns the index of each record's most probable class. Ties go to the first.
-func labels(probabilities []float32, classes int) []int {
+// labels returns the index of each record's predicted class.
+func (m *Model) labels(probabilities []float32) []int {
+	classes := len(m.classes)
 	indexes := make([]int, 0, len(probabilities)/classes)
 	for ; len(probabilities) > 0; probabilities = probabilities[classes:] {
-		indexes = append(indexes, model.Class(probabilities[:classes]))
+		indexes = append(indexes, m.signature.Decision.Decide(probabilities[:classes]))
 	}
 	return indexes
 }

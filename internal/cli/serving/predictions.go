@@ -22,7 +22,7 @@ import (
 type Predictions struct {
 	Model        string `json:"model"`
 	ModelVersion string `json:"model_version"`
-	// Labels are the most probable classes, and Probabilities are their probabilities.
+	// Labels are the predicted classes, and Probabilities are their probabilities.
 	Labels        []string  `json:"labels,omitempty"`
 	Probabilities []float32 `json:"probabilities,omitempty"`
 	// Predictions is set instead for a regression model.
@@ -57,11 +57,14 @@ func parsePredictions(code int, content []byte) (*Predictions, error) {
 // parseOutputs decodes a response without its last numSkipped outputs.
 func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error) {
 	var response struct {
-		ModelName    string            `json:"model_name"`
-		ModelVersion string            `json:"model_version"`
-		Parameters   unseenCategories  `json:"parameters"`
-		Outputs      []json.RawMessage `json:"outputs"`
-		Error        string            `json:"error"`
+		ModelName    string `json:"model_name"`
+		ModelVersion string `json:"model_version"`
+		Parameters   struct {
+			unseenCategories
+			Classes string `json:"classes"`
+		} `json:"parameters"`
+		Outputs []json.RawMessage `json:"outputs"`
+		Error   string            `json:"error"`
 	}
 	if err := json.Unmarshal(content, &response); err != nil {
 		return nil, fmt.Errorf("response is not valid JSON (HTTP %d): %w", code, err)
@@ -69,7 +72,7 @@ func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error
 	if code != http.StatusOK {
 		return nil, errors.New(response.Error)
 	}
-	result := &Predictions{Model: response.ModelName, ModelVersion: response.ModelVersion, unseenCategories: response.Parameters}
+	result := &Predictions{Model: response.ModelName, ModelVersion: response.ModelVersion, unseenCategories: response.Parameters.unseenCategories}
 	response.Outputs = response.Outputs[:len(response.Outputs)-numSkipped]
 	headers := make([]outputHeader, len(response.Outputs))
 	for i, output := range response.Outputs {
@@ -105,8 +108,14 @@ func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error
 	if len(result.Labels) == 0 || len(probabilities.Data)%len(result.Labels) != 0 {
 		return nil, fmt.Errorf("invalid response: the number of labels (%d) does not match the number of probabilities (%d)", len(result.Labels), len(probabilities.Data))
 	}
+	var classes []string
+	_ = json.Unmarshal([]byte(response.Parameters.Classes), &classes) // Without them, the label is the most probable class.
 	for chunk := range slices.Chunk(probabilities.Data, len(probabilities.Data)/len(result.Labels)) {
-		result.Probabilities = append(result.Probabilities, slices.Max(chunk))
+		probability := slices.Max(chunk)
+		if i := slices.Index(classes, result.Labels[len(result.Probabilities)]); i >= 0 && i < len(chunk) {
+			probability = chunk[i]
+		}
+		result.Probabilities = append(result.Probabilities, probability)
 	}
 	return result, nil
 }

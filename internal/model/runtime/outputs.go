@@ -21,6 +21,7 @@ type Outputs struct {
 	port          model.Port
 	classes       int
 	indexes       map[string]int32 // of the values of the label output
+	decision      *model.Decision
 }
 
 // FindOutputs recognizes the outputs of a model with the given number of classes, which is 0 for regression. It fails
@@ -43,7 +44,7 @@ func FindOutputs(s *model.Signature, classes int) (*Outputs, error) {
 		return nil, fmt.Errorf("cannot identify the prediction among the outputs %s; export the model with one floating-point "+
 			"output, or name that output %q or %q", listPorts(s.Outputs), model.ProbabilitiesOutput, model.PredictionOutput)
 	}
-	o := &Outputs{values: floats[0], label: -1, port: s.Outputs[floats[0]], classes: classes}
+	o := &Outputs{values: floats[0], label: -1, port: s.Outputs[floats[0]], classes: classes, decision: s.Decision}
 	switch width := widthOf(o.port); {
 	case width < 1:
 		return nil, fmt.Errorf("output %q has no fixed size; export the model with one number or one probability per class for each record", o.port.Name)
@@ -70,8 +71,8 @@ func (o *Outputs) Double() bool { return o.port.Datatype == "FP64" }
 const probabilityTolerance = 1e-4
 
 // Decode returns the predictions in the result of a Run on the given number of records: one number or one probability
-// per class for each record, and the index of each record's class. The class is the model's own choice if it has a
-// label output, which need not be the most probable class.
+// per class for each record, and the index of each record's class. The class need not be the most probable one: it
+// follows the decision threshold, or else the label output, if the model has one.
 func (o *Outputs) Decode(outputs []protocol.Tensor, records int) (values []float64, classes []int32, err error) {
 	if values, err = floatsOf(outputs[o.values]); err != nil {
 		return nil, nil, err
@@ -93,9 +94,13 @@ func (o *Outputs) Decode(outputs []protocol.Tensor, records int) (values []float
 	classes = make([]int32, records)
 	for i := range classes {
 		row := values[i*o.classes:][:o.classes]
-		classes[i] = int32(max(slices.Index(row, slices.Max(row)), 0))
+		if o.decision != nil {
+			classes[i] = int32(o.decision.ClassAt(row[o.decision.Class]))
+		} else {
+			classes[i] = int32(max(slices.Index(row, slices.Max(row)), 0))
+		}
 	}
-	if o.label >= 0 {
+	if o.label >= 0 && o.decision == nil {
 		labels := outputs[o.label].Values()
 		for i := range min(records, labels.Len()) {
 			if class, known := o.indexes[labels.Text(i)]; known {

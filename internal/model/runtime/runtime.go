@@ -101,5 +101,5 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 			return nil, err
 		}
 	}
-	return withDecision(m, d.Decision)
+	return withDecision(m, signature.Decision)
 }

@@ -37,7 +37,7 @@ func TableOf(s *model.Signature) (*Table, error) {
 	if _, err := FindOutputs(s, len(s.Classes)); err != nil {
 		return nil, err
 	}
-	t := &Table{Signature: &model.Signature{Numbers: len(numbers), Classes: s.Classes}, order: slices.Concat(numbers, strings)}
+	t := &Table{Signature: &model.Signature{Numbers: len(numbers), Classes: s.Classes, Decision: s.Decision}, order: slices.Concat(numbers, strings)}
 	for _, i := range t.order {
 		t.Signature.Inputs = append(t.Signature.Inputs, s.Inputs[i])
 	}

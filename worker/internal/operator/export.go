@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
@@ -34,6 +35,15 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if file, ok := fileSetting(step.Spec.GetConfig(), "model"); ok {
 		return exportFile(ctx, step, file, settings)
 	}
+	config, err := decodeSettings[workflow.ExportConfig](step)
+	if err != nil {
+		return nil, err
+	}
+	trained := config.Model
+	if file, ok := source.StoredFile(trained.File); ok { // A step has added a decision threshold to the file.
+		settings.decision = trained.Decision
+		return exportFile(ctx, step, file, settings)
+	}
 	if !settings.IsZero() || settings.Reference != "" {
 		return nil, Permanent(errors.New("'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
 	}
@@ -45,13 +55,8 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		}
 		return map[string]any{"model": version}, nil
 	}
-	config, err := decodeSettings[workflow.ExportConfig](step)
-	if err != nil {
-		return nil, err
-	}
-	trained := config.Model
 	if trained.IsImported() {
-		return exportCopy(ctx, step, trained.Prefix, config.Name)
+		return exportCopy(ctx, step, trained, config.Name)
 	}
 	b, _, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -63,7 +68,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		}
 	}
 	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
-		Name: config.Name, Digest: trained.Digest, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
+		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 	})
 	if err != nil {

@@ -33,6 +33,7 @@ type importSettings struct {
 	Name string
 	runtime.Names
 	Reference string
+	decision  *model.Decision
 }
 
 // exportFile registers a model file that a command produced.
@@ -45,11 +46,14 @@ func exportFile(ctx context.Context, step Step, file cas.File, config importSett
 	return map[string]any{"model": exported}, nil
 }
 
-// exportCopy registers an imported model again, possibly under another name.
-func exportCopy(ctx context.Context, step Step, prefix, name string) (map[string]any, error) {
-	d, err := foreign.Read(ctx, step.Store, prefix)
+// exportCopy registers an imported model again, possibly under another name or with another decision threshold.
+func exportCopy(ctx context.Context, step Step, t model.Trained, name string) (map[string]any, error) {
+	d, err := foreign.Read(ctx, step.Store, t.Prefix)
 	if err != nil {
 		return nil, CheckpointError(err)
+	}
+	if err := setDecision(d, t.Decision); err != nil {
+		return nil, err
 	}
 	dir, err := os.MkdirTemp("", "weir-export-*")
 	if err != nil {
@@ -82,6 +86,9 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	found, err := runtime.Inspect(ctx, path, "")
 	if err == nil {
 		err = found.Name(path, config.Names)
+	}
+	if err == nil {
+		err = setDecision(&found.Description, config.decision)
 	}
 	if err != nil {
 		return model.Exported{}, Permanent(err)

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,6 +71,9 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	if d.Runtime == foreign.Kept {
 		return nil, nil, Permanent(errors.New(d.Unserved()))
 	}
+	if err := setDecision(d, decision); err != nil {
+		return nil, nil, err
+	}
 	if err := RequireMemory(step.Spec, importedBytes(d)); err != nil {
 		return nil, nil, err
 	}
@@ -89,7 +91,6 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	}
 	stop = func() { _ = loaded.Close() } // No prediction is pending.
 	if m, err = scoring.Imported(loaded, &signature); err == nil {
-		d.Decision = cmp.Or(decision, d.Decision)
 		m, err = scoring.Described(m, d)
 	}
 	if err != nil {

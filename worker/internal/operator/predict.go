@@ -107,6 +107,9 @@ func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, fil
 	if isDataset(config.Data) {
 		parts = append(parts, config.Data)
 	}
+	if d := config.Model.Decision; d != nil { // The digest of an imported model does not cover it until the export.
+		parts = append(parts, d)
+	}
 	content, err := json.Marshal(parts)
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:]), err

@@ -6,8 +6,10 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -54,6 +56,19 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	}
 	step.Logger.Info("threshold chosen", "class", records.Classes[1], "threshold", decision.Threshold, "objective", decision.Objective)
 	return outputs, nil
+}
+
+// setDecision replaces the decision threshold of an imported model, unless decision is nil.
+func setDecision(d *foreign.Description, decision *model.Decision) error {
+	if decision == nil {
+		return nil
+	}
+	if d.Signature == nil || len(d.Signature.Classes) != 2 {
+		return Permanent(errors.New("a decision threshold needs a classifier that names exactly two classes; " +
+			"if this is one, specify 'classes' " + runtime.NamingHint))
+	}
+	d.Signature.Decision = decision
+	return nil
 }
 
 var errNoWeight = errors.New("all records have the weight 0; check 'weight' in the split step")

@@ -18,7 +18,7 @@ type ThresholdConfig struct {
 }
 
 var _ = register(Operator{
-	Name: "decision_threshold", position: 7,
+	Name: "decision_threshold", position: 12,
 	Traits:   Traits{ReadsTables: true},
 	Summary:  []string{"threshold {threshold}", "precision {precision}", "recall {recall}"},
 	Doc:      "Choose the probability from which a binary classifier predicts its second class. By default, the threshold maximizes F1.",
