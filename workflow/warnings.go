@@ -55,9 +55,9 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 		metric = scoreOf(inner.Get("with"))
 	}
 	switch {
-	case order == bestHighest && slices.Contains([]string{"log_loss", "rmse", "loss", "calibration_error"}, metric):
+	case order == bestHighest && slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "calibration_error"}, metric):
 		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
-	case order == bestLowest && slices.Contains([]string{"accuracy", "auc", "group_auc"}, metric):
+	case order == bestLowest && slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric):
 		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
 	}
 }

@@ -119,7 +119,7 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 	add("Get started", local.NewQuickstartCommand(), local.NewDevCommand(), registry.NewInitCommand(), access.NewConsoleCommand(), admin.NewDoctorCommand())
 	root.AddCommand(registry.NewTrialCommand())
 	add("Run workflows", runs.NewSubmitCommand(), runs.NewValidateCommand(), runs.NewRunCommand(), runs.NewScheduleCommand(), registry.NewOperatorCommand(), access.NewSecretCommand(), local.NewDrillCommand())
-	add("Data and models", registry.NewDataCommand(), registry.NewModelCommand(), registry.NewCheckpointCommand())
+	add("Data and models", registry.NewDataCommand(), registry.NewModelCommand(runs.NewEvaluationCommands()...), registry.NewCheckpointCommand())
 	add("Serve models", serving.NewDeployCommand(), serving.NewDeploymentCommand(), serving.NewPredictCommand())
 	add("Users and teams", access.NewLoginCommand(), access.NewLogoutCommand(), access.NewWhoamiCommand(), access.NewTokenCommand(), access.NewTeamCommand())
 	add("Operate a cluster", admin.NewTopCommand(), admin.NewNodeCommand(), queue.NewCommand(), admin.NewStoreCommand(), admin.NewAdminCommand(), daemon.NewCoordinatorCommand(), daemon.NewAgentCommand(), daemon.NewGatewayCommand())

@@ -12,6 +12,8 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.client import Client as Client
     from weir.cluster import Cluster as Cluster
     from weir.cluster import deploy as deploy
+    from weir.cluster import evaluate as evaluate
+    from weir.cluster import evaluation as evaluation
     from weir.cluster import init as init
     from weir.cluster import models as models
     from weir.cluster import predict as predict
@@ -60,7 +62,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
 _EXPORTS = {
     "callbacks": "",
     "client": "Answer Client",
-    "cluster": "Cluster deploy init models predict push run runs submit train",
+    "cluster": "Cluster deploy evaluate evaluation init models predict push run runs submit train",
     "declare": "model",
     "devcluster": "dev",
     "embedding": "Embedding records",

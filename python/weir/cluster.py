@@ -26,6 +26,16 @@ from weir.transport import Body, ServerPool
 P = ParamSpec("P")
 T = TypeVar("T")
 
+EVALUATE_WORKFLOW = """\
+name: evaluate
+inputs:
+  data: {{type: file}}
+steps:
+  evaluate:
+    operator: evaluate
+    with: {settings}
+"""
+
 
 class Cluster:
     """A thread-safe connection to a cluster.
@@ -330,6 +340,41 @@ class Cluster:
         keep = ("model", "version", "aliases", "deployments", "created_at", "run_id", "digest")
         return frames.Rows({key: version[key] for key in keep} for version in self.call("GET", path)["versions"])
 
+    def evaluate(self, model: str, data: Any, *, slices: Iterable[str] = (), importance: bool | None = None) -> dict[str, Any]:
+        """Evaluate a model version on a table, like `weir model evaluate`.
+
+        Args:
+            model: A model version such as `"churn@2"`. A name alone means the latest version.
+            data: A table with the model's columns and its label: a path, a data frame or a registered dataset.
+            slices: Columns or categorical features by which to break down the metrics.
+            importance: Whether to compute permutation importance. By default, only if it is cheap.
+
+        Returns:
+            The evaluation report. docs/guides/evaluation.md describes its fields.
+
+        Raises:
+            RunFailed: The model could not be evaluated.
+        """
+        settings: dict[str, Any] = {"model": model if "@" in model else f"{model}@latest", "data": "${inputs.data}"}
+        if slices := [slices] if isinstance(slices, str) else list(slices):
+            settings["slices"] = slices
+        if importance is not None:
+            settings["importance"] = importance
+        workflow = EVALUATE_WORKFLOW.format(settings=json.dumps(settings, ensure_ascii=False))
+        return self.submit(workflow, {"data": data}).wait(quiet=True).evaluation()
+
+    def evaluation(self, model: str) -> dict[str, Any]:
+        """Return the most recent evaluation report of a model version, like `weir model report -o json`.
+
+        Args:
+            model: A model version such as `"churn@2"`. A name alone means the latest version.
+
+        Raises:
+            NotFound: The version does not exist, or has not been evaluated.
+        """
+        report: dict[str, Any] = self.call("GET", f"/models/{quote(model, safe='@')}/report")["report"]
+        return report
+
     def add_data(self, name: str, table: Any, file: str = "") -> str:
         """Upload a new version of a dataset.
 
@@ -401,6 +446,8 @@ init = _on_default_cluster(Cluster.init)
 run = _on_default_cluster(Cluster.run)
 runs = _on_default_cluster(Cluster.runs)
 models = _on_default_cluster(Cluster.models)
+evaluate = _on_default_cluster(Cluster.evaluate)
+evaluation = _on_default_cluster(Cluster.evaluation)
 push = _on_default_cluster(Cluster.push)
 deploy = _on_default_cluster(Cluster.deploy)
 

@@ -192,6 +192,18 @@ class Run(Mapping[str, Any]):
         frame = self.points(step).frame()
         return frame.set_index("step") if len(frame) else frame
 
+    def evaluation(self, step: str = "") -> dict[str, Any]:
+        """Return the report of an `evaluate` step. docs/guides/evaluation.md describes its fields.
+
+        Args:
+            step: The step. Defaults to the `evaluate` step that finished last.
+
+        Raises:
+            NotFound: The run has no such report.
+        """
+        report: dict[str, Any] = self.cluster.call("GET", f"/runs/{self.id}/report", step=step)["report"]
+        return report
+
     def tensorboard(self, folder: str | Path = "logs") -> Run:
         """Write the run's metrics as TensorBoard event files, and keep updating them while this process runs.
 

@@ -65,7 +65,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
-		if isCount(name) || nonResultPattern.MatchString(baseName) && !IsScore(baseName) {
+		if isCount(name) || isEvaluatedR2(run, name) || nonResultPattern.MatchString(baseName) && !IsScore(baseName) {
 			continue
 		}
 		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {
@@ -75,6 +75,13 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 		}
 	}
 	return main
+}
+
+// isEvaluatedR2 reports whether a metric is the r2 of an evaluate step. Its rmse stays the main metric, so that runs
+// remain comparable with those of releases that had no r2.
+func isEvaluatedR2(run *weirv1.Run, name string) bool {
+	stepName, isR2 := strings.CutSuffix(name, ".r2")
+	return isR2 && slices.ContainsFunc(run.GetSteps(), func(step *weirv1.Step) bool { return step.GetName() == stepName && EvaluatedModel(step) != "" })
 }
 
 // preferenceKey returns the sort key of a candidate for the main metric. Metrics of unknown direction come last, and

@@ -33,8 +33,8 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// NewModelCommand returns the command 'weir model'.
-func NewModelCommand() *cobra.Command {
+// NewModelCommand returns the command 'weir model', with more subcommands from other packages.
+func NewModelCommand(more ...*cobra.Command) *cobra.Command {
 	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
 		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{})
 		return listModels(response.GetVersions(), output.ShortDigest), err
@@ -55,8 +55,10 @@ in the output.`,
 		}),
 	}
 	output.AddListFlag(show, &format)
-	return cmdline.NewGroup("model", "Manage the model registry", cmdline.WithExamples(cmdline.NewList("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,
+	group := cmdline.NewGroup("model", "Manage the model registry", cmdline.WithExamples(cmdline.NewList("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,
 		newModelPushCommand(), newModelPullCommand(), Models.aliasCommand(), Models.shareCommand(), Models.removeCommand())
+	group.AddCommand(more...)
+	return group
 }
 
 func listModels(versions []*weirv1.ModelVersion, digest func(string) string) output.List {
@@ -415,10 +417,14 @@ const formatONNX = "onnx"
 // writeONNX converts the downloaded model in dir, and writes the result to model.onnx there.
 func writeONNX(dir string) error {
 	file := filepath.Join(dir, foreign.ONNXFile)
-	if _, err := os.Stat(file); err == nil { // The model was imported as ONNX.
+	description, err := os.ReadFile(filepath.Join(dir, model.DescriptionFile))
+	if _, statErr := os.Stat(file); statErr == nil { // The model was imported as ONNX.
+		if d, err := foreign.Parse(description); err == nil && d.Signature.Decision != nil {
+			return fmt.Errorf("downloaded the model to %s, but its %s is the imported file, whose label ignores the decision threshold; predict %q if its probability is at least %g",
+				dir, foreign.ONNXFile, d.Signature.Classes[d.Signature.Decision.Class], d.Signature.Decision.Threshold)
+		}
 		return nil
 	}
-	description, err := os.ReadFile(filepath.Join(dir, model.DescriptionFile))
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ import (
 // NewRunCommand returns the command 'weir run'.
 func NewRunCommand() *cobra.Command {
 	return cmdline.NewGroup("run", "Inspect and manage runs: status, logs, metrics, cancel, retry",
-		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
+		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand())
 }
 

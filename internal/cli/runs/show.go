@@ -32,7 +32,8 @@ func newRunShowCommand() *cobra.Command {
 		Use:   "show [RUN]",
 		Short: "Show the status and results of a run",
 		Long: `Show the state of a run and its steps, followed by the result or the cause of the failure,
-any warnings, and the outputs. Resource usage, inputs, IDs and input digests come last.
+any warnings, the outputs and evaluation reports. Resource usage, inputs, IDs and input
+digests come last.
 
 Metrics are rounded. Use -v for exact values and debugging details. In scripts, use -o json.
 
@@ -70,6 +71,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		printWarnings(w, run)
 		printChildren(w, run)
 		printOutputs(w, run, cmdline.IsVerbose(cmd))
+		printReportSummaries(ctx, client, w, run)
 		printLogged(w, run, response.GetFiles(), response.GetTotalFiles())
 		if err := printNested(ctx, client, w, run); err != nil {
 			return err
