@@ -294,6 +294,32 @@ class Cluster:
         """
         return serving.deploy(self, model, name, settings)
 
+    def live_accuracy(self, deployment: str) -> frames.Rows:
+        """Compare the predictions of a deployment's versions with the labels that clients have sent as feedback.
+
+        Feedback that could not be counted causes a warning.
+
+        Args:
+            deployment: The deployment name.
+
+        Returns:
+            One dictionary per version, newest first, with `model`, `version`, `records`, and `accuracy` or `mae` and
+            `rmse`. Keys with the prefix `recent_` cover the last 24 hours, and `mean_NAME` is the mean of another
+            feedback value. The list's `frame` method converts it to a data frame.
+
+        Raises:
+            NotFound: The deployment does not exist.
+        """
+        feedback = self.call("GET", f"/deployments/{quote(deployment, safe='')}/summary").get("feedback") or {}
+        for note in feedback.get("notes", []):
+            warnings.warn(f"{deployment}: {note}", stacklevel=2)
+        return frames.Rows(
+            {"model": v["model"], "version": v["version"], **v["total"]}
+            | {f"recent_{name}": value for name, value in v["recent"].items()}
+            | {f"mean_{name}": value["mean"] for name, value in v["values"].items()}
+            for v in feedback.get("versions", [])
+        )
+
     def run(self, name: str | int = "last") -> Run:
         """Look up a run.
 

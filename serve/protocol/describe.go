@@ -48,7 +48,7 @@ func (m *Model) inputs() []tensorMetadata {
 			}
 		}
 		datatype := m.public.Inputs[0].Datatype
-		if m.packed.parts != nil && datatype != model.DatatypeFloat {
+		if m.packed.isSplit && datatype != model.DatatypeFloat {
 			datatype = "FP64" // The columns can have different types, and this one converts to all of them.
 		}
 		inputs = append(inputs, tensorMetadata{model.FeaturesInput, datatype, []int64{-1, int64(n)}, p})

@@ -26,11 +26,11 @@ func InheritLayout(current, next *model.Signature, inherited *weirv1.Layout, has
 	if layout == nil {
 		layout = layoutOf(current)
 	}
-	before, err := arrange(current, layout)
+	before, err := Arrange(current, layout)
 	if err != nil {
 		return nil, err
 	}
-	after, err := arrange(next, layout)
+	after, err := Arrange(next, layout)
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +102,8 @@ func valueKind(p model.Port) model.Kind {
 	return p.Kind
 }
 
-// arrange returns a copy of s with its inputs and classes in the order of a layout.
-func arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error) {
+// Arrange returns a copy of s with its inputs and classes in the order of a layout.
+func Arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error) {
 	inputs, err := positions("input", layout.Inputs, layoutOf(s).Inputs)
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func reorder[T any](rows []T, order []int, size int) []T {
 
 // WithLayout returns a Model that decodes to the same records as m, but presents the order of a layout to clients.
 func (m *Model) WithLayout(layout *weirv1.Layout) (*Model, error) {
-	public, err := arrange(m.signature, layout)
+	public, err := Arrange(m.signature, layout)
 	if err != nil {
 		return nil, fmt.Errorf("the version does not fit the deployment's layout: %w", err)
 	}
@@ -168,7 +168,7 @@ func (m *Model) WithLayout(layout *weirv1.Layout) (*Model, error) {
 	}
 	arranged.addGroups()
 	if !slices.Equal(public.Classes, m.signature.Classes) {
-		arranged.classOrder, _ = positions("class", public.Classes, m.signature.Classes) // arrange has checked them.
+		arranged.classOrder, _ = positions("class", public.Classes, m.signature.Classes) // Arrange has checked them.
 	}
 	return &arranged, nil
 }
@@ -179,14 +179,10 @@ func (m *Model) publicGroup(name string, first, width int) *group {
 		return m.newGroup(name, first, width)
 	}
 	// isString bypasses the fast paths for numbers, so that every value reaches Query.add.
-	g := &group{name: name, columns: m.public.Inputs[first : first+width], width: width, isString: true}
-	for _, p := range g.columns {
-		g.parts = append(g.parts, m.groups[p.Name])
-	}
-	return g
+	return &group{name: name, columns: m.public.Inputs[first : first+width], width: width, isString: true, isSplit: true}
 }
 
-// replaceSplit replaces each tensor of a group with parts by the tensors of its parts.
+// replaceSplit replaces each tensor of a split group by the tensors of its columns.
 func (q *Query) replaceSplit() {
 	var inputs []*inputTensor
 	for _, t := range q.inputs {

@@ -40,8 +40,7 @@ type group struct {
 	isString     bool
 	isName       bool // The string is used as a category name.
 	isImported   bool // The model was trained outside Weir.
-	// parts is set if the columns are not a range of the model's inputs. It has the group of each column.
-	parts []*group
+	isSplit      bool // The columns are not a range of the model's inputs, so each goes to its own group.
 }
 
 // New returns a Model for a signature. predictor is nil for an imported model.

@@ -40,7 +40,7 @@ type inputTensor struct {
 	spans   []span // ranges of Query.stringData
 	raw     []byte // for an imported model
 	coding  string // codingJSON, codingBase64 or empty
-	// split has a tensor for each of the group's parts. They receive the values in turn; numValues counts them.
+	// split has a tensor for each column of a split group. They receive the values in turn; numValues counts them.
 	split     []*inputTensor
 	numValues int
 }
@@ -69,8 +69,8 @@ func (q *Query) Reset() {
 func (q *Query) addInput(g *group) (*inputTensor, error) {
 	for i := range g.columns {
 		index := g.first + i
-		if g.parts != nil {
-			index = g.parts[i].first
+		if g.isSplit {
+			index = q.model.groups[g.columns[i].Name].first
 		}
 		if q.supplied[index] {
 			return nil, Errorf(codeBadRequest, "input %q appears twice", g.columns[i].Name)
@@ -86,8 +86,10 @@ func (q *Query) addInput(g *group) (*inputTensor, error) {
 	t := q.inputs[n]
 	t.group, t.count, t.shape, t.numbers, t.spans, t.raw = g, 0, t.shape[:0], t.numbers[:0], t.spans[:0], nil
 	t.coding, t.split, t.numValues = "", nil, 0
-	for _, part := range g.parts {
-		t.split = append(t.split, &inputTensor{group: part})
+	if g.isSplit {
+		for _, p := range g.columns {
+			t.split = append(t.split, &inputTensor{group: q.model.groups[p.Name]})
+		}
 	}
 	return t, nil
 }

@@ -144,7 +144,7 @@ func notFoundError(kind, name string, names []string) error {
 }
 
 // servingName returns the name with which to request predictions from a model version: that of a deployment that serves
-// it, or else MODEL@VERSION.
+// it in its own order of inputs, or else MODEL@VERSION.
 func servingName(ctx context.Context, client weirv1.ControlClient, version *weirv1.ModelVersion) (string, error) {
 	for _, name := range version.GetDeployments() { // The list includes deployments for which the version is only a candidate or pending.
 		response, err := client.ListDeployments(ctx, &weirv1.ListDeploymentsRequest{Name: name})
@@ -152,7 +152,7 @@ func servingName(ctx context.Context, client weirv1.ControlClient, version *weir
 			return "", err
 		}
 		for _, d := range response.GetDeployments() {
-			if d.GetModel() == version.GetModel() && d.GetVersion() == version.GetVersion() {
+			if d.GetModel() == version.GetModel() && d.GetVersion() == version.GetVersion() && d.GetLayout() == nil {
 				return name, nil
 			}
 		}

@@ -448,11 +448,12 @@ func newDeploymentRequestsCommand() *cobra.Command {
 setting determines the fraction of requests that is logged.
 
 The log consists of Parquet files with the columns of the training data, plus weir_time,
-weir_version, weir_prediction and the probabilities. In an A/B test, the weir_answer
-column holds the ID of the prediction, not its value. Clients send this ID with their
-feedback. For an imported model, the log has one column per input and one per output;
-output columns have the prefix weir_output_. You can replay the files with
-'weir predict --file' or use them as data in a workflow.
+weir_version, weir_prediction, the probabilities and the columns of the 'keep' setting.
+An imported model's own outputs have the prefix weir_output_. You can replay the files
+with 'weir predict --file' or use them as data in a workflow.
+
+To join outcomes, use weir_id and weir_record: the request's ID and the record's position
+in it. In an A/B test, weir_answer holds the ID of the prediction, not its value.
 
 Each replica writes its requests once a minute, so the most recent ones may be missing.
 If DIR exists, new files are added to it. Nothing is overwritten.`,

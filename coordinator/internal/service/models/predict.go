@@ -34,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/measure"
+	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -52,6 +53,11 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	if schema == nil {
 		if baseline := c.importedBaseline(ctx, found.prefix); baseline != nil {
 			record, from = baseline.Typical, "Typical values of the model's reference table."
+		}
+	}
+	if found.layout != nil {
+		if signature, err = protocol.Arrange(signature, found.layout); err != nil {
+			return nil, err
 		}
 	}
 	response := sample.Describe(signature, schema, record)
@@ -77,6 +83,8 @@ type resolvedModel struct {
 	model       string
 	version     uint64
 	prefix, run string
+	// layout is set for a deployment that serves the version in another order than its own.
+	layout *weirv1.Layout
 }
 
 // resolveModel resolves "digits@3", or a bare name: the current version of that deployment, or else the model's latest.
@@ -84,7 +92,7 @@ func resolveModel(m *state.Machine, ref string) (*resolvedModel, error) {
 	base, _, hasVersion := strings.Cut(ref, "@")
 	if d, err := m.FindDeployment(base); err == nil && !hasVersion && state.CurrentVersion(d) != nil {
 		v := state.CurrentVersion(d)
-		found := &resolvedModel{model: v.Model, version: v.Version, prefix: v.Prefix}
+		found := &resolvedModel{model: v.Model, version: v.Version, prefix: v.Prefix, layout: v.Layout}
 		found.run = runOf(m, found)
 		return found, nil
 	}
