@@ -9,7 +9,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from weir import devcluster, frames
+from weir import frames
 from weir.errors import Invalid, Unreachable
 from weir.transport import API
 
@@ -38,6 +38,8 @@ def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[
 
     if table is None:
         return skipped("the dataset is not on this machine")
+    from weir import devcluster  # It imports weir.cluster, which imports this module.
+
     try:
         binary = devcluster.find_binary()
     except Unreachable:
