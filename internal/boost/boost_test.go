@@ -271,6 +271,23 @@ func TestEarlyStoppingKeepsTheBestRound(t *testing.T) {
 	}
 }
 
+// Unregularized, the best of the many divisions of a category would beat the weak but real effect of the number.
+func TestAnUnrelatedCategoryIsRarelySplit(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	rows := column(2000, func(i int) (x, y float32) { return float32(i % 2), float32(float64(i%2)/3 + random.NormFloat64()) })
+	for range rows.Len() {
+		rows.Keys = append(rows.Keys, random.Uint64N(200))
+	}
+	c := Config{Numbers: 1, Categories: 1, Params: Params{Rounds: 10, Leaves: 2, LearningRate: 0.01, FeatureFraction: 1}}
+	unrelated := 0
+	for _, tree := range must(Train(t.Context(), c, rows, Rows{})).Forest.Trees {
+		unrelated += int(tree.Nodes[0].Feature)
+	}
+	if unrelated > 2 {
+		t.Errorf("%d of 10 trees split the category", unrelated)
+	}
+}
+
 func TestBinEdges(t *testing.T) {
 	for name, test := range map[string]struct{ values, want []float32 }{
 		"no values":                   {nil, nil},
@@ -286,7 +303,9 @@ func TestBinEdges(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	one := func(y float32, w ...float32) Rows { return Rows{Numbers: []float32{0}, Labels: []float32{y}, Weights: w} }
+	one := func(y float32, w ...float32) Rows {
+		return Rows{Numbers: []float32{0}, Labels: []float32{y}, Weights: w}
+	}
 	for want, test := range map[string]struct {
 		Config
 		Rows

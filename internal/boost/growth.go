@@ -158,19 +158,22 @@ func (g *growth) recordLosses(training, validation float32) (stop bool) {
 	return rounds == c.Rounds || c.Patience > 0 && rounds-g.best >= c.Patience
 }
 
-// splitBest splits the leaves of a tree that have the largest gains, and adds the children to the slots unless the tree
-// is then full. Among equal gains, the older leaf wins.
+// splitBest splits the leaves of a tree that have the highest priorities, and adds the children to the slots unless the
+// tree is then full. Among equal priorities, the older leaf wins.
 func (g *growth) splitBest(output int) {
 	t, limit := g.current[output], g.problem.config.Leaves
 	var open []int
 	for i := range t {
-		if t[i].left == 0 && t[i].split.gain > 0 {
+		if t[i].left == 0 && t[i].split.priority > 0 {
 			open = append(open, i)
 		}
 	}
-	slices.SortStableFunc(open, func(a, b int) int { return cmp.Compare(t[b].split.gain, t[a].split.gain) })
+	slices.SortStableFunc(open, func(a, b int) int { return cmp.Compare(t[b].split.priority, t[a].split.priority) })
 	first := len(t)
 	for _, i := range open[:min(len(open), splitsPerStep, limit-t.leaves())] {
+		if t[i].split.priority < minPriorityShare*t[open[0]].split.priority {
+			break
+		}
 		t[i].left = len(t)
 		for side := range 2 {
 			t = append(t, node{parent: i, value: t[i].split.values[side], cover: t[i].split.covers[side]})
@@ -182,8 +185,8 @@ func (g *growth) splitBest(output int) {
 	g.current[output] = t
 }
 
-// winners returns the records of the next step: for each slot, the best candidate of any partition. Among equal gains
-// the first partition wins, which has the lowest features.
+// winners returns the records of the next step: for each slot, the best candidate of any partition. Among equal
+// priorities the first partition wins, which has the lowest features.
 func (g *growth) winners(candidates []float32) ([]float32, error) {
 	size := CandidatesLen(g.problem.config.Classes)
 	if len(candidates) == 0 || len(candidates)%size != 0 {

@@ -217,6 +217,23 @@ func (s lossSum) mean() float32 {
 	return float32(max(0, total/(1<<48)/(float64(s.weight)/fixedOne)))
 }
 
+// squares sums the squared gradients of some rows in two words, and their Hessians.
+type squares struct{ high, low, h int64 }
+
+func (s *squares) add(gradients []gradient) {
+	high, low, h := s.high, s.low, s.h
+	for _, x := range gradients {
+		square := int64(x.g) * int64(x.g)
+		high, low, h = high+square>>30, low+square&(1<<30-1), h+int64(x.h)
+	}
+	*s = squares{high, low, h}
+}
+
+// variance returns the squared gradient per unit of Hessian.
+func (s squares) variance() float64 {
+	return (float64(float64(s.high)*(1<<30)) + float64(s.low)) / float64(max(s.h, 1))
+}
+
 // clamp is faster than min and max, which must handle NaN and signed zeros.
 func clamp(x, limit float64) float64 {
 	if x > limit {

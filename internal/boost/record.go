@@ -4,14 +4,15 @@ package boost
 //
 //	index  split                                    leaf value    losses
 //	0      1                                        2             3
-//	1      gain, or 0 if the leaf cannot be split
+//	1      priority; 0 if it cannot be split
 //	2      feature
 //	3, 4   value of the left and right child        value         training and validation loss, or -1
 //	5, 6   Hessian of the left and right child
 //	7-22   the bins that go left, 16 bits in each
+//	23     gain
 //
 // The first value is never 0, which distinguishes a record from a row that was not written.
-const RecordWidth = 23
+const RecordWidth = 24
 
 const (
 	splitRecord = iota + 1
@@ -20,8 +21,10 @@ const (
 )
 
 const (
-	// splitsPerStep is the number of leaves of a tree that one step splits.
+	// splitsPerStep is the maximum number of leaves of a tree that one step splits.
 	splitsPerStep = 4
+	// minPriorityShare defers a split that is far worse than the best one of its step, whose children may offer more.
+	minPriorityShare = 0.3
 	// slotsPerTree is the number of leaves of a tree whose histograms one step sends.
 	slotsPerTree = 2 * splitsPerStep
 )
@@ -37,14 +40,15 @@ func (s *binSet) has(bin uint8) bool { return s[bin>>6]>>(bin&63)&1 != 0 }
 
 // split is the best way to split a leaf.
 type split struct {
-	gain           float32
+	priority, gain float32 // The priority is the gain after randomization.
 	feature        int
 	values, covers [2]float32
 	left           binSet
 }
 
 func (s *split) encode(record []float32) {
-	record[0], record[1], record[2] = splitRecord, s.gain, float32(s.feature)
+	record[0], record[1], record[2] = splitRecord, s.priority, float32(s.feature)
+	record[23] = s.gain
 	copy(record[3:], s.values[:])
 	copy(record[5:], s.covers[:])
 	for i := range 16 {
@@ -53,7 +57,7 @@ func (s *split) encode(record []float32) {
 }
 
 func decodeSplit(record []float32) split {
-	s := split{gain: record[1], feature: int(record[2]), values: [2]float32(record[3:]), covers: [2]float32(record[5:])}
+	s := split{priority: record[1], gain: record[23], feature: int(record[2]), values: [2]float32(record[3:]), covers: [2]float32(record[5:])}
 	for i := range 16 {
 		s.left[i/4] |= uint64(uint16(record[7+i])) << (i % 4 * 16)
 	}

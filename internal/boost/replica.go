@@ -93,6 +93,7 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 	s := searchSettings{
 		position: g.records, slots: len(g.slots), features: end - start, minRows: c.MinLeafRows, rate: c.LearningRate,
 		l2: c.L2, minHessian: 1e-3 * o.meanWeight, maxStep: o.maxStep, labelRange: o.labelRange,
+		random: newStream(c.Seed, forSplits, g.records), randomization: newRandomization(r.problem.rows),
 	}
 	s.unitG, s.unitH = o.units()
 	if len(g.slots) == 0 {
@@ -109,8 +110,9 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 		dst = append(dst, l.high, l.low, l.weight)
 	}
 	for _, slot := range g.slots {
-		rows := r.layouts[slot.output].sampled.of(slot.node)
-		dst = append(dst, int64(len(rows)))
+		l := &r.layouts[slot.output]
+		rows := l.sampled.of(slot.node)
+		dst = append(dst, int64(len(rows)), l.squares.high, l.squares.low, l.squares.h)
 		if g.phase == refitting {
 			if partition > 0 {
 				rows = nil // only the first partition's result is used
@@ -271,10 +273,13 @@ func (r *Replica) computeGradients() {
 		}
 		for output := range r.layouts {
 			l := &r.layouts[output]
-			if l.gradients == nil {
-				l.gradients = make([]gradient, r.training)
+			if start == 0 {
+				l.gradients, l.squares = slices.Grow(l.gradients[:0], r.training)[:r.training], squares{}
 			}
 			o.gradients(l.gradients[start:end], output, scores, buffer, r.labels[start:end], r.weights[start:end])
+			if r.problem.config.Categories > 0 {
+				l.squares.add(l.gradients[start:end])
+			}
 		}
 	}
 }

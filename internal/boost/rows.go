@@ -70,6 +70,7 @@ const (
 	forBins = iota + 1
 	forRows
 	forFeatures
+	forSplits
 )
 
 // stream is a sequence of random numbers with random access: SplitMix64 (Steele et al. 2014). Row sampling draws one

@@ -11,35 +11,38 @@ import (
 // A payload is a sequence of int64 words. It includes the settings of the search, so a partition needs no other input.
 //
 //	words  content                                                            across replicas
-//	12     header: see searchSettings.appendTo                                equal
+//	15     header: see searchSettings.appendTo                                equal
 //	6      the lossSum of the training sample and of the validation rows      summed
 //	       for each slot:
 //	1        its number of sampled rows                                       summed
+//	3        the squares of its tree's gradients                              summed
 //	         for each feature:
 //	1          the feature × 2, plus 1 for a category                         equal
 //	4          the binSet of the bins that are not empty                      united
 //	2 each     gradient and Hessian of these bins                             summed
-const headerWords = 12
+const headerWords = 15
 
 // searchSettings is the header of a payload.
 type searchSettings struct {
 	position        int // the number of records so far, which detects a replica that is out of step
 	slots, features int
 	minRows         int
-	unitG, unitH    float64
-	rate, l2        float64
-	minHessian      float64
-	maxStep         float64
-	quantile        float64 // if not 0, the histograms are of residuals, and the result is this quantile
-	labelRange      float64
+	random          stream
+	randomization
+	unitG, unitH float64
+	rate, l2     float64
+	minHessian   float64
+	maxStep      float64
+	quantile     float64 // if not 0, the histograms are of residuals, and the result is this quantile
+	labelRange   float64
 }
 
-func (s *searchSettings) floats() [8]*float64 {
-	return [...]*float64{&s.unitG, &s.unitH, &s.rate, &s.l2, &s.minHessian, &s.maxStep, &s.quantile, &s.labelRange}
+func (s *searchSettings) floats() [9]*float64 {
+	return [...]*float64{&s.unitG, &s.unitH, &s.rate, &s.l2, &s.minHessian, &s.maxStep, &s.quantile, &s.labelRange, &s.jitter}
 }
 
 func (s *searchSettings) appendTo(dst []int64) []int64 {
-	dst = append(dst, int64(s.position), int64(s.slots), int64(s.features), int64(s.minRows))
+	dst = append(dst, int64(s.position), int64(s.slots), int64(s.features), int64(s.minRows), int64(s.random), int64(s.thresholds))
 	for _, x := range s.floats() {
 		dst = append(dst, int64(math.Float64bits(*x)))
 	}
@@ -48,8 +51,9 @@ func (s *searchSettings) appendTo(dst []int64) []int64 {
 
 func decodeSettings(header []int64) searchSettings {
 	s := searchSettings{position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(header[3])}
+	s.random, s.thresholds = stream(header[4]), int(header[5])
 	for i, x := range s.floats() {
-		*x = math.Float64frombits(uint64(header[4+i]))
+		*x = math.Float64frombits(uint64(header[6+i]))
 	}
 	return s
 }
@@ -81,7 +85,7 @@ func Search(dst []float32, payloads [][]int64) error {
 	}
 	dst[0], dst[3], dst[4] = lossRecord, training.mean(), validation.mean()
 	for i := range s.slots {
-		if !s.searchSlot(dst[(1+i)*RecordWidth:][:RecordWidth]) {
+		if !s.searchSlot(dst[(1+i)*RecordWidth:][:RecordWidth], stream(s.random.at(i))) {
 			return errPayload
 		}
 	}
@@ -113,22 +117,27 @@ type searcher struct {
 	rest    [][]int64 // the unread part of each payload
 	merged  histogram // all zero between calls of readHistogram
 	entries [256]entry
+	used    binSet // the bins of the entries
 
 	// Of the current leaf, in fixed-point units:
 	total   sums
 	rowH    float64 // the mean Hessian of a row
+	noise   float64 // the gain that one degree of freedom yields by chance
 	minH    int64   // the smallest Hessian of a child
 	penalty float64
 }
 
-func (s *searcher) searchSlot(record []float32) (ok bool) {
+func (s *searcher) searchSlot(record []float32, random stream) (ok bool) {
 	var rows int64
+	var spread squares
 	for i, p := range s.rest {
-		if len(p) == 0 {
+		if len(p) < 4 {
 			return false
 		}
-		rows, s.rest[i] = rows+p[0], p[1:]
+		rows, s.rest[i] = rows+p[0], p[4:]
+		spread = squares{spread.high + p[1], spread.low + p[2], spread.h + p[3]}
 	}
+	s.noise = spread.variance()
 	if s.quantile != 0 {
 		_, entries, ok := s.readHistogram()
 		record[0], record[3] = valueRecord, float32(s.rate*s.labelRange*residualQuantile(entries, s.total.h, s.quantile))
@@ -146,16 +155,18 @@ func (s *searcher) searchSlot(record []float32) (ok bool) {
 		s.rowH, s.penalty = float64(s.total.h)/float64(rows), s.l2/s.unitH
 		s.minH = max(1, int64(max((float64(s.minRows)-0.5)*s.rowH, s.minHessian/s.unitH)))
 		var c cut
+		draw := random.at(int(tag))
 		if tag&1 == 0 {
-			c = s.cutNumber(entries)
+			c = s.cutNumber(entries, stream(draw))
 		} else {
 			c = s.cutCategory(entries)
 		}
-		// Gains are compared after rounding, as they are between partitions. They are in units of the label's range,
+		// Priorities are compared after rounding, as they are between partitions. They are in units of the label's range,
 		// which keeps them within float32.
 		perRange := s.unitG / s.labelRange
-		if gain := float32(c.gain * perRange * perRange / s.unitH); gain > best.gain {
-			best = split{gain: gain, feature: int(tag >> 1), left: c.bins}
+		gain := c.gain * perRange * perRange / s.unitH
+		if priority := float32(gain * s.discount(draw)); priority > best.priority {
+			best = split{priority: priority, gain: float32(gain), feature: int(tag >> 1), left: c.bins}
 			for side, child := range [2]sums{c.left, s.total.minus(c.left)} {
 				step := -float64(child.g) / (float64(child.h) + c.penalty) * s.unitG / s.unitH
 				best.values[side] = float32(s.rate * clamp(step, s.maxStep))
@@ -197,7 +208,7 @@ func (s *searcher) readHistogram() (tag int64, entries []entry, ok bool) {
 			n++
 		}
 	}
-	s.total = total
+	s.total, s.used = total, all
 	return tag, s.entries[:n], true
 }
 
@@ -234,11 +245,12 @@ func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c c
 }
 
 // cutNumber finds the best threshold, and tries the missing values on both sides.
-func (s *searcher) cutNumber(entries []entry) cut {
+func (s *searcher) cutNumber(entries []entry, random stream) cut {
 	var missing sums
 	if last := entries[len(entries)-1]; last.bin == missingBin {
 		missing, entries = last.sums, entries[:len(entries)-1]
 	}
+	entries = s.thin(entries, random)
 	c, n := s.bestPrefix(entries, sums{}, s.penalty)
 	missingLeft := missing.h == 0 && 2*c.left.h > s.total.h
 	if missing.h != 0 {
@@ -252,7 +264,11 @@ func (s *searcher) cutNumber(entries []entry) cut {
 	// The threshold lies halfway across the bins that are empty in this leaf.
 	end := missingBin
 	if n < len(entries) {
-		end = (int(entries[n-1].bin) + int(entries[n].bin) + 1) / 2
+		last, next := entries[n-1].bin, entries[n-1].bin+1
+		for !s.used.has(next) {
+			next++
+		}
+		end = (int(last) + int(next) + 1) / 2
 	}
 	for w := range c.bins {
 		c.bins[w] = 1<<max(0, end-64*w) - 1
@@ -263,10 +279,13 @@ func (s *searcher) cutNumber(entries []entry) cut {
 	return c
 }
 
-// A category offers many more divisions than a number, so it overfits unless it is regularized. Both are in rows.
-var (
-	categorySmoothing = 10.0
-	categoryPenalty   = 10.0
+// A category offers many more divisions than a number, so it overfits unless it is regularized.
+const (
+	categorySmoothing = 10 // in rows
+	categoryPenalty   = 10 // an L2 penalty, in rows
+	// categoryChance is the gain that is charged per category, in units of searcher.noise. The best division of k
+	// categories that are unrelated to the label gains about 2k/π.
+	categoryChance = 0.7
 )
 
 // cutCategory orders the categories by their smoothed Newton step, and finds the best prefix (Fisher 1958). The
@@ -285,6 +304,7 @@ func (s *searcher) cutCategory(entries []entry) cut {
 		penalty += float64(categoryPenalty * s.rowH)
 	}
 	c, n := s.bestPrefix(entries, sums{}, penalty)
+	c.gain -= float64(categoryChance * s.noise * float64(len(entries)-2))
 	smaller := entries[:n]
 	if 2*c.left.h > s.total.h {
 		smaller, c.left = entries[n:], s.total.minus(c.left)
