@@ -150,6 +150,9 @@ class Cluster:
     ) -> Run:
         """Train a model on a table, using a generated workflow. `init` writes that workflow to a directory.
 
+        Unless you pass a module or a training setting such as `epochs`, Weir first compares a linear model,
+        gradient-boosted trees and a neural network on this machine, prints the leaderboard, and trains the best.
+
         Example:
             weir.train("flats.csv", label="price")  # Weir chooses the model
             weir.train(Net, "digits.csv", label="digit", hidden=128, epochs=5)  # a PyTorch module
