@@ -17,7 +17,7 @@ import (
 var numeric = []string{
 	"model", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
 	"dataloader", "dataloader/synth", "dataloader/internal/tabular", "dataloader/internal/format/...",
-	"internal/formula", "internal/kernel", "internal/kernel/random",
+	"internal/evaluation", "internal/formula", "internal/kernel", "internal/kernel/random",
 	"internal/model/forest/...", "internal/boost", "internal/trial",
 }
 
