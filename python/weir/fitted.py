@@ -39,7 +39,9 @@ def save(model: Any, directory: Path) -> Path:
     elif _is_instance(model, "lightgbm", "Booster"):
         model.save_model(directory / "model.txt")
     elif _is_instance(model, "xgboost", "XGBModel"):
-        _booster_of(model).save_model(directory / "model.ubj")
+        if model.missing is not None and not math.isnan(model.missing):
+            raise ValueError(f"model: XGBoost does not save missing={model.missing}; replace that value with NaN, and fit again without it")
+        model.save_model(directory / "model.ubj")  # Weir stops at the best iteration, as the estimator does.
     elif _is_instance(model, "xgboost", "Booster"):
         _without_best_iteration(model).save_model(directory / "model.ubj")
     else:
@@ -58,15 +60,6 @@ def class_name(value: Any) -> str:
     if isinstance(value, bool):
         return json.dumps(value)
     return str(int(value) if isinstance(value, float) and value.is_integer() else value)
-
-
-def _booster_of(model: Any) -> Any:
-    """Return the trees that the `predict` method of XGBoost's scikit-learn API uses."""
-    if model.missing is not None and not math.isnan(model.missing):
-        raise ValueError(f"model: XGBoost does not save missing={model.missing}; replace that value with NaN, and fit again without it")
-    booster = model.get_booster()
-    best = booster.attr("best_iteration")
-    return booster if best is None else _without_best_iteration(booster[: int(best) + 1])
 
 
 def _without_best_iteration(booster: Any) -> Any:
