@@ -161,6 +161,21 @@ func TestAllDatatypesAreRead(t *testing.T) {
 }
 
 // Values are converted to an imported model's datatypes, and rejected if they do not fit.
+// 'weir predict' sends the cells of a file as strings.
+func TestImportedNumericColumnTakesTheCellsOfATable(t *testing.T) {
+	m := New(&model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP64"}}}, nil)
+	var q Query
+	r := inferRequest(`{"inputs":[{"name":"x","shape":[5],"datatype":"BYTES","data":["", "NA", "True", "false", "0.1"]}]}`)
+	if err := m.Decode(r, 1<<20, &q); err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"NaN", "NaN", "1", "0", "0.1"} {
+		if got := q.Tensors[0].Values().Text(i); got != want {
+			t.Errorf("value %d: got %s, want %s", i, got, want)
+		}
+	}
+}
+
 func TestImportedModelDatatypeConversion(t *testing.T) {
 	for datatype, c := range map[string]struct{ valid, invalid string }{
 		"BOOL": {"true", "2"}, "UINT8": {"255", "256"}, "INT8": {"-128", "-129"}, "UINT64": {"18446744073709551615", "-1"}, "INT64": {"-9223372036854775808", "9223372036854775808"},

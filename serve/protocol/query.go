@@ -130,6 +130,9 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 		t.numValues++
 		return q.add(t.split[(t.numValues-1)%t.width], v)
 	case t.isImported:
+		if port := &t.columns[0]; v.kind == kindString && len(port.Shape) == 0 && port.Datatype != model.DatatypeText {
+			v = v.asCell()
+		}
 		t.raw, err = v.appendRaw(t.raw, t.columns[0].Datatype)
 	case t.isString:
 		start := len(q.stringData)

@@ -183,6 +183,19 @@ func halfValue(b []byte, widen func(dst []float32, src []uint16)) value {
 	return value{kind: kindFloat, bits: 32, float: float64(widened[0])}
 }
 
+var defaultMarkers = model.NewMarkers(edition.Newest, nil)
+
+// asCell interprets a string as a cell in a table's numeric column, which may also be a missing value or a boolean.
+func (v *value) asCell() *value {
+	switch text := strings.TrimSpace(string(v.text)); {
+	case defaultMarkers.Missing(text, true):
+		return &value{kind: kindMissing}
+	case strings.EqualFold(text, "true"), strings.EqualFold(text, "false"):
+		return &value{kind: kindBool, boolean: strings.EqualFold(text, "true")}
+	}
+	return v
+}
+
 // appendRaw appends the value in the binary encoding of a datatype, for an imported model. It fails if the datatype
 // cannot represent the value.
 func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
