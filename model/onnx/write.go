@@ -71,11 +71,17 @@ type writer struct {
 	model    *model.Model
 	graph    *onnxpb.GraphProto
 	values   int
+	// reserved holds names that users have chosen, which the sequence skips.
+	reserved map[string]bool
 }
 
 func (w *writer) name() string {
-	w.values++
-	return fmt.Sprint("value", w.values)
+	for {
+		w.values++
+		if name := fmt.Sprint("value", w.values); !w.reserved[name] {
+			return name
+		}
+	}
 }
 
 // nonEmpty returns a list containing x, or nil if x is empty.

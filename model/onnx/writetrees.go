@@ -23,7 +23,10 @@ func WriteTrees(f *forest.Forest, s *model.Signature) (content []byte, err error
 	if len(s.Inputs) != len(f.Features) {
 		fail("the signature has %d inputs, but the trees have %d", len(s.Inputs), len(f.Features))
 	}
-	w := &writer{decision: s.Decision, graph: &onnxpb.GraphProto{Name: "trees"}}
+	w := &writer{decision: s.Decision, graph: &onnxpb.GraphProto{Name: "trees"}, reserved: make(map[string]bool)}
+	for _, input := range s.Inputs {
+		w.reserved[input.Name] = true
+	}
 	var columns []string
 	for i, feature := range f.Features {
 		x, kind := s.Inputs[i].Name, onnxpb.TensorProto_DOUBLE
@@ -74,6 +77,9 @@ func (w *writer) categoryCodes(x string, names []string) string {
 func (w *writer) treePredictions(f *forest.Forest, x string, classes []string) {
 	x = w.treeLink(f, w.treeScores(f, x))
 	output := func(name, x string, kind onnxpb.TensorProto_DataType, shape ...int64) {
+		if w.reserved[name] {
+			fail("a column is named %q, like an output; push the model again and rename the column with --columns", name)
+		}
 		w.graph.Node = append(w.graph.Node, &onnxpb.NodeProto{OpType: "Identity", Input: []string{x}, Output: []string{name}})
 		w.graph.Output = append(w.graph.Output, portOf(name, kind, shape...))
 	}

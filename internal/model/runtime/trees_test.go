@@ -86,6 +86,28 @@ func TestTreeFilesAreServedWithNamedColumns(t *testing.T) {
 	}
 }
 
+func TestColumnNamesDoNotCollideInONNX(t *testing.T) {
+	_, m := pushTrees(t, lightGBMFile, "", Names{})
+	export := func(name string) ([]byte, error) {
+		s := *m.Signature()
+		s.Inputs = slices.Clone(s.Inputs)
+		s.Inputs[0].Name = name
+		return onnx.WriteTrees(m.(*trees).predictor.Forest(), &s)
+	}
+	if _, err := export(model.LabelOutput); err == nil || !strings.Contains(err.Error(), "rename the column") {
+		t.Errorf("a column with the name of an output: got %v", err)
+	}
+	content, err := export("value1") // the name of the first intermediate value
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(t.TempDir(), "model.onnx")
+	if err := os.WriteFile(path, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pushTrees(t, path, foreign.ONNX, Names{})
+}
+
 func TestTreeFilesThatAreRejected(t *testing.T) {
 	content, err := os.ReadFile(lightGBMFile)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -35,8 +36,16 @@ func readColumns(m *forest.Imported, header *fields, trailer string) error {
 		m.Features[i].Categorical = c.categorical
 	}
 	lists, err := readPandasCategories(trailer)
-	if err != nil || len(lists) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(lists) == 0 {
+		isCategorical := func(c column) bool { return c.categorical }
+		if slices.ContainsFunc(columns, isCategorical) && !strings.Contains(trailer, "\npandas_categorical:") {
+			m.Notes = append(m.Notes, "the file has no category names, so categorical columns take integer codes; if the "+
+				"model was trained on a pandas table, the file has lost its last line, so save or copy it again")
+		}
+		return nil
 	}
 	features := matchCategories(columns, lists)
 	if features == nil {

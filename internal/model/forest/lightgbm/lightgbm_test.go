@@ -33,8 +33,8 @@ func TestTruncatedFilesAreRejected(t *testing.T) {
 	for size := range len(strings.TrimSpace(sample)) {
 		// A file from LightGBM's command line ends with its parameters.
 		isComplete := strings.HasSuffix(strings.TrimSpace(sample[:size]), "end of parameters")
-		if _, err := Load([]byte(sample[:size])); (err == nil) != isComplete {
-			t.Fatalf("%d bytes: got error %v", size, err)
+		if m, err := Load([]byte(sample[:size])); (err == nil) != isComplete || isComplete && len(m.Notes) != 1 {
+			t.Fatalf("%d bytes: got %+v, %v", size, m, err)
 		}
 	}
 }
