@@ -13,6 +13,8 @@ import (
 const (
 	minSample, goodSample, maxSample = 100, 500, 2000
 	minRepeats, maxRepeats           = 3, 5
+	// maxOverrun is the factor by which the smallest plan may exceed the budget.
+	maxOverrun = 4
 )
 
 // Permutation is a plan for measuring permutation importance (Breiman 2001).
@@ -22,7 +24,7 @@ type Permutation struct {
 }
 
 // PlanPermutation returns the largest useful plan that takes at most budget predictions. If even the smallest takes more,
-// it returns that one and false.
+// it returns that one; fits is false if it takes much more.
 func PlanPermutation(seed uint64, records, columns, budget int) (p Permutation, fits bool) {
 	p = Permutation{Seed: seed, Repeats: maxRepeats}
 	if budget/(1+columns*p.Repeats) < min(records, goodSample) {
@@ -30,7 +32,7 @@ func PlanPermutation(seed uint64, records, columns, budget int) (p Permutation, 
 	}
 	affordable := budget / (1 + columns*p.Repeats)
 	p.Records = min(max(affordable, minSample), records, maxSample)
-	return p, p.Records <= affordable
+	return p, p.Records <= maxOverrun*affordable
 }
 
 // Sample returns the records to shuffle.

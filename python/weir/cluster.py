@@ -27,6 +27,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 EVALUATE_WORKFLOW = """\
+apiVersion: weir/v1
+kind: Workflow
 name: evaluate
 inputs:
   data: {{type: file}}

@@ -218,7 +218,7 @@ func (opts *evaluateOptions) prepare(cmd *cobra.Command, version string) (*clien
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // best effort
 	const file = "evaluate.yaml"
-	spec := fmt.Appendf(nil, "name: evaluate\ninputs:\n  data: {type: file}\nsteps:\n  evaluate:\n    operator: evaluate\n    with: %s\n", with)
+	spec := fmt.Appendf(nil, "apiVersion: weir/v1\nkind: Workflow\nname: evaluate\ninputs:\n  data: {type: file}\nsteps:\n  evaluate:\n    operator: evaluate\n    with: %s\n", with)
 	if err := os.WriteFile(filepath.Join(dir, file), spec, 0o600); err != nil {
 		return nil, err
 	}

@@ -29,11 +29,11 @@ func Native(p *model.Predictor) Model {
 }
 
 // costOf estimates Info.Cost. The factors stand for a convolution's reuse of its weights, for the tokens of a text, and
-// for a forest of typical size.
+// for a walk down one tree.
 func costOf(p *model.Predictor) int64 {
-	const perActivation, tokens, perTreeOutput = 20, 100, 20_000
-	if p.Bundle.Trees() != nil {
-		return perTreeOutput * int64(max(p.Model.NumOutputs()-1, 1))
+	const perActivation, tokens, perTree = 20, 100, 100
+	if trees := p.Bundle.Trees(); trees != nil {
+		return perTree * int64(len(trees.Forest().Trees))
 	}
 	cost := int64(p.Model.NumParameters()) + perActivation*int64(p.Model.NumActivations()) + p.Bundle.Spec.Program.Base().Bytes/4
 	if p.Model.Prepares() {

@@ -13,6 +13,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// informativeAUC is an AUC from which a model has clearly learned something.
+const informativeAUC = 0.7
+
 // addReport writes the report of the predictions that s has collected, and adds it and its further metrics to outputs.
 func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.EvaluateConfig, data dataloader.Dataset, outputs map[string]any) (err error) {
 	records, info := s.collected, s.Predictor.Info()
@@ -41,8 +44,12 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	}
 	baseline := report.Baseline
 	if score, defined := report.Metrics[baseline.Metric]; defined && !baseline.Beaten {
-		step.Notes.Notef("the model is no better than a constant prediction: its %s is %.4g, and the constant's is %.4g; "+
-			"check the label, the features and the training curve", baseline.Metric, score, baseline.Metrics[baseline.Metric])
+		advice := "check the label, the features and the training curve"
+		if auc := report.Metrics["auc"]; auc >= informativeAUC {
+			advice = fmt.Sprintf("its auc is %.4g, so it ranks records well but is poorly calibrated; check for overfitting", auc)
+		}
+		step.Notes.Notef("the model is no better than a constant prediction: its %s is %.4g, and the constant's is %.4g; %s",
+			baseline.Metric, score, baseline.Metrics[baseline.Metric], advice)
 	}
 	if err := s.explain(ctx, step, config.Importance, data, report); err != nil {
 		return err
