@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import warnings
 from collections.abc import Iterator
 from typing import Any
@@ -16,6 +17,7 @@ RECORDS = 500  # synthetic records that verify a conversion
 # ONNX computes in float32, so a few records fall on the other side of a tree's threshold.
 MAX_DIFFERENT = 0.02
 TOLERANCE = 1e-3
+MISSING = 0.2  # the share of missing values in a synthetic column that has any
 ADVICE = "convert it yourself with skl2onnx.to_onnx, and use that result instead"
 
 
@@ -29,6 +31,8 @@ def convert(model: Any) -> tuple[bytes, list[str]]:
         raise ValueError(f"{title} predicts no probabilities; wrap it in CalibratedClassifierCV")
     if not hasattr(next(_steps(model)), "n_features_in_"):
         raise ValueError(f"{title} does not take a table; {ADVICE}")
+    if any(np.any(getattr(step, "is_categorical_", False)) for step in _steps(model)):
+        raise ValueError(f"{title} splits on categories, which skl2onnx cannot convert; use a OneHotEncoder, LightGBM or XGBoost")
     try:
         from skl2onnx import to_onnx
     except ImportError as error:
@@ -36,15 +40,31 @@ def convert(model: Any) -> tuple[bytes, list[str]]:
     inputs = _Inputs(model)
     try:
         options = {"zipmap": False} if is_classifier(model) else None
-        graph: bytes = to_onnx(model, initial_types=inputs.types(), options=options).SerializeToString()
+        converted = to_onnx(model, initial_types=inputs.types(), options=options)
     except Exception as error:  # Converters raise many types.
         raise ValueError(f"{title} cannot be converted to ONNX ({_first_line(error)}); {ADVICE}") from None
+    _rename_missing_categories(converted, inputs)
+    graph: bytes = converted.SerializeToString()
     _verify(model, graph, inputs, title)
     return graph, [inputs.names[i] for i in inputs.used] if inputs.names else []
 
 
+def _rename_missing_categories(converted: Any, inputs: _Inputs) -> None:
+    """Make encoders recognize a missing string, which Weir passes as "". skl2onnx expects "nan" or "None"."""
+    known = {value for values in inputs.categories.values() for value in values}
+    spellings = {str(value).encode() for value in inputs.missing.values() if str(value) not in known}
+    for node in converted.graph.node:
+        for attribute in node.attribute:
+            if attribute.name in ("cats_strings", "keys_strings") and b"" not in attribute.strings:
+                attribute.strings[:] = [b"" if value in spellings else value for value in attribute.strings]
+
+
 def _first_line(error: Exception) -> str:
     return str(error).strip().partition("\n")[0][:300]
+
+
+def _is_missing(value: Any) -> bool:
+    return value is None or isinstance(value, float) and math.isnan(value)
 
 
 def _steps(model: Any) -> Iterator[Any]:
@@ -65,6 +85,7 @@ class _Inputs:
         self.count: int = first.n_features_in_
         self.used = list(range(self.count))
         self.categories: dict[int, list[Any]] = {}  # the known values of each categorical column
+        self.missing: dict[int, Any] = {}  # None or NaN, for the columns in which that is a category
         self.separate = isinstance(first, ColumnTransformer) and bool(self.names)  # one input per column
         if not isinstance(first, ColumnTransformer):
             self._find_categories(model, self.used)
@@ -91,7 +112,8 @@ class _Inputs:
         for step in _steps(model):
             if hasattr(step, "categories_") and len(step.categories_) == len(indexes):
                 for index, values in zip(indexes, step.categories_, strict=True):
-                    self.categories[index] = [value for value in values.tolist() if value is not None and value == value]  # noqa: PLR0124
+                    self.categories[index] = [value for value in values.tolist() if not _is_missing(value)]
+                    self.missing |= {index: value for value in values.tolist() if _is_missing(value)}
             if len(indexes) == 1 and hasattr(step, "vocabulary_"):  # a text vectorizer
                 self.categories[indexes[0]] = list(step.vocabulary_)
             if not hasattr(step, "statistics_"):  # Only an imputer leaves the values as they are.
@@ -103,7 +125,7 @@ class _Inputs:
         examples = [self.categories.get(i, [0.0])[0] for i in columns]
         if all(isinstance(value, str) for value in examples):
             return object
-        return np.int64 if all(isinstance(value, int) for value in examples) else np.float32
+        return np.int64 if self.missing.keys().isdisjoint(columns) and all(isinstance(value, int) for value in examples) else np.float32
 
     def types(self) -> list[tuple[str, Any]]:
         """Return the inputs of the graph, as skl2onnx declares them."""
@@ -121,6 +143,8 @@ class _Inputs:
         for i in range(self.count):
             if i in self.categories:
                 values = np.array(self.categories[i], object)[random.integers(len(self.categories[i]), size=RECORDS)]
+                if i in self.missing:  # The model was trained on missing values, so they must convert correctly.
+                    values[random.random(RECORDS) < MISSING] = self.missing[i]
             else:
                 values = random.choice([-1, 1, 1, 1], RECORDS) * 10 ** random.uniform(-2, 4, RECORDS)
                 values[random.random(RECORDS) < missing] = np.nan
@@ -149,6 +173,7 @@ def _verify(model: Any, graph: bytes, inputs: _Inputs, title: str) -> None:
     def different(columns: list[Any], want: Any) -> float:
         """Return the fraction of the records that the graph predicts differently."""
         arrays = [columns[i][:, None] for i in inputs.used] if inputs.separate else [np.column_stack(columns)]
+        arrays = [np.where(np.vectorize(_is_missing)(array), "", array) if array.dtype == object else array for array in arrays]
         try:
             session = onnxruntime.InferenceSession(graph)
             got = session.run(None, {port.name: array for port, array in zip(session.get_inputs(), arrays, strict=True)})
@@ -168,7 +193,7 @@ def _verify(model: Any, graph: bytes, inputs: _Inputs, title: str) -> None:
     if (share := different(complete, want)) > MAX_DIFFERENT:
         raise ValueError(f"{title}: its conversion to ONNX predicts differently for {share:.0%} of {RECORDS} synthetic records; {ADVICE}")
     try:
-        want = predict(incomplete := inputs.synthesize(missing=0.2))
+        want = predict(incomplete := inputs.synthesize(missing=MISSING))
     except ValueError:  # The model accepts no missing values.
         return
     if different(incomplete, want) > MAX_DIFFERENT:
