@@ -106,7 +106,9 @@ def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dic
     y = pandas.factorize(y)[0] if classify else y.to_numpy()
     kind, results = "Classifier" if classify else "Regressor", {}
     for name, model in {
-        "CatBoost": getattr(catboost, f"CatBoost{kind}")(500, cat_features=categories, thread_count=1, verbose=0, allow_writing_files=False),
+        "CatBoost": getattr(catboost, f"CatBoost{kind}")(
+            500, cat_features=categories, thread_count=1, verbose=0, allow_writing_files=False
+        ),
         "LightGBM": getattr(lightgbm, f"LGBM{kind}")(n_jobs=1, verbose=-1),
         "XGBoost": getattr(xgboost, f"XGB{kind}")(n_jobs=1, enable_categorical=True),
     }.items():

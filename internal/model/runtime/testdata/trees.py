@@ -180,7 +180,10 @@ def train(directory, size):
             if kind in ("pandas", "ordered"):  # An unseen category counts as missing.
                 for i, names in enumerate(CATEGORIES.values(), 4):
                     columns[i] = [["", "unseen"][row % 2] if np.isnan(v) else str(names[int(v)]) for row, v in enumerate(x[:, i])]
-            expected = {"predictions": predictions.reshape(len(x), -1).tolist(), "contributions": contributions.reshape(len(x), -1).tolist()}
+            expected = {
+                "predictions": predictions.reshape(len(x), -1).tolist(),
+                "contributions": contributions.reshape(len(x), -1).tolist(),
+            }
             case.with_suffix(".json").write_text(json.dumps({"columns": columns, **expected}))
 
 
