@@ -13,7 +13,7 @@ import (
 
 const (
 	// feedbackWindow is how long after a prediction its feedback counts. A request is remembered for twice as long, to
-	// tell late feedback from unknown feedback.
+	// distinguish late from unknown feedback.
 	feedbackWindow = 30 * 24 * time.Hour
 	// Feedback without a prediction is pending for pendingTime, and is forgotten after orphanTime.
 	pendingTime = 2 * time.Minute

@@ -33,8 +33,8 @@ func (b *Board) Live(ctx context.Context, deployment string, created, now time.T
 	return b.readLive(ctx, deployment, created, now, false)
 }
 
-// Compact replaces the segments of deployments by their aggregates, which bounds the stored data of those that nobody
-// queries. created has the creation time of each deployment, by name.
+// Compact replaces the segments of deployments by their aggregates, which bounds the stored data of those that are
+// never queried. created has the creation time of each deployment, by name.
 func (b *Board) Compact(ctx context.Context, created map[string]time.Time, now time.Time) error {
 	objects, err := b.store.List(ctx, prefix)
 	if err != nil || len(objects) == 0 {

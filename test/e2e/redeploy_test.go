@@ -117,8 +117,8 @@ func TestRedeploy(t *testing.T) {
 	}
 	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
 
-	// An imported model has no baseline, so it cannot have slices. Deploying it removes them, from the CLI and from a
-	// step.
+	// This imported model has no named columns, so it cannot have slices. Deploying it removes them, from the CLI and
+	// from a step.
 	must("", "model", "pull", name, filepath.Join(directory, "pulled"), "--format", "onnx")
 	must("", "model", "push", "imported-"+name, filepath.Join(directory, "pulled", "model.onnx"))
 	for _, command := range [][]string{
