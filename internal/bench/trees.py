@@ -5,6 +5,9 @@
 
 It needs Linux, weir on the PATH, pandas, scikit-learn, LightGBM and, for tables, XGBoost and CatBoost. Every library uses
 one thread. Weir's CPU time is that of the whole local cluster during the train step, including the coordinator and the agent.
+
+In `tables`, the column trees is the default trees with early stopping, refitted on all training rows. Every library
+follows `weir init` in treating a label as classes or as a number.
 """
 
 import argparse
@@ -122,60 +125,73 @@ def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dic
     return results
 
 
-def weir_models(cluster, directory: Path, label: str, classify: bool, test_rows: int, only: str) -> tuple[dict, str]:
-    """Return the test error and the seconds of the default trees (CPU) and of `weir init` (wall clock), and its choice."""
+def initialize(directory: Path, label: str, trial: bool) -> tuple[dict, str, float]:
+    """Run `weir init` on train.csv, and return the steps of its workflow, the model that it chose, and the seconds."""
     (directory / "workflow.yaml").unlink(missing_ok=True)
-    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label]
+    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label, *([] if trial else ["--no-trial"])]
     start = time.monotonic()
-    printed = subprocess.run(command + ["--no-trial"] * (only == "trees"), check=True, capture_output=True, text=True).stdout
-    seconds = time.monotonic() - start
-    steps = yaml.safe_load((directory / "workflow.yaml").read_text())["steps"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise ValueError(done.stderr.strip())
+    choice = next((" ".join(line.split()) for line in done.stdout.splitlines() if line.endswith("(chosen)")), "")
+    return yaml.safe_load((directory / "workflow.yaml").read_text())["steps"], choice, time.monotonic() - start
+
+
+def compare(cluster, directory: Path, table: pandas.DataFrame, label: str, only: str, cached: dict) -> tuple[dict, str]:
+    """Return the test error and the seconds of each model, and the choice of `weir init`. The last fifth is the test set."""
+    rows = len(table) * 4 // 5
+    table[:rows].to_csv(directory / "train.csv", index=False)
+    table[rows:].to_csv(directory / "test.csv", index=False)
+    steps, choice, seconds = initialize(directory, label, trial=only != "trees")
     # The final model trains on the same rows as the peers. The trial has seen only four fifths of them.
     split = {name: value for name, value in steps["split"]["with"].items() if not name.startswith("holdout")}
     split |= {"data": "train.csv", "test": "test.csv"}
+    classify = split.get("predict") != "number"
 
     def error(run) -> float:
-        if run["evaluate.records"] != test_rows:
-            raise SystemExit(f"{label}: Weir scored {run['evaluate.records']} of {test_rows} test rows")
+        if run["evaluate.records"] != len(table) - rows:
+            raise ValueError(f"Weir scored {run['evaluate.records']} of {len(table) - rows} test rows")
         return run["evaluate.log_loss" if classify else "evaluate.rmse"]
 
-    results = {}
+    if not cached:
+        cached |= peers(table, label, rows, classify)
+    results = dict(cached)
     if only != "trees":
         start = time.monotonic()
         run, _ = train(cluster, directory, split, steps["train"]["with"])
         results["init"] = error(run), seconds + time.monotonic() - start
     if only != "init":
-        stopping = {"model": {"trees": {}}, "validation": "${steps.split.validation}", "patience": 50}
-        run, first = train(cluster, directory, split | {"validation": 0.1}, stopping)
+        run, first = train(cluster, directory, split | {"validation": 0.1}, {"model": {"trees": {}}, "validation": "${steps.split.validation}"})
         split.pop("validation", None)
-        run, second = train(cluster, directory, split, {"model": {"trees": {"rounds": max(1, run["train.rounds"] * 11 // 10)}}})
+        run, second = train(cluster, directory, split, {"model": {"trees": {"rounds": max(1, run["train.best"] * 11 // 10)}}})
         results["trees"] = error(run), first + second
-    return results, next((line.split()[0] for line in printed.splitlines() if line.endswith("(chosen)")), "")
+    return results, choice
 
 
 def tables(cluster, directory: Path, options: argparse.Namespace) -> None:
     cache = json.loads(options.cache.read_text()) if options.cache and options.cache.exists() else {}
-    ratios, seconds = [], []
-    print("Test error relative to CatBoost's (log loss or RMSE), and seconds")
+    ratios, seconds, failures = [], [], 0
+    print("Test error relative to CatBoost's (log loss or RMSE), and seconds: wall clock for init with its run, otherwise CPU")
     for path, _, label in (argument.rpartition(":") for argument in options.tables):
         whole = pandas.read_csv(path).dropna(subset=label)
-        classify = not pandas.api.types.is_numeric_dtype(whole[label]) or whole[label].nunique() == 2
         for seed in range(options.splits):
-            table, rows = whole.iloc[numpy.random.default_rng(seed).permutation(len(whole))], len(whole) * 4 // 5
-            table[:rows].to_csv(directory / "train.csv", index=False)
-            table[rows:].to_csv(directory / "test.csv", index=False)
-            if (key := f"{Path(path).stem}/{seed}") not in cache:
-                cache[key] = peers(table, label, rows, classify)
-                if options.cache:
-                    options.cache.write_text(json.dumps(cache))
-            results, choice = weir_models(cluster, directory, label, classify, len(table) - rows, options.only)
-            results = cache[key] | results
+            key, table = f"{Path(path).stem}:{label}/{seed}", whole.iloc[numpy.random.default_rng(seed).permutation(len(whole))]
+            try:
+                results, choice = compare(cluster, directory, table, label, options.only, cache.setdefault(key, {}))
+            except (ValueError, weir.Refused, weir.RunFailed) as error:
+                print(f"{key:36} FAILED: {error}", flush=True)
+                failures += 1
+                continue
+            if options.cache:
+                options.cache.write_text(json.dumps(cache))
             ratios.append({name: error / results["CatBoost"][0] for name, (error, _) in results.items()})
             seconds.append({name: spent for name, (_, spent) in results.items()})
-            print(f"{key:20}", *(f"{name} {ratios[-1][name] - 1:+6.1%} {seconds[-1][name]:4.1f} " for name in results), choice, flush=True)
+            print(f"{key:36}", *(f"{name} {ratios[-1][name] - 1:+6.1%} {seconds[-1][name]:4.1f} " for name in results), choice, flush=True)
     summary = {"geometric mean, %": 100 * numpy.expm1(numpy.log(pandas.DataFrame(ratios)).mean())}
-    summary |= {"total seconds": pandas.DataFrame(seconds).sum(), "longest": pandas.DataFrame(seconds).max()}
+    summary |= {"seconds per split": pandas.DataFrame(seconds).sum() / options.splits, "longest": pandas.DataFrame(seconds).max()}
     print(pandas.DataFrame(summary).round(2))
+    if failures:
+        raise SystemExit(f"{failures} splits failed, and are missing from the summary")
 
 
 def main() -> None:

@@ -135,7 +135,7 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	fmt.Fprintf(out, "wrote %s: predicts %s (%s) from %s and %s, based on %s\n", target, p.Label, kind,
 		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"), describeRecordCount(profile))
 	if p.Trial != nil {
-		fmt.Fprintf(out, "\n%s\n\n", strings.Join(p.Trial.Leaderboard(), "\n"))
+		fmt.Fprintf(out, "%s\n", strings.Join(p.Trial.Leaderboard(), "\n"))
 	}
 	for _, warning := range p.ColumnWarnings(nil) {
 		fmt.Fprintln(out, warning)
