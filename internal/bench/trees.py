@@ -45,22 +45,23 @@ def descendants_cpu() -> float:
     return below(os.getpid()) / os.sysconf("SC_CLK_TCK")
 
 
-def submit(cluster, directory: Path, **steps: dict):
-    workflow = {"apiVersion": "weir/v1", "kind": "Workflow", "name": "bench", "steps": steps}
-    (directory / "bench.yaml").write_text(yaml.safe_dump(workflow, sort_keys=False))
-    return cluster.submit(directory / "bench.yaml").wait(quiet=True)
-
-
 def train(cluster, directory: Path, split: dict, settings: dict):
     """Return a run that trains on train.* and evaluates on test.*, and the CPU seconds of its train step."""
-    steps = {"split": {"operator": "split", "with": split}}
-    submit(cluster, directory, **steps)  # The step cache keeps each run from repeating the steps of the previous one.
+    inputs = {name: {"type": "file", "default": split[name]} for name in ("data", "test")}
+    steps = {"split": {"operator": "split", "with": split | {"data": "${inputs.data}", "test": "${inputs.test}"}}}
+
+    def submit():
+        workflow = {"apiVersion": "weir/v1", "kind": "Workflow", "name": "bench", "inputs": inputs, "steps": steps}
+        (directory / "bench.yaml").write_text(yaml.safe_dump(workflow, sort_keys=False))
+        return cluster.submit(directory / "bench.yaml").wait(quiet=True)
+
+    submit()  # The step cache keeps each run from repeating the steps of the previous one.
     steps["train"] = {"operator": "train", "with": {"data": "${steps.split.train}", **settings}}
     start = descendants_cpu()
-    submit(cluster, directory, **steps)
+    submit()
     seconds = descendants_cpu() - start
     steps["evaluate"] = {"operator": "evaluate", "with": {"data": "${steps.split.test}", "model": "${steps.train.model}"}}
-    return submit(cluster, directory, **steps), seconds
+    return submit(), seconds
 
 
 def synthetic() -> pandas.DataFrame:
