@@ -96,6 +96,29 @@ func TestCompareInEveryEncoding(t *testing.T) {
 	}
 }
 
+func TestCompareV1Responses(t *testing.T) {
+	numbers := &weirv1.AnswersCompared{Requests: 1, Records: 2, Scores: 2, Shift: 1, Distance: 1, Largest: 1}
+	classes := &weirv1.AnswersCompared{Requests: 1, Records: 1, Classes: 1, Scores: 2, Distance: 1, Largest: 0.5}
+	for _, c := range []struct {
+		control, shadow string
+		want            *weirv1.AnswersCompared
+	}{
+		{`{"predictions":[1,2]}`, `{"predictions":[1,3]}`, numbers},
+		{`{"outputs":[1,2]}`, `{"outputs":[1,3]}`, numbers},
+		{`{"outputs":{"label":["a"],"probabilities":[[0.75,0.25]]}}`, `{"outputs":{"label":["b"],"probabilities":[[0.25,0.75]]}}`, classes},
+		{
+			`{"predictions":[{"label":"a","probabilities":[0.75,0.25],"contributions":[1],"bias":2}]}`,
+			`{"predictions":[{"label":"b","probabilities":[0.25,0.75],"contributions":[3],"bias":4}]}`, classes,
+		},
+	} {
+		control, shadow := jsonResponse(c.control), jsonResponse(c.shadow)
+		got := compare(&control, &shadow)
+		if got.ControlTimes, got.TreatmentTimes = nil, nil; !proto.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", c.control, got, c.want)
+		}
+	}
+}
+
 func TestIncomparableResponses(t *testing.T) {
 	good, bad := jsonResponse(digits), jsonResponse(`{"error":"…"}`)
 	invalid, broken := bad, bad

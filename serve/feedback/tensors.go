@@ -8,12 +8,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // tensor is one output of a response. It has either numbers or strings.
@@ -29,7 +32,7 @@ const maxResponseBytes = 16 << 20
 
 var errUnsupportedFormat = errors.New("cannot compare the responses: unsupported response format")
 
-// tensors decodes the outputs of an Open Inference Protocol response.
+// tensors decodes the outputs of a response.
 func (r *Response) tensors() ([]tensor, error) {
 	body, text := r.Body, r.JSONBytes
 	switch strings.ToLower(r.ContentEncoding) {
@@ -65,11 +68,8 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 			}
 		}
 	}
-	if err := json.Unmarshal(text, &response); err != nil {
-		return nil, err
-	}
-	if len(response.Outputs) == 0 {
-		return nil, errUnsupportedFormat
+	if json.Unmarshal(text, &response) != nil || len(response.Outputs) == 0 {
+		return fromV1(text)
 	}
 	var all []tensor
 	for _, output := range response.Outputs {
@@ -88,6 +88,51 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 		all = append(all, t)
 	}
 	return all, nil
+}
+
+// fromV1 decodes the response of :predict, which has rows or columns. A single output has no name there.
+func fromV1(text []byte) ([]tensor, error) {
+	var response struct {
+		Predictions []any
+		Outputs     any
+	}
+	if err := json.Unmarshal(text, &response); err != nil {
+		return nil, err
+	}
+	columns := make(map[string][]any)
+	if response.Outputs != nil {
+		for name, column := range byName(response.Outputs) {
+			columns[name], _ = column.([]any)
+		}
+	}
+	for _, row := range response.Predictions {
+		for name, value := range byName(row) {
+			columns[name] = append(columns[name], value)
+		}
+	}
+	if len(columns) == 0 {
+		return nil, errUnsupportedFormat
+	}
+	if columns[protocol.ContributionsOutput] != nil { // An explanation is not a prediction.
+		delete(columns, protocol.ContributionsOutput)
+		delete(columns, protocol.BiasOutput)
+	}
+	var all []tensor
+	for _, name := range slices.Sorted(maps.Keys(columns)) {
+		t := tensor{name: name, records: len(columns[name])}
+		if err := t.addJSON(columns[name]); err != nil {
+			return nil, err
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+func byName(outputs any) map[string]any {
+	if named, ok := outputs.(map[string]any); ok {
+		return named
+	}
+	return map[string]any{"": outputs}
 }
 
 func firstDimension(shape []int64) int {
