@@ -241,7 +241,7 @@ func (d Dataset) rawBytes() int64 {
 	for _, f := range d.Files {
 		size, records = size+f.Bytes, records+int64(f.Records)
 	}
-	return size / max(records, 1) * int64(d.Records)
+	return size / max(records, int64(d.Records), 1) * int64(d.Records) // DescribeLike does not count the records of each file.
 }
 
 // FileOf returns the path of the record with the given index. ok is false unless each file is one record.

@@ -50,6 +50,9 @@ func (r *Records) width() int {
 // Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 100 MB.
 func (r *Records) Capacity() int { return 8_000_000 / (7 + max(r.width(), 1)) }
 
+// Memory estimates the bytes that the report of a dataset needs.
+func Memory(records int) int64 { return min(100*int64(records), 100<<20) }
+
 // Add appends a record, given its predicted number or the probabilities of all classes, which must be finite. It ignores
 // a record without weight.
 func (r *Records) Add(record Record, predictions []float64) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/model/scoring"
@@ -42,7 +43,7 @@ func openReplay(ctx context.Context, step Step, trained model.Trained, from data
 	if s.Model, err = model.New(model.Spec{}, schema); err != nil {
 		return nil, data, nil, Permanent(err)
 	}
-	if err := RequireMemory(step.Spec, 128<<20+20*int64(data.Records)*int64(m.Info().Width())); err != nil {
+	if err := RequireMemory(step.Spec, 128<<20+20*int64(data.Records)*int64(m.Info().Width())+evaluation.Memory(data.Records)); err != nil {
 		return nil, data, nil, err
 	}
 	outputs, err := s.predictAll(ctx, step, data)
