@@ -1,9 +1,12 @@
 package onnx
 
 import (
+	"bytes"
 	"math"
 	"slices"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/model/onnxpb"
 )
 
 // testEnsemble compiles one tree on feature 0. Its splits are followed by two leaves, which score 1 and 0.
@@ -42,6 +45,15 @@ func TestEveryTreeModeIsTranslatedExactly(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestExportedBooleanCategoriesAcceptOtherSpellings(t *testing.T) {
+	w := &writer{graph: new(onnxpb.GraphProto)}
+	w.categoryCodes("x", []string{"", "true", "1"})
+	keys, codes := w.graph.Node[0].Attribute[0].Strings, w.graph.Node[0].Attribute[1].Floats
+	if string(bytes.Join(keys, []byte(" "))) != "true True TRUE 1" || !slices.Equal(codes, []float32{1, 1, 1, 2}) {
+		t.Errorf("got keys %q and codes %v", keys, codes)
 	}
 }
 
