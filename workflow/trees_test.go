@@ -67,3 +67,11 @@ func TestSettingsThatTreesReject(t *testing.T) {
 		}
 	}
 }
+
+func TestSettingsOfDefaultTreesCanBeOverridden(t *testing.T) {
+	const spec = "steps:\n  train:\n    operator: train\n    with:\n      model: {trees: {}} # a comment\n"
+	got, _, err := WriteSettings(spec, map[string]string{"train.model.trees.leaves": "31", "train.model.trees.rounds": "9"})
+	if want := strings.Replace(spec, "{}", "{leaves: 31, rounds: 9}", 1); got != want || err != nil {
+		t.Errorf("got %v\n%s", err, got)
+	}
+}

@@ -33,6 +33,10 @@ type treesJob struct {
 
 func (j treesJob) spec() string {
 	ignored := strings.Replace("late, grade, delay, ", j.label+", ", "", 1)
+	label := j.label
+	if label == "delay" {
+		label += ", predict: number"
+	}
 	spec := fmt.Sprintf(`
 apiVersion: weir/v1
 kind: Workflow
@@ -48,7 +52,7 @@ steps:
     operator: train
     resources: {cpu: 1}
     with: {%s data: "${steps.split.train}", validation: "${steps.split.validation}", model: %s}
-`, j.label, strings.TrimSuffix(ignored, ", "), j.settings, j.model)
+`, label, strings.TrimSuffix(ignored, ", "), j.settings, j.model)
 	if j.evaluate {
 		spec += `
   export: {operator: export, with: {model: "${steps.train.model}", name: trees}}
@@ -129,7 +133,8 @@ func trainInProcess(t *testing.T, run *weirv1.Run) (string, *boost.Result) {
 }
 
 // wantTreesOfOneProcess checks that a run has succeeded with the model and the losses of boost.Train.
-func wantTreesOfOneProcess(t *testing.T, c *cluster, run *weirv1.Run) *boost.Result {
+func wantTreesOfOneProcess(c *cluster, run *weirv1.Run) *boost.Result {
+	t := c.t
 	t.Helper()
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Fatal(describe(run))
@@ -173,7 +178,7 @@ func TestTreesEqualThoseOfOneProcess(t *testing.T) {
 			withCluster(t, 1, []uint32{8}, func(c *cluster, client *control.Client, _ []*launcher) {
 				tt.job.evaluate = true
 				run := c.watch(client, c.submit(client, tt.job.spec(), inputs).Id, nil)
-				result := wantTreesOfOneProcess(t, c, run)
+				result := wantTreesOfOneProcess(c, run)
 				if tt.name == "early stopping" && len(result.History)-1 != result.Best+3 {
 					t.Errorf("training ran %d rounds, and round %d is the best", len(result.History)-1, result.Best)
 				}
@@ -206,7 +211,7 @@ func killWhileTraining(t *testing.T, job treesJob, inputs map[string]string, see
 				return
 			}
 			next = update.Progress[0].Round + gap
-			stored, _ := c.blobs.List(t.Context(), scores)
+			stored, _ := c.blobs.List(c.t.Context(), scores)
 			storedScores = storedScores || len(stored) > 0
 			time.Sleep(time.Duration(random.IntN(20_000)) * time.Microsecond) // any moment of a step
 			node := nodes[random.IntN(len(nodes))]
@@ -217,11 +222,11 @@ func killWhileTraining(t *testing.T, job treesJob, inputs map[string]string, see
 				kills++
 			}
 		})
-		wantTreesOfOneProcess(t, c, run)
+		wantTreesOfOneProcess(c, run)
 		if kills < 20 {
 			t.Errorf("the job ended after %d kills", kills)
 		}
-		if stored, err := c.blobs.List(t.Context(), scores); len(stored) > 0 || err != nil {
+		if stored, err := c.blobs.List(c.t.Context(), scores); len(stored) > 0 || err != nil {
 			t.Errorf("the job left %d objects of scores behind (%v)", len(stored), err)
 		}
 	})
@@ -265,7 +270,7 @@ func TestTreesSurviveScalingAndPreemption(t *testing.T) {
 		id := c.submit(client, treesJob{label: "late", model: "{trees: {rounds: 60, leaves: 6}}"}.spec(), inputs).Id
 		scale := func(workers, servers uint32) func() {
 			return func() {
-				if _, err := client.Control().ScaleRun(t.Context(), &weirv1.ScaleRunRequest{Run: id, Workers: workers, Servers: servers}); err != nil {
+				if _, err := client.Control().ScaleRun(c.t.Context(), &weirv1.ScaleRunRequest{Run: id, Workers: workers, Servers: servers}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -278,8 +283,8 @@ func TestTreesSurviveScalingAndPreemption(t *testing.T) {
 				changes, next = changes[1:], update.Progress[0].Round+12
 			}
 		})
-		wantTreesOfOneProcess(t, c, run)
-		if a := run.Steps[1].Assignment; a.GetPreemptions() != 1 || a.GetRestore().GetVersion() == 0 {
+		wantTreesOfOneProcess(c, run)
+		if events := describe(run); !strings.Contains(events, "preempted at step") || !strings.Contains(events, "resuming from step") {
 			t.Errorf("the job did not resume from the checkpoint of a preemption\n%s", describe(run))
 		}
 	})

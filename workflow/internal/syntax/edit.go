@@ -71,7 +71,13 @@ func candidateEdits(source string, root *Node, path []string, value string) (cha
 			continue
 		}
 		if len(n.Fields) == 0 {
-			return nil
+			if n.Form != FormMapping || i == 0 {
+				return nil
+			}
+			for _, key := range slices.Backward(path[i:]) { // An empty mapping is replaced as a whole.
+				value = "{" + EncodeJSON(key) + ":" + value + "}"
+			}
+			return replaceCollection(source, root, path[:i], value)
 		}
 		encoded := toFlowYAML(value)
 		for _, parent := range slices.Backward(path[i+1:]) {
