@@ -71,16 +71,42 @@ func (r *Replica) count(l *layout, node int) (histograms []histogram) {
 	}
 	// The gradients of a block are gathered once for all features, and stay in the L2 cache.
 	for rows := range slices.Chunk(l.sampled.of(node), 16*blockRows) {
-		r.scratch.gradients = slices.Grow(r.scratch.gradients[:0], len(rows))
-		gradients := r.scratch.gradients[:len(rows)]
-		for i, row := range rows {
-			gradients[i] = l.gradients[row]
-		}
+		gradients := r.scratch.gather(l.gradients, rows)
 		for group, packed := range r.packed {
-			accumulate((*[4]histogram)(histograms[4*group:]), packed, rows, gradients)
+			if len(r.features)-4*group <= 2 {
+				accumulatePair((*[2]histogram)(histograms[4*group:]), packed, rows, gradients)
+			} else {
+				accumulate((*[4]histogram)(histograms[4*group:]), packed, rows, gradients)
+			}
 		}
 	}
 	return histograms
+}
+
+// gather returns the gradients of some ascending rows.
+func (s *scratch) gather(all []gradient, rows []int32) []gradient {
+	if first := int(rows[0]); int(rows[len(rows)-1])-first == len(rows)-1 {
+		return all[first:][:len(rows)]
+	}
+	s.gradients = slices.Grow(s.gradients[:0], len(rows))
+	gradients := s.gradients[:len(rows)]
+	for i, row := range rows {
+		gradients[i] = all[row]
+	}
+	return gradients
+}
+
+// accumulatePair is accumulate for a last group that has at most two features.
+func accumulatePair(histograms *[2]histogram, packed [][4]uint8, rows []int32, gradients []gradient) {
+	gradients = gradients[:len(rows)]
+	for i, row := range rows {
+		bins, g, h := &packed[row], int64(gradients[i].g), int64(gradients[i].h)
+		a, b := &histograms[0][bins[0]], &histograms[1][bins[1]]
+		a.g += g
+		a.h += h
+		b.g += g
+		b.h += h
+	}
 }
 
 // accumulate is the inner loop of training.

@@ -235,12 +235,19 @@ func (r *Replica) allRows() []int32 {
 func (r *Replica) sampleRows() {
 	c, n := &r.problem.config, len(r.labels)
 	random, share := newStream(c.Seed, forRows, r.scored), uint64(c.RowFraction*(1<<32))
+	if share == 1<<32 {
+		rows := r.allRows()
+		for output := range r.layouts {
+			r.layouts[output].reset(rows[:r.training], rows[r.training:])
+		}
+		return
+	}
 	buffer := r.scratch.rows(2 * n)
 	sampled, others := buffer[:n], buffer[n:]
 	in := 0
 	for i := range n {
 		sampled[in], others[i-in] = int32(i), int32(i)
-		in += one(i < r.training && (share == 1<<32 || random.picks(r.first+i, share)))
+		in += one(i < r.training && random.picks(r.first+i, share))
 	}
 	for output := range r.layouts {
 		r.layouts[output].reset(sampled[:in], others[:n-in])
