@@ -135,7 +135,7 @@ func newModelCompareCommand() *cobra.Command {
 		Use:   "compare MODEL[@VERSION] MODEL[@VERSION]",
 		Short: "Show the evaluation reports of two model versions side by side",
 		Long: `Show the most recent evaluations of two model versions side by side. If they are on different
-records, a warning says so; evaluate both on one table with 'weir model evaluate'.
+records, it warns; evaluate both on one table with 'weir model evaluate'.
 -o json prints a list of the two reports.
 
 To test whether a difference is statistically significant, use a compare step.`,

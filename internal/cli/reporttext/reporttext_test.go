@@ -1,0 +1,39 @@
+package reporttext
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/evaluation"
+)
+
+// reportOf evaluates a classifier that predicts each of three records' classes with the same probability.
+func reportOf(probability float64) *evaluation.Report {
+	r := &evaluation.Records{Task: evaluation.Binary, Classes: []string{"no", "\x1b[2Jyes\n"}}
+	r.Add(evaluation.Record{Weight: 1}, []float64{probability, 1 - probability})
+	r.Add(evaluation.Record{Weight: 1, Label: 1, Class: 1}, []float64{1 - probability, probability})
+	r.Add(evaluation.Record{Weight: 1, Label: 1}, []float64{probability, 1 - probability})
+	return r.Report()
+}
+
+func TestClassNamesCannotControlTheTerminal(t *testing.T) {
+	r := reportOf(0.7)
+	for _, text := range []string{Full("a", r), SideBySide("a", "b", r, r)} {
+		if strings.Contains(text, "\x1b") || !regexp.MustCompile(`\[2Jyes +1 +1\n`).MatchString(text) {
+			t.Errorf("expected a row of the confusion matrix and no escape sequence, got\n%s", text)
+		}
+	}
+}
+
+func TestBetterModelIsNamedOnlyOnEqualRecords(t *testing.T) {
+	a, b := reportOf(0.99), reportOf(0.7)
+	verdict := regexp.MustCompile(`log_loss .* second\n`)
+	if text := SideBySide("first", "second", a, b); !verdict.MatchString(text) {
+		t.Errorf("the lower loss is not named as better:\n%s", text)
+	}
+	b.Data.Digest = "other"
+	if text := SideBySide("first", "second", a, b); verdict.MatchString(text) {
+		t.Errorf("a model is named as better on other records:\n%s", text)
+	}
+}
