@@ -64,7 +64,7 @@ def _first_line(error: Exception) -> str:
 
 
 def _is_missing(value: Any) -> bool:
-    return value is None or isinstance(value, float) and math.isnan(value)
+    return value is None or isinstance(value, (float, np.floating)) and math.isnan(value)
 
 
 def _steps(model: Any) -> Iterator[Any]:
@@ -113,7 +113,8 @@ class _Inputs:
             if hasattr(step, "categories_") and len(step.categories_) == len(indexes):
                 for index, values in zip(indexes, step.categories_, strict=True):
                     self.categories[index] = [value for value in values.tolist() if not _is_missing(value)]
-                    self.missing |= {index: value for value in values.tolist() if _is_missing(value)}
+                    if _is_missing(values[-1]):  # Encoders put it last.
+                        self.missing[index] = values[-1]
             if len(indexes) == 1 and hasattr(step, "vocabulary_"):  # a text vectorizer
                 self.categories[indexes[0]] = list(step.vocabulary_)
             if not hasattr(step, "statistics_"):  # Only an imputer leaves the values as they are.

@@ -5,9 +5,8 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import torch
-from torch.nn import functional
-
 import weir
+from torch.nn import functional
 
 WORKFLOW = """
 apiVersion: weir/v1
