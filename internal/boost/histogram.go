@@ -69,51 +69,42 @@ func (r *Replica) count(l *layout, node int) (histograms []histogram) {
 		clear(histograms[i][:r.problem.bins(f)])
 		histograms[i][missingBin] = sums{}
 	}
-	// The gradients of a block are gathered once for all features, and stay in the L2 cache.
-	for rows := range slices.Chunk(l.sampled.of(node), 16*blockRows) {
-		gradients := r.scratch.gather(l.gradients, rows)
+	for rows := range slices.Chunk(l.sampled.of(node), gatherRows) {
+		gradients := gather(&r.scratch.gradients, l.gradients, rows)
 		for group, packed := range r.packed {
+			bins := gather(&r.scratch.bins, packed, rows)
 			if len(r.features)-4*group <= 2 {
-				accumulatePair((*[2]histogram)(histograms[4*group:]), packed, rows, gradients)
+				accumulatePair((*[2]histogram)(histograms[4*group:]), bins, gradients)
 			} else {
-				accumulate((*[4]histogram)(histograms[4*group:]), packed, rows, gradients)
+				accumulate((*[4]histogram)(histograms[4*group:]), bins, gradients)
 			}
 		}
 	}
 	return histograms
 }
 
-// gather returns the gradients of some ascending rows.
-func (s *scratch) gather(all []gradient, rows []int32) []gradient {
+// gatherRows is the number of rows that are gathered at once. Their gradients and bins stay in the cache.
+const gatherRows = 2048
+
+// gather returns the values of some ascending rows, in buffer unless they are contiguous. It is a loop of its own, because
+// the CPU overlaps more cache misses in a short loop.
+func gather[T any](buffer *[]T, all []T, rows []int32) []T {
 	if first := int(rows[0]); int(rows[len(rows)-1])-first == len(rows)-1 {
 		return all[first:][:len(rows)]
 	}
-	s.gradients = slices.Grow(s.gradients[:0], len(rows))
-	gradients := s.gradients[:len(rows)]
+	*buffer = slices.Grow((*buffer)[:0], len(rows))
+	values := (*buffer)[:len(rows)]
 	for i, row := range rows {
-		gradients[i] = all[row]
+		values[i] = all[row]
 	}
-	return gradients
-}
-
-// accumulatePair is accumulate for a last group that has at most two features.
-func accumulatePair(histograms *[2]histogram, packed [][4]uint8, rows []int32, gradients []gradient) {
-	gradients = gradients[:len(rows)]
-	for i, row := range rows {
-		bins, g, h := &packed[row], int64(gradients[i].g), int64(gradients[i].h)
-		a, b := &histograms[0][bins[0]], &histograms[1][bins[1]]
-		a.g += g
-		a.h += h
-		b.g += g
-		b.h += h
-	}
+	return values
 }
 
 // accumulate is the inner loop of training.
-func accumulate(histograms *[4]histogram, packed [][4]uint8, rows []int32, gradients []gradient) {
+func accumulate(histograms *[4]histogram, rows [][4]uint8, gradients []gradient) {
 	gradients = gradients[:len(rows)]
-	for i, row := range rows {
-		bins, g, h := &packed[row], int64(gradients[i].g), int64(gradients[i].h)
+	for i := range rows {
+		bins, g, h := &rows[i], int64(gradients[i].g), int64(gradients[i].h)
 		a, b, c, d := &histograms[0][bins[0]], &histograms[1][bins[1]], &histograms[2][bins[2]], &histograms[3][bins[3]]
 		a.g += g
 		a.h += h
@@ -123,6 +114,19 @@ func accumulate(histograms *[4]histogram, packed [][4]uint8, rows []int32, gradi
 		c.h += h
 		d.g += g
 		d.h += h
+	}
+}
+
+// accumulatePair is accumulate for a last group that has at most two features.
+func accumulatePair(histograms *[2]histogram, rows [][4]uint8, gradients []gradient) {
+	gradients = gradients[:len(rows)]
+	for i := range rows {
+		bins, g, h := &rows[i], int64(gradients[i].g), int64(gradients[i].h)
+		a, b := &histograms[0][bins[0]], &histograms[1][bins[1]]
+		a.g += g
+		a.h += h
+		b.g += g
+		b.h += h
 	}
 }
 

@@ -6,6 +6,7 @@ import "slices"
 type scratch struct {
 	indices    []int32
 	gradients  []gradient
+	bins       [][4]uint8
 	histograms [][]histogram // unused sets of histograms
 }
 
