@@ -60,7 +60,7 @@ func TestInitDetectsRegressionOrClassification(t *testing.T) {
 func initAndSplit(t *testing.T, path string, arguments ...string) (text string, records int) {
 	t.Helper()
 	directory := filepath.Join(t.TempDir(), "x")
-	if _, err := run(t, append([]string{"init", directory, "--data", path}, arguments...)...); err != nil {
+	if _, err := run(t, append([]string{"init", directory, "--data", path, "--no-trial"}, arguments...)...); err != nil {
 		t.Fatal(err)
 	}
 	written, err := os.ReadFile(filepath.Join(directory, "workflow.yaml"))

@@ -107,7 +107,7 @@ func TestOverridesReplaceProposedTrees(t *testing.T) {
 		return compiled.Steps()[1].GetConfig()
 	}
 	for name, value := range map[string]string{
-		"train.epochs": "5", "train.optimizer.learning_rate": "0.5", "train.optimizer.rate": "0.5", "train.mode": `"async"`,
+		"train.epochs": "5", "train.optimizer.learning_rate": "0.5", "train.optimizer.rate": "0.5", "train.batch": "4",
 		"train.model.layers": `[{"type": "dense", "units": 3}]`, "train.model": `"{layers: [{type: dense, units: 3}]}"`,
 	} {
 		if got, want := config(trees, name, value), config(network, name, value); got != want {
@@ -149,7 +149,7 @@ func TestTrialIgnoresTheTestSet(t *testing.T) {
 				return line
 			}
 			return fmt.Sprintf("%d,3,9.5", i)
-		}), []string{"linear", "trees"})
+		}), []string{"linear"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,5 +1,6 @@
 """Trains on a data frame with a categorical column of numbers, a duration, an id and one extreme value."""
 
+import functools
 import json
 import subprocess
 import sys
@@ -51,14 +52,15 @@ inputs = {"features": numpy.stack([hours * 3600, load], 1).astype(numpy.float32)
 assert numpy.allclose(onnxruntime.InferenceSession("model2/model.onnx").run(None, inputs)[0].ravel(), served, atol=1e-3)
 
 warnings.simplefilter("ignore")
-workflows = [weir.init(f"{name}/depots", frame, label="cost") for name, frame in {"pandas": table, "polars": same}.items()]
+init = functools.partial(weir.init, settings={"train.epochs": 1})  # The setting skips the trial.
+workflows = [init(f"{name}/depots", frame, label="cost") for name, frame in {"pandas": table, "polars": same}.items()]
 assert workflows[0].read_text("utf-8") == workflows[1].read_text("utf-8")
 pandas.testing.assert_frame_equal(*(pandas.read_csv(path.with_name("table.csv")) for path in workflows))
-assert "predict: class #" in weir.init("classes", table, label="depot").read_text("utf-8")
+assert "predict: class #" in init("classes", table, label="depot").read_text("utf-8")
 
 for name, indexed in {"filtered": table.sample(frac=0.5, random_state=1), "named": table.set_index("ticket")}.items():
     indexed.to_parquet(f"{name}.parquet")
-    assert "label: cost\n" in weir.init(name, f"{name}.parquet").read_text("utf-8")
+    assert "label: cost\n" in init(name, f"{name}.parquet").read_text("utf-8")
 
 ids = polars.DataFrame({"n": [1, 2, 3], "id": [2**62 + 1, None, -5], "big": [1e20, None, 0.5]})
 for path, write in {"a.csv": ids.write_csv, "a.jsonl": ids.write_ndjson, "a.parquet": ids.write_parquet}.items():
