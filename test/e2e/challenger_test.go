@@ -49,6 +49,10 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 	}
 	environment := append(c.environment, "PATH="+dir+string(os.PathListSeparator)+os.Getenv("PATH"))
 
+	customers := 50
+	if soak {
+		customers = 1300 // A verdict needs 500 for each version.
+	}
 	var served []string // after each command that changes the deployment, the versions that respond
 	for _, step := range steps {
 		if step.File != "" {
@@ -68,7 +72,7 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 		}
 		if strings.Contains(step.Text, "weir deploy") && !showsStatistics {
 			app.gateway = regexp.MustCompile(`http://127\.0\.0\.1:\d+`).FindString(c.weir(t, "deployment", "ls").stdout)
-			served = append(served, app.serveCustomers(t, 400))
+			served = append(served, app.serveCustomers(t, customers))
 		}
 	}
 	if want := []string{"1", "1", "1 2", "2"}; !slices.Equal(served, want) {
