@@ -39,7 +39,7 @@ for wrong in [
         print(type(error).__name__, str(error).splitlines()[0])
 `
 
-const flatsOutput = `['evaluate.records', 'evaluate.rmse'] None
+const flatsOutput = `['evaluate.r2', 'evaluate.records', 'evaluate.report', 'evaluate.rmse'] None
 rent 2
 linear@1 1
 1
