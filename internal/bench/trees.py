@@ -23,10 +23,9 @@ os.environ["OMP_NUM_THREADS"] = "1"
 import lightgbm
 import numpy
 import pandas
+import weir
 import yaml
 from sklearn import metrics
-
-import weir
 
 
 def descendants_cpu() -> float:
@@ -74,7 +73,7 @@ def synthetic() -> pandas.DataFrame:
 def flights(path: str) -> pandas.DataFrame:
     table = pandas.read_parquet(path)
     at = table["date"].dt
-    columns = {"minute": at.hour * 60 + at.minute, "weekday": at.weekday, "day": at.dayofyear, "distance": table["distance"]}
+    columns = {"minute": at.hour * 60 + at.minute, "weekday": at.day_of_week, "day": at.day_of_year, "distance": table["distance"]}
     columns |= {name: table[name].astype("category") for name in ("origin", "destination")}
     return pandas.DataFrame(columns).assign(y=(table["delay"] >= 15).astype("int32"))
 
@@ -162,7 +161,9 @@ def compare(cluster, directory: Path, table: pandas.DataFrame, label: str, only:
         run, _ = train(cluster, directory, split, steps["train"]["with"])
         results["init"] = error(run), seconds + time.monotonic() - start
     if only != "init":
-        run, first = train(cluster, directory, split | {"validation": 0.1}, {"model": {"trees": {}}, "validation": "${steps.split.validation}"})
+        run, first = train(
+            cluster, directory, split | {"validation": 0.1}, {"model": {"trees": {}}, "validation": "${steps.split.validation}"}
+        )
         split.pop("validation", None)
         run, second = train(cluster, directory, split, {"model": {"trees": {"rounds": max(1, run["train.best"] * 11 // 10)}}})
         results["trees"] = error(run), first + second

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from weir import frames
@@ -44,7 +44,7 @@ def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[
         binary = devcluster.find_binary()
     except Unreachable:
         return skipped("the weir binary is not installed")
-    path = os.path.abspath(frames.as_file(table) if frames.is_frame(table) else table)
+    path = Path(frames.as_file(table) if frames.is_frame(table) else table).absolute()
     done = subprocess.run([binary, "trial", path], input=proposed["workflow"], capture_output=True, encoding="utf-8", check=False)
     if done.returncode:
         return skipped(done.stderr.strip().partition("\n")[0].removeprefix("weir: "))
