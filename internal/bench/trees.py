@@ -86,8 +86,8 @@ def speed(cluster, directory: Path, options: argparse.Namespace) -> None:
         start = time.process_time()
         booster = lightgbm.train({"objective": "binary", "num_threads": 1, "verbose": -1}, lightgbm.Dataset(x[:rows], y[:rows]), 100)
         peer = f"{time.process_time() - start:.1f} / {metrics.roc_auc_score(y[rows:], booster.predict(x[rows:])):.4f}"
-        table[:rows].to_parquet(directory / "train.parquet", index=False)
-        table[rows:].to_parquet(directory / "test.parquet", index=False)
+        table[:rows].to_parquet(directory / "train.parquet", index=False, row_group_size=50_000)
+        table[rows:].to_parquet(directory / "test.parquet", index=False, row_group_size=50_000)
         split = {"data": "train.parquet", "test": "test.parquet", "label": "y"}
         if categories := list(x.select_dtypes("category")):
             split["categories"] = categories
