@@ -208,8 +208,10 @@ function residualCharts(plotted: { model: Evaluated; residuals: Residuals }[]): 
       { dots: 'only' },
     ),
   )
-  const predictions = scatter.flatMap((series) => series.x)
+  const predictions = plotted.flatMap(({ residuals: r }) => [...r.sample, ...r.by_prediction].map((p) => p.predicted))
   const extent: [number, number] = [Math.min(...predictions), Math.max(...predictions)]
+  const margin = 0.02 * (extent[1] - extent[0] || 1)
+  const range = [extent[0] - margin, extent[1] + margin] as const
   const bias = each((model, r) =>
     toSeries(
       model,
@@ -240,9 +242,9 @@ function residualCharts(plotted: { model: Evaluated; residuals: Residuals }[]): 
     )
   })
   return [
-    { title: 'Actual (sample)', xName: 'predicted', series: [...scatter, reference('exact', extent, extent)] },
+    { title: 'Actual (sample)', xName: 'predicted', series: [...scatter, reference('exact', extent, extent)], range },
     { title: 'Density of residuals', xName: 'residual', series: density, zero: true },
-    { title: 'Mean residual', xName: 'predicted', series: [...bias, reference('unbiased', extent, [0, 0])] },
-    { title: 'RMSE', xName: 'predicted', series: error, zero: true },
+    { title: 'Mean residual', xName: 'predicted', series: [...bias, reference('unbiased', extent, [0, 0])], range },
+    { title: 'RMSE', xName: 'predicted', series: error, range, zero: true },
   ]
 }

@@ -74,6 +74,7 @@ function describe({ data, threshold }: Report): string {
     data.weight && `, weighted by “${data.weight}”`,
     data.group && `, grouped by “${data.group}”`,
     '.',
+    data.sampled ? ` Curves, tables and some metrics use a random sample of ${formatNumber(data.sampled)}.` : '',
     threshold &&
       ` Decision threshold: predicts “${threshold.class}” at a probability of ${formatMetric(threshold.value)} or more (${threshold.objective}).`,
   ].join('')

@@ -6,6 +6,7 @@ const known = new Map<string, { title: string; better: number }>([
   ['accuracy', { title: 'Accuracy', better: 1 }],
   ['auc', { title: 'ROC AUC', better: 1 }],
   ['group_auc', { title: 'Group AUC', better: 1 }],
+  ['ndcg', { title: 'NDCG@10', better: 1 }],
   ['average_precision', { title: 'Average precision', better: 1 }],
   ['log_loss', { title: 'Log loss', better: -1 }],
   ['precision', { title: 'Precision', better: 1 }],
@@ -16,6 +17,7 @@ const known = new Map<string, { title: string; better: number }>([
   ['rmse', { title: 'RMSE', better: -1 }],
   ['mae', { title: 'MAE', better: -1 }],
   ['r2', { title: 'R²', better: 1 }],
+  ['unknown_share', { title: 'Unseen categories', better: 0 }],
 ])
 
 export const titleOf = (metric: string): string => known.get(metric)?.title ?? metric
@@ -46,13 +48,18 @@ export function join<T>(lists: readonly (readonly T[] | undefined)[], keyOf: (it
 }
 
 /** formatMetric formats a value with four decimals, or four significant digits if it is large or tiny, so that columns align. */
-export function formatMetric(value: number | undefined): string {
-  if (value === undefined) return '–'
-  const size = Math.abs(value)
+export const formatMetric = (value: number | undefined): string => (value === undefined ? '–' : formatLike(value, value))
+
+/** formatLike formats a value with the notation and the decimals that formatMetric chooses for another. */
+export function formatLike(value: number, other: number): string {
+  const size = Math.abs(other)
   if (size >= 1e15 || (size > 0 && size < 1e-3)) return value.toExponential(2)
   const digits = size < 10 ? 4 : size < 1000 ? 2 : 0
-  return (value || 0).toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
+  return (Number(value.toFixed(digits)) || 0).toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
 }
 
-/** formatDifference is formatMetric with a sign. */
-export const formatDifference = (value: number): string => (value > 0 ? '+' : '') + formatMetric(value)
+/** formatDifference formats a difference like its metric, with a sign, but never rounds it to zero. */
+export function formatDifference(difference: number, metric: number): string {
+  const text = formatLike(difference, metric)
+  return (difference > 0 ? '+' : '') + (/[1-9]/.test(text) ? text : formatMetric(difference))
+}

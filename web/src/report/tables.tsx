@@ -1,7 +1,7 @@
 // The tabular parts of a report.
 import { Bars } from '../chart'
 import { type DataColumn, DataTable, formatNumber, MiddleEllipsis } from '../ui'
-import { formatDifference, formatMetric, join, judge, metricNames, titleOf } from './metrics'
+import { formatDifference, formatLike, formatMetric, join, judge, metricNames, titleOf } from './metrics'
 import type { Models } from './types'
 
 /** perModel returns one numeric column for each model. */
@@ -20,6 +20,12 @@ function perModel<Row>(
 
 const formatCount = (count?: number) => (count === undefined ? '–' : formatNumber(count))
 
+/** recordColumns returns a column of record counts for each model, or a single one if the counts are equal. */
+function recordColumns<Row extends { each: ({ records: number } | undefined)[] }>(models: Models, rows: Row[]): DataColumn<Row>[] {
+  const equal = rows.every(({ each }) => each.every((item) => item?.records === each[0]?.records))
+  return perModel<Row>(equal ? [models[0]] : models, 'Records', (row, i) => row.each[i]?.records, formatCount)
+}
+
 /** Headline lists the metrics beside those of the constant baseline. Only models scored on the same data are judged. */
 export function Headline({ models, sameData }: { models: Models; sameData: boolean }) {
   const [a, b] = models
@@ -34,7 +40,7 @@ export function Headline({ models, sameData }: { models: Models; sameData: boole
     if (Number.isNaN(value)) return '–'
     return (
       <>
-        {formatDifference(value)} <span data-verdict={judge(metric, value)}>{judge(metric, value)}</span>
+        {formatDifference(value, a.report.metrics[metric] ?? 0)} <span data-verdict={judge(metric, value)}>{judge(metric, value)}</span>
       </>
     )
   }
@@ -76,7 +82,7 @@ export function Classes({ models }: { models: Models }) {
         rows={rows}
         columns={[
           { head: 'Class', cell: (row) => <MiddleEllipsis text={row.first.name || '(empty)'} /> },
-          ...perModel<Row>(models, 'Records', (row, i) => row.each[i]?.records, formatCount),
+          ...recordColumns(models, rows),
           ...(['precision', 'recall', 'f1'] as const).flatMap((metric) =>
             perModel<Row>(models, titleOf(metric), (row, i) => row.each[i]?.[metric]),
           ),
@@ -103,7 +109,7 @@ export function Slices({ models }: { models: Models }) {
         columns={[
           { head: 'Slice', cell: (row) => row.first.slice },
           { head: 'Value', cell: (row) => row.first.value || '(empty)' },
-          ...perModel<Row>(models, 'Records', (row, i) => row.each[i]?.records, formatCount),
+          ...recordColumns(models, rows),
           ...names.flatMap((metric) => perModel<Row>(models, titleOf(metric), (row, i) => row.each[i]?.metrics[metric])),
         ]}
       />
@@ -147,6 +153,7 @@ export function Importance({ models }: { models: Models }) {
     shown.map((model) => model.report.importance?.columns),
     (item) => item.column,
   )
+  const largest = Math.max(...rows.map((row) => Math.abs(row.first.mean)))
   return (
     <section className="report-importance">
       <h3>Permutation importance</h3>
@@ -156,7 +163,7 @@ export function Importance({ models }: { models: Models }) {
         rows={rows.map((row) => ({
           name: row.first.column,
           values: row.each.map(
-            (item) => item && { value: item.mean, text: `${formatMetric(item.mean)} ± ${formatMetric(item.deviation)}` },
+            (item) => item && { value: item.mean, text: `${formatLike(item.mean, largest)} ± ${formatLike(item.deviation, largest)}` },
           ),
         }))}
       />

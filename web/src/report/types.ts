@@ -6,7 +6,7 @@ export type Metrics = Record<string, number | undefined>
 export interface Report {
   format: number
   task: 'binary' | 'multiclass' | 'regression' | 'ranking'
-  data: { digest: string; records: number; label: string; weight?: string; group?: string }
+  data: { digest: string; records: number; sampled?: number; label: string; weight?: string; group?: string }
   metrics: Metrics
   baseline: { prediction: string; metrics: Metrics; metric: string; beaten: boolean }
   threshold?: { value: number; class: string; objective: string }
