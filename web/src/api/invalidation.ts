@@ -36,6 +36,7 @@ const rules: Record<string, Rule> = {
   nodes: (changes) => nonEmpty(changes.nodes),
   cluster: (changes) => Boolean(changes.coordinators || changes.leader),
   overview: (changes) => nonEmpty(changes.runs) || nonEmpty(changes.progressed),
+  axis: () => false, // not an endpoint; see useAxisName
   files: () => false,
   filter: () => false,
   me: () => false,

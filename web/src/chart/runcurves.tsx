@@ -4,6 +4,7 @@ import { type ApiError, type ApiResponse, get } from '../api'
 import { Notice } from '../ui'
 import { Curves, type CurvesProps, type Mark, type Series } from './curves'
 import { assignPaints, type Paint } from './paint'
+import { useAxisName } from './rounds'
 import { Spark } from './spark'
 import type { Zoom } from './zoom'
 
@@ -89,7 +90,7 @@ export interface RunCurvesProps {
   legend?: boolean
 }
 
-export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'series' | 'marks'> {
+export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'xName' | 'series' | 'marks'> {
   runs: readonly CurveSet[]
   metric: string
   /** Defaults to the metric's name. */
@@ -117,7 +118,8 @@ export function MetricCurves({ runs, metric, title = metric, colored, ...rest }:
     return run ? marksOf(run, curve) : []
   }, [runs, metric])
   const range = useMemo(() => rangeOf(runs), [runs])
-  return <Curves title={title} series={series} marks={marks} range={range} {...rest} />
+  const xName = useAxisName(runs)
+  return <Curves title={title} xName={xName} series={series} marks={marks} range={range} {...rest} />
 }
 
 /** rangeOf returns the range of training steps that the runs have logged, so that all their charts share an x axis. */

@@ -14,6 +14,8 @@ import './compare.css'
 const maxSideBySide = 6
 /** In a large comparison, only this many of the best runs are drawn in color. */
 const maxColoredRuns = 8
+/** The curves to plot if the ranking metric has none. Trees log only their loss on the validation set. */
+const validationLosses = ['validation_log_loss', 'validation_rmse']
 
 export default function ComparePage() {
   const [parameters] = useSearchParams()
@@ -123,7 +125,7 @@ function ComparisonView({ comparison, metric, onMetric }: { comparison: Comparis
 }
 
 /**
- * TrainingCurves plots the loss and, if it was logged during training, the ranking metric. runs is sorted best first.
+ * TrainingCurves plots the loss, and the ranking metric or else the validation loss. runs is sorted best first.
  */
 function TrainingCurves({
   runs,
@@ -140,7 +142,7 @@ function TrainingCurves({
 }) {
   const [zoom, setZoom] = useZoom()
   const name = lastPart(metric)
-  const metrics = [...new Set(['loss', `validation_${name}`, name])].filter((item) => item && item !== 'validation_')
+  const metrics = [...new Set(['loss', `validation_${name}`, name, ...validationLosses])].filter((item) => item && item !== 'validation_')
   const { data } = useCurves({ runs: all.slice(0, 200), metrics, zoom, smoothing: 0.01, width: 600 })
   const found = useMemo(() => {
     const index = new Map(runs.map((run, i) => [run, i]))
@@ -148,7 +150,7 @@ function TrainingCurves({
     return (data?.runs ?? []).filter((run) => at(run) >= 0).sort((a, b) => at(a) - at(b))
   }, [data, runs])
   const colored = useMemo(() => (many ? runs.slice(0, maxColoredRuns) : runs), [many, runs])
-  const logged = [...new Set((data?.runs ?? []).flatMap((run) => (run.curves ?? []).map((curve) => curve.metric ?? '')))]
+  const logged = metrics.filter((item) => data?.runs?.some((run) => run.curves?.some((curve) => curve.metric === item)))
   if (data && logged.length === 0) return null
   return (
     <div className="compare-curves" aria-busy={!data}>

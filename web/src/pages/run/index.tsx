@@ -14,7 +14,7 @@ import { Settings } from './settings'
 import { RunStatus } from './status'
 import { Steps } from './steps'
 import { Tabs } from './tabs'
-import { hasEnded, type Run, trainsTrees } from './types'
+import { hasEnded, type Run } from './types'
 import './run.css'
 
 const Graph = lazy(() => import('./graph'))
@@ -59,7 +59,6 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
   const [tab, setTab] = useParameter('tab', logged ? 'metrics' : 'log')
   const [step, setStep] = useParameter('step')
   const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
-  const treeSteps = (run.steps ?? []).filter(trainsTrees).map((item) => item.name ?? '')
   const [dialog, setDialog] = useState<'change' | 'labels'>()
   const { actions, problem } = useActions({
     run,
@@ -108,13 +107,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
               body: () => (
                 <Suspense fallback={<Skeleton />}>
                   {!(step && evaluations.length > 0) && (
-                    <Metrics
-                      run={number}
-                      step={step}
-                      builtIn={isBuiltIn(run, step)}
-                      treeSteps={treeSteps}
-                      optional={evaluations.length > 0}
-                    />
+                    <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} optional={evaluations.length > 0} />
                   )}
                   {evaluations.length > 0 && <Evaluation run={number} steps={evaluations} />}
                 </Suspense>

@@ -13,13 +13,11 @@ export interface MetricsProps {
   step: string
   /** Whether the metrics come from the train operator. */
   builtIn: boolean
-  /** The steps that train trees. Their metrics are indexed by boosting round. */
-  treeSteps: string[]
   /** Renders nothing if there are no metrics, because the tab has other content. */
   optional: boolean
 }
 
-export function Metrics({ run, step, builtIn, treeSteps, optional }: MetricsProps) {
+export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
   const [zoom, setZoom] = useZoom()
   const [overlayText, setOverlay] = useParameter('with')
   const [smoothing, setSmoothing] = useParameter('smoothing', '1')
@@ -52,7 +50,7 @@ export function Metrics({ run, step, builtIn, treeSteps, optional }: MetricsProp
     .filter((name) => found.some((run) => run.curves?.some((curve) => curve.metric === name && curve.score)))
     .slice(0, largeCharts)
   const rest = drawn.filter((name) => !top.includes(name))
-  const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log', xName: treeSteps.includes(own?.step ?? '') ? 'round' : 'step' }
+  const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log' }
   return (
     <div className="metrics" aria-busy={isPlaceholderData}>
       <div className="chart-tools">

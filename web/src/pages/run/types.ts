@@ -11,7 +11,3 @@ export const userTags = (tags?: Record<string, string>) => Object.entries(tags ?
 
 /** hasEnded reports whether a run is in a terminal state. */
 export const hasEnded = (run: Run) => run.state === 'succeeded' || run.state === 'failed' || run.state === 'cancelled'
-
-/** trainsTrees reports whether a step trains boosted trees, whose progress is counted in rounds. */
-export const trainsTrees = (step: Step) =>
-  step.operator === 'train' && Boolean((step.config as { model?: { trees?: object } } | undefined)?.model?.trees)
