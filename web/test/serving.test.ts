@@ -93,6 +93,45 @@ test('a candidate is promoted and rolled back from the deployment page', async (
   await expect(page.getByText('fruit is serving version 1.')).toBeVisible()
 })
 
+test('trees count rounds, and explain their predictions', async ({ page, checkPage }) => {
+  write('fruit.csv', table())
+  const trees = workflow
+    .replaceAll('name: fruit', 'name: orchard')
+    .replace(/model: \{layers.*/, 'model: {trees: {rounds: 5, learning_rate: 0.5, feature_fraction: 1}}}')
+    .replace(/ {2}epochs: \{type.*\n/, '')
+  await weir('submit', write('orchard.yaml', trees), '--watch')
+  const latestRun = async (name: string) => JSON.parse(await weir('run', 'ls', `workflow = '${name}'`, '-o', 'json'))[0].number as number
+  const [run, linear] = [await latestRun('orchard'), await latestRun('fruit')]
+  const loss = page.getByRole('slider', { name: /^loss/ })
+  const expectLastPoint = (text: RegExp) =>
+    expect(async () => {
+      await loss.press('End')
+      await expect(loss).toHaveAttribute('aria-valuetext', text, { timeout: 500 })
+    }).toPass({ timeout: 20_000 }) // The name of the axis arrives after the curve.
+  await page.goto(`/runs/${run}?tab=metrics`)
+  await expectLastPoint(/\bround 5\b/)
+  await expect(page.getByRole('table', { name: 'Confusion matrix' })).toBeVisible()
+  await checkPage('run-trees')
+  await page.goto(`/compare?runs=${run},${linear}`)
+  await expectLastPoint(/step or round \d/)
+
+  await page.goto('/models/orchard')
+  await page.getByRole('button', { name: 'Predict', exact: true }).click()
+  await expect(page.getByLabel(/contributions/i)).toContainText('weight')
+})
+
+test('feedback appears as the live accuracy of a version', async ({ page, request }) => {
+  test.skip(!process.env.WEIR_SOAK, 'waits up to half a minute for the results; set WEIR_SOAK=1')
+  await page.goto('/serving/fruit')
+  const live = page.getByRole('region', { name: 'Live accuracy' })
+  await expect(live).toContainText('no feedback has arrived')
+  const gateway = /^fruit\s.*?(http:\S+)/m.exec(await weir('deployment', 'ls'))?.[1]
+  const instances = [150, 160].map((weight) => ({ weight, colour: 'red' }))
+  await expect(await request.post(`${gateway}/v1/models/fruit:predict`, { data: { id: 'basket', instances } })).toBeOK()
+  await expect(await request.post(`${gateway}/v2/models/fruit/feedback`, { data: { id: 'basket', labels: ['apple', 'plum'] } })).toBeOK()
+  await expect(live.getByRole('row', { name: /^version 1 2 50(\.0)?%/i })).toBeVisible({ timeout: 60_000 })
+})
+
 test('the queue shows why a step is waiting', async ({ page, checkPage }) => {
   const nodes = JSON.parse(await weir('node', 'ls', '-o', 'json')) as { capacity: { memory_bytes: number } }[]
   const memoryMiB = Math.floor((0.6 * (nodes[0]?.capacity.memory_bytes ?? 0)) / 2 ** 20)
