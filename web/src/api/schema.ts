@@ -2016,6 +2016,8 @@ export interface components {
             digest?: string;
             /** @description Previously served versions, most recent last. A rollback takes the last one. */
             earlier?: components["schemas"]["ServedVersion"][];
+            /** @description See ServedVersion. */
+            layout?: components["schemas"]["Layout"];
             /** @description Lower autoscaling bound for replicas, the currently desired number. Both bounds are 0 without autoscaling. */
             least_replicas?: number;
             model?: string;
@@ -2876,6 +2878,15 @@ export interface components {
         LabelRunResponse: {
             run?: components["schemas"]["RunSummary"];
         };
+        /** @description Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to requests that do not specify a version. */
+        Layout: {
+            classes?: string[];
+            inputs?: unknown[];
+            /** @description The name of that tensor besides "features"; may be empty. */
+            matrix?: string;
+            /** @description Number of leading inputs that may be sent as one tensor. */
+            numbers?: number;
+        };
         /** @description Ledger breaks down the wall time of a training job, from its first assignment to its latest training step, as measured by the worker with replica 0. The categories do not overlap. Time between attempts is excluded. */
         Ledger: {
             /** @description Causes of lost time, largest first. If there are many, the smallest are omitted. */
@@ -3570,6 +3581,8 @@ export interface components {
             settings?: {
                 [key: string]: unknown;
             };
+            /** @description The output of 'weir trial', which compares models on the client. The workflow then trains the best one. If empty, the model is chosen from the shape of the data. */
+            trial?: string;
         };
         ProposeWorkflowResponse: {
             /** @description Number of classes; 0 for regression. */
@@ -4151,6 +4164,8 @@ export interface components {
             /** @description For a checkpoint that the client specifies: the client's teams, one of which must own the run. Empty for a client with cluster-wide access. */
             caller_teams?: string[];
             digest?: string;
+            /** @description Set if the deployment's clients expect another order than the version's own. Since log format 6. */
+            layout?: components["schemas"]["Layout"];
             model?: string;
             /** @description For a training checkpoint: "<run>.<lineage>.<version>" (see model.Point). The directory then contains only the model's description; if prefix is empty, the loader finds the description from the point. */
             point?: string;
