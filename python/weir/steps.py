@@ -544,7 +544,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "unknown_share": "number", "records": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -552,13 +552,35 @@ class Evaluate(graph.Outputs):
     auc: float
     """Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."""
     group_auc: float
-    """For a model that sets 'group': mean AUC within the groups."""
+    """Binary classification and ranking, if the model or the split sets 'group': mean AUC within the groups."""
     calibration: float
     """Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."""
     calibration_error: float
     """Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."""
     rmse: float
     """Regression: root mean squared error, in the units of the label."""
+    precision: float
+    """Classification: fraction of the predictions of the second class that are correct. For more than two classes, the mean over the classes."""
+    recall: float
+    """Classification: fraction of the records of the second class that are predicted as such. For more than two classes, the mean over the classes."""
+    f1: float
+    """Classification: harmonic mean of precision and recall. For more than two classes, the mean over the classes."""
+    average_precision: float
+    """Binary classification and ranking: area under the precision-recall curve. For 3 to 20 classes, the one-vs-rest mean."""
+    ndcg: float
+    """With groups, for two classes or a non-negative numeric label: mean normalized discounted cumulative gain of the 10 highest scores of each group."""
+    mae: float
+    """Regression: mean absolute error, in the units of the label."""
+    r2: float
+    """Regression: coefficient of determination. It is 1 for perfect predictions and 0 for the mean label."""
+    baseline: float
+    """The log_loss, the rmse, or for ranking the auc, of the best constant prediction."""
+    beats_baseline: bool
+    """Whether the model is better than the baseline."""
+    report: Table
+    """Evaluation report, as a JSON file; see docs/guides/evaluation.md."""
+    model_digest: str
+    """Digest of the evaluated model."""
     unknown_share: float
     """For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."""
     records: int
@@ -572,13 +594,15 @@ def evaluate(
     data: Dataset | File,
     model: Model | str,
     slices: Sequence[str] | None = None,
+    importance: bool | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
-    """Compute metrics for a trained model on held-out data.
+    """Compute metrics and an evaluation report for a model on held-out data.
 
     data: Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing.
     model: Model to evaluate.
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
+    importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
     """
     return _add(Evaluate, "evaluate", locals())
 
@@ -868,7 +892,7 @@ def transform(
     sort_first: Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Cannot be combined with 'group'.
     columns: Columns of the output table, in order. Default: all.
     rename: Columns to rename, as {old: new}.
-    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "table.csv".
+    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. With 'auto', Parquet and JSON Lines data keep their format, and other data is written as CSV. Default: "table.csv".
     """
     return _add(Transform, "transform", locals())
 
@@ -923,3 +947,39 @@ def replicate(
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".
     """
     return _add(Replicate, "replicate", locals())
+
+
+class DecisionThreshold(graph.Outputs):
+    """Outputs of decision_threshold."""
+
+    _kinds = {"model": "trained model", "threshold": "number", "precision": "number", "recall": "number", "f1": "number"}
+    model: Model
+    """The model with the threshold, which evaluate, compare, predict, export and serving apply."""
+    threshold: float
+    """Lowest probability of the second class at which the model predicts it."""
+    precision: float
+    """Precision on the data at this threshold."""
+    recall: float
+    """Recall on the data at this threshold."""
+    f1: float
+    """F1 score on the data at this threshold."""
+
+
+def decision_threshold(
+    *,
+    data: Dataset | File,
+    model: Model | str,
+    min_precision: float | None = None,
+    min_recall: float | None = None,
+    value: float | None = None,
+    **options: Unpack[Options],
+) -> DecisionThreshold:
+    """Choose the probability from which a binary classifier predicts its second class. By default, the threshold maximizes F1.
+
+    data: Data to choose the threshold on: the validation set of a split step, or a table. Keep the test set for the evaluation.
+    model: Binary classifier, trained or imported. A threshold that it already has is replaced.
+    min_precision: Maximize recall, with at least this precision. The step fails if no threshold achieves it.
+    min_recall: Maximize precision, with at least this recall.
+    value: Use this threshold, and only measure its precision and recall.
+    """
+    return _add(DecisionThreshold, "decision_threshold", locals())
