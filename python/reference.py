@@ -23,7 +23,7 @@ the [Python guide](../guides/python.md)."""
 SECTIONS = {
     "Local cluster": "dev devcluster.DevCluster",
     "Training and runs": "train init submit run runs Cluster Run Runs Line frames.Rows",
-    "Models and predictions": "models push deploy predict Client Answer",
+    "Models and predictions": "models push evaluate evaluation deploy predict Client Answer",
     "Workflows": "workflow operator step when failure each steps Table File Folder Model "
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "PyTorch models": "model Embedding records load features",
