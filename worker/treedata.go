@@ -68,7 +68,7 @@ func (t *trainer) treeMemory(c *training.Trees) int64 {
 		rows += int64(v.Records)
 	}
 	rows = min(rows, 2*rows/int64(max(t.config.Workers, 1)))
-	histograms := outputs * int64(c.Leaves) * int64(c.FeatureFraction*float64(features)+4) * histogram
+	histograms := outputs * int64(c.Leaves) * (int64(c.FeatureFraction*float64(features)) + 4) * histogram
 	return overhead + rows*(perRow+3*features+perOutput*outputs) + 3*histograms
 }
 

@@ -106,15 +106,15 @@ func describeLabel(ctx context.Context, step Step, info scoring.Info, table data
 	schema.Raw = []model.RawColumn{{Name: info.Label, Kind: model.KindRawText}} // A dataset needs an input.
 	if info.Classes == nil {
 		schema.Target = &model.Feature{Name: info.Label, Scale: 1}
-	} else if schema.Classes = slices.Clone(info.Classes); slices.Equal(info.Classes, []string{"0", "1"}) {
-		// Libraries convert boolean labels to integers.
-		asBooleans := schema
-		asBooleans.Classes = []string{"false", "true"}
-		if data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, asBooleans); err == nil {
+	}
+	schema.Classes = slices.Clone(info.Classes)
+	data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, schema)
+	if err != nil && slices.Equal(info.Classes, []string{"0", "1"}) { // Libraries convert boolean labels to integers.
+		schema.Classes = []string{"false", "true"}
+		if data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, schema); err == nil {
 			return data, nil
 		}
 	}
-	data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, schema)
 	if err != nil && info.Classes != nil {
 		err = fmt.Errorf("%w; if the label has other values than %.100q, specify 'classes' %s", err, info.Classes, runtime.NamingHint)
 	}

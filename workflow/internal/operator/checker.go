@@ -127,10 +127,14 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 	return c.checkNumber(t, n, loc)
 }
 
+// recheckedEdition is the newest edition whose settings a message of a recheck lists.
+const recheckedEdition edition.Edition = 2
+
 // reportMismatch reports that n is not of type t.
 func (c *Checker) reportMismatch(t Type, n *syntax.Node, loc Location) (any, bool) {
 	want := t.Expectation()
-	if c.Recheck && t.Kind == Object { // This text enters the replicated state, which has no aliases.
+	if c.Recheck && t.Kind == Object { // This text enters the replicated state, so it omits aliases and newer settings.
+		t.Settings = slices.DeleteFunc(slices.Clone(t.Settings), func(s Setting) bool { return s.Since > recheckedEdition })
 		want = "a mapping with " + CommaList(t.Names())
 	}
 	if c.Recheck && t.Kind == Model { // The value is an output of a command.

@@ -18,6 +18,7 @@ var configs = map[string]any{
 	"split": SplitConfig{}, "train": training.Config{}, "evaluate": EvaluateConfig{},
 	"export": ExportConfig{}, "deploy": DeployConfig{}, "command": CommandConfig{},
 	"compare": CompareConfig{}, "predict": PredictConfig{}, "check": CheckConfig{}, "transform": TransformConfig{}, "replicate": ReplicateConfig{},
+	"decision_threshold": ThresholdConfig{},
 }
 
 // TestSettingsMatchConfigTypes checks that the settings of an operator and its struct have the same names and
