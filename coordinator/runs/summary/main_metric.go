@@ -51,9 +51,15 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	isCount := func(name string) bool { return counted[name] || isCount(name) }
 	for _, step := range run.GetSteps() {
 		for _, found := range metricInCondition.FindAllStringSubmatch(step.GetWhen(), -1) {
-			name := found[1] + "." + found[2]
-			if _, ok := metrics[name]; ok && !isCount(name) {
-				return []string{name}
+			outputs := []string{found[2]}
+			if found[2] == "beats_baseline" { // It compares one of these.
+				outputs = []string{"log_loss", "rmse"}
+			}
+			for _, output := range outputs {
+				name := found[1] + "." + output
+				if _, ok := metrics[name]; ok && !isCount(name) {
+					return []string{name}
+				}
 			}
 		}
 	}

@@ -185,6 +185,7 @@ func TestMainMetric(t *testing.T) {
 	}{
 		{"a common metric", "evaluate.accuracy", false, []*weirv1.Step{scored}},
 		{"a metric used in a condition", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.log_loss < 0.5"}}},
+		{"the metric of a baseline", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.beats_baseline"}}},
 		{"a condition on a number of records", "evaluate.accuracy", false, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.records > 10"}}},
 		{"a custom metric of a command", "fit.sharpness", false, []*weirv1.Step{step("fit", map[string]string{"sharpness": "3", "rows": "7", "elapsed_seconds": "9"})}},
 		{"the loss of a user's program", "fit.val_loss", true, []*weirv1.Step{step("fit", map[string]string{"val_loss": "3", "a": "7"})}},
