@@ -108,7 +108,8 @@ type Column struct {
 	Words float64 `json:"words,omitempty"`
 	// Sample has the value hashes of a sample of records, which is the same for all columns. 0 means missing.
 	Sample []uint64 `json:"-"`
-	// SampleNumbers has the values of the same records in a column of numbers; NaN stands for any other value.
+	// SampleNumbers has the values of the same records in a column of numbers; NaN stands for any other value. In a
+	// column of times, they increase with the time.
 	SampleNumbers []float64 `json:"-"`
 }
 
@@ -494,6 +495,9 @@ func (p *profiler) sample(indexes []int, values []string) {
 			hash = max(xxhash.Sum64String(text), 1)
 			if x, ok := parseProfiledNumber(text); ok {
 				number = x
+			}
+			if c.times.count() > c.numNumbers {
+				number = c.times.seconds(text)
 			}
 		}
 		c.sample, c.sampleNumbers = append(c.sample, hash), append(c.sampleNumbers, number)

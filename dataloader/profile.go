@@ -192,6 +192,7 @@ func (c *columnProfiler) describe(records int) Column {
 	case c.numPresent == 0:
 	case c.numPresent-c.numNumbers <= limit && c.timestamps.count() == c.numNumbers:
 		c.timestamps.describe(&column)
+		column.SampleNumbers = c.sampleNumbers
 	case c.numPresent-c.numNumbers <= limit:
 		column.Type = TypeNumber
 		if c.allIntegers {
@@ -205,6 +206,7 @@ func (c *columnProfiler) describe(records int) Column {
 		column.Histogram = c.histogram.histogram(c.allIntegers)
 	case c.numPresent-c.times.count() <= limit:
 		c.times.describe(&column)
+		column.SampleNumbers = c.sampleNumbers
 	default:
 		column.Type, column.MissingCodes = TypeText, c.markerCounts[model.AmbiguousMarker]
 		if 4*c.numLists > c.numPresent {

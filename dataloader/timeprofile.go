@@ -3,6 +3,7 @@ package dataloader
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -81,6 +82,20 @@ func (p *timeProfiler) add(text string) bool {
 		p.withClock++
 	}
 	return true
+}
+
+// seconds returns a value as a Unix time, in the order that fits best so far, or NaN if it is not a time.
+func (p *timeProfiler) seconds(text string) float64 {
+	t, err := datetime.Parse(text, datetime.Plain)
+	for i, order := range dateOrders {
+		if err != nil && p.unambiguous.count+p.byOrder[i].count == p.count() {
+			t, err = datetime.Parse(text, order)
+		}
+	}
+	if err != nil {
+		return math.NaN()
+	}
+	return float64(t.In(time.UTC).Unix())
 }
 
 // noteOffset keeps the first offset from UTC that is not zero. t is the parsed text.
