@@ -25,8 +25,10 @@ import (
 )
 
 const (
-	// minRecords is the size below which a comparison would be noise.
-	minRecords = 40
+	// minRecords gives each fold two records. Even so few show which models overfit badly.
+	minRecords = 10
+	// Below fewRecords, a fifth of the records is too few to score models, and independent draws could leave a fold empty.
+	fewRecords = 40
 	// A fold holds a fifth of the records. A trial uses as many folds as it takes to score enoughRecords.
 	maxFolds      = 5
 	enoughRecords = 4000
@@ -52,6 +54,7 @@ type trial struct {
 	scaled, raw *dataloader.Table
 	// labels has the class or the number of each record, and weights its weight.
 	labels, weights []float32
+	groups          []uint64 // nil without groups
 	folds           []fold
 	records         int // of the whole training set
 	constantLoss    float64
@@ -101,6 +104,7 @@ func (t *trial) rank(entries []proposal.TrialEntry) proposal.Trial {
 	for _, f := range t.folds {
 		result.Records += len(f.validation)
 	}
+	result.Effective = t.effectiveRecords()
 	slices.SortStableFunc(entries, func(a, b proposal.TrialEntry) int {
 		return cmp.Or(strings.Compare(a.Skipped, b.Skipped), cmp.Compare(a.Loss, b.Loss))
 	})
@@ -113,6 +117,24 @@ func (t *trial) rank(entries []proposal.TrialEntry) proposal.Trial {
 		}
 	}
 	return result
+}
+
+// effectiveRecords returns Kish's effective sample size of the scored records. A group counts as one record, since its
+// labels may all be alike.
+func (t *trial) effectiveRecords() float64 {
+	var sum, squares float64
+	groupWeights := make(map[uint64]float64)
+	for _, f := range t.folds {
+		for _, r := range f.validation {
+			w, before := float64(t.weights[r]), 0.0
+			if t.groups != nil {
+				before = groupWeights[t.groups[r]]
+				groupWeights[t.groups[r]] += w
+			}
+			sum, squares = sum+w, squares+float64(w*(before+before+w))
+		}
+	}
+	return sum * sum / squares
 }
 
 func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int) (t *trial, err error) {
@@ -128,7 +150,7 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 		return nil, err
 	}
 	all := t.raw.Block(0, data.Records)
-	t.labels, t.weights = slices.Clone(all.Targets), all.Weights
+	t.labels, t.weights, t.groups = slices.Clone(all.Targets), all.Weights, all.Groups
 	for _, class := range all.Labels {
 		t.labels = append(t.labels, float32(class))
 	}
@@ -146,21 +168,31 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 	return t, nil
 }
 
-// divide returns the folds. If the test set follows the training set in time, so does the one validation set. Otherwise
-// the folds are random, and keep the records of a group together.
+// divide returns the folds. If the test set follows the training set in time, so does the one validation set, unless
+// it would be tiny. Otherwise the folds are random, and keep the records of a group together.
 func divide(records int, groups []uint64, ordered bool) []fold {
 	folds := make([]fold, min(maxFolds, (enoughRecords*maxFolds+records-1)/records))
-	if ordered {
+	if ordered = ordered && records >= fewRecords; ordered {
 		folds = folds[:1]
 	}
-	for r := range records {
-		unit := uint64(r)
-		if groups != nil {
-			unit = groups[r]
+	draw := func(unit uint64) uint64 {
+		return random.Uint64(random.Key{Seed: seed, Purpose: random.Split, Stream: 1}, unit)
+	}
+	var draws []uint64 // of a small table, whose units are dealt to the folds in this order
+	if records < fewRecords {
+		for r := range records {
+			draws = append(draws, draw(unitOf(r, groups)))
 		}
-		in := int(random.Uint64(random.Key{Seed: seed, Purpose: random.Split, Stream: 1}, unit) % maxFolds)
+		slices.Sort(draws)
+		draws = slices.Compact(draws)
+	}
+	for r := range records {
+		drawn := draw(unitOf(r, groups))
+		in := int(drawn % maxFolds)
 		if ordered {
 			in = (records - 1 - r) * maxFolds / records
+		} else if draws != nil {
+			in = slices.Index(draws, drawn) % maxFolds
 		}
 		for i := range folds {
 			if f := &folds[i]; i == in {
@@ -171,6 +203,14 @@ func divide(records int, groups []uint64, ordered bool) []fold {
 		}
 	}
 	return folds
+}
+
+// unitOf identifies the records that must share a fold.
+func unitOf(record int, groups []uint64) uint64 {
+	if groups != nil {
+		return groups[record]
+	}
+	return uint64(record)
 }
 
 func (t *trial) weight(records []int) (sum float64) {
@@ -222,6 +262,9 @@ func (t *trial) constant() (loss float64) {
 		}
 		weight := t.weight(f.training)
 		for i, sum := range sums {
+			if sum == 0 && !t.schema.IsNumber() { // A probability of 0 for an unseen class would make any model look good.
+				sum = weight / float64(2*len(f.training))
+			}
 			prediction[i] = float32(sum / weight)
 		}
 		loss += t.loss(f, slices.Repeat(prediction, len(f.validation)))

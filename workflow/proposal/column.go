@@ -141,6 +141,7 @@ func isCategoricalInteger(c dataloader.Column, present int) bool {
 
 // addTime adds the cyclic parts of a date or time column as categorical features.
 func (p *Proposal) addTime(c dataloader.Column) {
+	p.timeColumns = append(p.timeColumns, c)
 	part, why := "hour", ""
 	if c.Type == dataloader.TypeDate {
 		part = "month"

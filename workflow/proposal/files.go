@@ -27,7 +27,7 @@ func (o Options) ForFiles(data string, classes map[string]int) (*Proposal, error
 		Data: data, Label: o.Label, Classes: len(classes), Declared: true,
 		Training: Training{Epochs: fileEpochs, Batch: minBatch / replicas, Replicas: replicas},
 	}
-	p.Bar = p.baseline(label, records)
+	p.Bar = p.baseline(label, records, o.Edition)
 	return p, nil
 }
 

@@ -14,7 +14,7 @@ func TestWorkflowForADirectoryOfFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	text, err := p.WorkflowFor(Overrides{Name: "photos", Class: "net:Net"})
-	if err != nil || !strings.Contains(text, "label: animal") || !strings.Contains(text, "log_loss < 0.693") {
+	if err != nil || !strings.Contains(text, "label: animal") || !strings.Contains(text, "beats_baseline") {
 		t.Errorf("error %v, workflow:\n%s", err, text)
 	}
 	if strings.Contains(text, "memory") {

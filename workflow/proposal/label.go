@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -103,18 +104,53 @@ func hasGaps(label dataloader.Column) bool {
 	return label.Distinct >= dataloader.MinDistinctNumbers && label.Numbers.Max-label.Numbers.Min >= 2*float64(label.Distinct)
 }
 
+// warnOfRareClass warns if a class has less than a tenth of an equal share of the records. It does not stratify the
+// split, because that would reject overrides such as 'holdout_rows: last' that existing scripts pass.
+func (p *Proposal) warnOfRareClass(label dataloader.Column, records int) {
+	if p.Deviation > 0 || len(label.Frequent) != label.Distinct { // A profile lists only the most frequent classes.
+		return
+	}
+	rarest, records := label.Frequent[label.Distinct-1], records-label.Missing
+	if 10*rarest.Records*label.Distinct >= records {
+		return
+	}
+	advice := "check its recall in the evaluation report, and give its records more 'weight' in the split step"
+	if label.Distinct == 2 {
+		advice = "check its recall, and add a decision_threshold step (see docs/guides/evaluation.md#decision-thresholds)"
+	}
+	if p.Order == "" {
+		advice += "; 'stratify: true' in the split step gives the test set its exact share of the class"
+	}
+	p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: class %q is rare (%d of %d records), so a model that never predicts it still has a high accuracy; %s",
+		oneLine(label.Name), rarest.Value, rarest.Records, records, advice))
+}
+
 // Baseline is the condition under which a model is deployed: it must beat a prediction that ignores all features.
 type Baseline struct {
 	Condition, Why string
 }
 
-func (p *Proposal) baseline(label dataloader.Column, records int) Baseline {
+func (p *Proposal) baseline(label dataloader.Column, records int, e edition.Edition) Baseline {
+	if e.Has(edition.Reports) {
+		return Baseline{"steps.evaluate.beats_baseline", "The baseline is the best constant prediction for the test set."}
+	}
+	// Earlier editions do not score a constant on the test set, so its score on the whole table has to stand in.
 	if p.Deviation > 0 {
 		stddev := humanize.ThreeDigits(p.Deviation)
 		return Baseline{"steps.evaluate.rmse < " + stddev, "Baseline: always predicting the mean has an RMSE of " + stddev + "."}
 	}
 	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
 	return Baseline{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
+}
+
+// strictBaseline is the condition for a model that may have learned nothing, and could beat the baseline by chance. It
+// requires a likelihood ratio of e³, about 20, on the test set; see Trial.isClearWin.
+func (p *Proposal) strictBaseline() Baseline {
+	condition := "steps.evaluate.log_loss < steps.evaluate.baseline - 3 / steps.evaluate.records"
+	if p.Deviation > 0 {
+		condition = "steps.evaluate.rmse < steps.evaluate.baseline * (1 - 3 / steps.evaluate.records)"
+	}
+	return Baseline{condition, "The trial found no clear signal, so the model must beat the best constant by more than chance."}
 }
 
 // baselineLogLoss returns the log loss of predicting the class frequencies, which is their entropy. A profile lists

@@ -50,10 +50,22 @@ func leaksByPresence(c, label dataloader.Column) bool {
 // leaksByRank reports whether a numeric column orders the records as the label does, or in reverse. That holds for a
 // copy of the label and for any monotonic function of it, such as a gross price or a logarithm, even after rounding.
 func leaksByRank(c, label dataloader.Column) bool {
+	return inSameOrder(c.SampleNumbers, label.SampleNumbers)
+}
+
+// inSameOrder reports whether two samples order the records almost identically, or in reverse.
+func inSameOrder(a, b []float64) bool {
 	const minCorrelation = 0.999 // A linear predictor reaches it only with an R² of 0.998.
+	correlation, _ := rankCorrelation(a, b)
+	return math.Abs(correlation) >= minCorrelation
+}
+
+// rankCorrelation returns Spearman's coefficient of two samples, or 0 if they are too small to tell, and the number of
+// records that have a value in both.
+func rankCorrelation(a, b []float64) (correlation float64, records int) {
 	var xs, ys []float64
-	for i, x := range c.SampleNumbers[:min(len(c.SampleNumbers), len(label.SampleNumbers))] {
-		if y := label.SampleNumbers[i]; !math.IsNaN(x) && !math.IsNaN(y) {
+	for i, x := range a[:min(len(a), len(b))] {
+		if y := b[i]; !math.IsNaN(x) && !math.IsNaN(y) {
 			xs, ys = append(xs, x), append(ys, y)
 		}
 	}
@@ -61,13 +73,13 @@ func leaksByRank(c, label dataloader.Column) bool {
 	ys, yUntied := centeredRanks(ys)
 	const minUntied = 20 // Fewer records can agree by chance.
 	if min(xUntied, yUntied) < minUntied {
-		return false
+		return 0, len(xs)
 	}
 	var xy, xx, yy float64
 	for i, x := range xs {
 		xy, xx, yy = xy+x*ys[i], xx+x*x, yy+ys[i]*ys[i]
 	}
-	return math.Abs(xy) >= minCorrelation*math.Sqrt(xx*yy) // Spearman's coefficient
+	return xy / math.Sqrt(xx*yy), len(xs)
 }
 
 // centeredRanks returns the ranks of values minus their mean; ties share their average rank. It also returns how many

@@ -54,8 +54,8 @@ type Proposal struct {
 	numOutliers int // number of features that have an outlier
 	// codeColumns are the categorical columns of numbers, which become features unless they are listed as categories.
 	codeColumns []string
-	// zonedColumns are the columns of times with an offset from UTC.
-	zonedColumns []dataloader.Column
+	// timeColumns are the columns of times, and zonedColumns those with an offset from UTC.
+	timeColumns, zonedColumns []dataloader.Column
 	// markedCodes are the columns whose NA is probably a value.
 	markedCodes []string
 	// Warnings describe issues with the columns that a user should review before trusting the model.
@@ -156,6 +156,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 	}
 	var values valueCount
+	var numeric []dataloader.Column
 	for i, c := range profile.Columns {
 		if i == labelIndex || slices.Contains(o.Roles, c.Name) {
 			continue
@@ -169,7 +170,10 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.markedCodes = append(p.markedCodes, c.Name)
 		}
 		ignored, features := len(p.Ignore), p.Features
-		if p.classify(c, profile.Records, &values); leaksByValue(c, target) {
+		if p.classify(c, profile.Records, &values); p.Features > features {
+			numeric = append(numeric, c)
+		}
+		if leaksByValue(c, target) {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its value fully determines %s (target leakage); "+
 				"if it is known only after the outcome, list it under 'ignore'",
 				oneLine(c.Name), oneLine(target.Name)))
@@ -191,7 +195,9 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		return nil, fmt.Errorf("%s: no usable feature columns besides the label %s%s", data, target.Name, strings.Join(reasons, ""))
 	}
 	p.Training = p.chooseTraining(profile.Records, p.effectiveRecords(target, profile.Records), values)
-	p.Bar = p.baseline(target, profile.Records)
+	p.Bar = p.baseline(target, profile.Records, o.Edition)
+	p.warnOfRareClass(target, profile.Records)
+	p.warnOfTrend(target, p.timeColumns, numeric)
 	return p, nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -105,6 +106,7 @@ func TestWarnsOfMisreadNumbers(t *testing.T) {
 	}
 }
 
+// Before edition 3, the condition for deployment has the baseline as a number.
 func TestLabels(t *testing.T) {
 	price := integerColumn("price", 160)
 	price.Numbers = &dataloader.Numbers{Min: 90_000, Max: 310_000, Deviation: 35_000}
@@ -120,7 +122,15 @@ func TestLabels(t *testing.T) {
 		"one in a hundred":   {binaryLabel(990, 10), []string{"when: steps.evaluate.log_loss < 0.056 #"}},
 		"eight whole values": {integerColumn("grade", 8), []string{"when: steps.evaluate.log_loss < 2.08 #"}},
 	} {
-		_, text := propose(t, table(1000, numberColumn("price", 0), c.label))
+		profile := table(1000, numberColumn("price", 0), c.label)
+		if _, text := propose(t, profile); !strings.Contains(text, "when: steps.evaluate.beats_baseline #") {
+			t.Errorf("%s: the baseline is not that of the test set in\n%s", name, text)
+		}
+		p, err := Options{Edition: edition.Reports - 1}.New("orders.csv", profile)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := p.Workflow("orders")
 		for _, line := range c.want {
 			if !strings.Contains(text, line) {
 				t.Errorf("%s: %q is missing in\n%s", name, line, text)
@@ -232,7 +242,7 @@ func TestClassesAreListedOnceIfTheirCaseDiffers(t *testing.T) {
 		InCase: []string{"YES", "Yes"}, InOneCase: []dataloader.ValueCount{{Value: "No", Records: 50}, {Value: "Yes", Records: 50}},
 	}
 	x := dataloader.Column{Name: "x", Type: dataloader.TypeNumber, Distinct: 90, Numbers: &dataloader.Numbers{Max: 1, Mean: 0.5, Deviation: 0.3}}
-	p, err := New("a.csv", &dataloader.Profile{Format: "csv", Records: 100, Columns: []dataloader.Column{x, outcome}}, "y")
+	p, err := Options{Label: "y", Edition: edition.Reports - 1}.New("a.csv", table(100, x, outcome))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,5 +280,27 @@ func TestOverrides(t *testing.T) {
 	}
 	if _, err := p.WorkflowFor(Overrides{Name: "orders", Settings: map[string]string{"train.epoch": "3"}}); err == nil || !strings.Contains(err.Error(), `did you mean "epochs"?`) {
 		t.Errorf("a setting that does not exist: %v", err)
+	}
+}
+
+func TestWarnsOfARareClass(t *testing.T) {
+	three := binaryLabel(600, 390)
+	three.Distinct, three.Frequent = 3, append(three.Frequent, dataloader.ValueCount{Value: "maybe", Records: 10})
+	x, sorted := numberColumn("x", 0), dataloader.Column{Name: "day", Type: dataloader.TypeDate, Distinct: 9, Sorted: true}
+	for _, c := range []struct {
+		feature, label dataloader.Column
+		want           []string
+	}{
+		{x, binaryLabel(989, 11), []string{`"yes" is rare (11 of 1000`, "decision_threshold", "stratify"}},
+		{sorted, binaryLabel(989, 11), []string{`"yes" is rare (11 of 1000`, "decision_threshold"}},
+		{x, three, []string{`"maybe" is rare`, "stratify"}},
+		{x, binaryLabel(900, 100), nil},
+	} {
+		p, _ := propose(t, table(1000, c.feature, c.label))
+		for _, s := range append([]string{"decision_threshold", "stratify"}, c.want...) {
+			if want := slices.Contains(c.want, s); strings.Contains(strings.Join(p.Warnings, "\n"), s) != want {
+				t.Errorf("contains %q: want %t in %q", s, want, p.Warnings)
+			}
+		}
 	}
 }

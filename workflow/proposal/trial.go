@@ -1,20 +1,26 @@
 package proposal
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/model"
 )
 
 // TreePatience is the number of rounds without improvement after which proposed trees stop.
 const TreePatience = 50
 
-// minGain is the share by which a model's loss must be below the constant's to count as better. The best of several
-// models that learn nothing is often slightly ahead by chance.
-const minGain = 0.005
+const (
+	// minGain is the share by which a model's loss must be below the constant's to matter, however many records there are.
+	minGain = 0.005
+	// maxChance is the accepted probability that a trial on pure noise has a clear winner.
+	maxChance = 0.05
+)
 
 // Trial is a comparison of models on records outside the test set.
 type Trial struct {
@@ -22,6 +28,8 @@ type Trial struct {
 	Metric string
 	// Records is the number of records on which each model was scored, and Folds the number of times it was trained.
 	Records, Folds int
+	// Effective, if not 0, is the number of independent records that they are worth, given their weights and groups.
+	Effective float64
 	// Entries are in ascending order of loss, followed by those that were not tried.
 	Entries []TrialEntry
 }
@@ -37,8 +45,8 @@ type TrialEntry struct {
 	Skipped string
 }
 
-// Adopt replaces the proposed model by the best one of a trial that the edition can train, if there is any. It adds a
-// warning if that model is no better than a constant.
+// Adopt replaces the proposed model by the best one of a trial that the edition can train, if there is any. If that
+// model is not clearly better than a constant, it adds a warning and tightens the condition for deployment.
 func (p *Proposal) Adopt(t Trial, e edition.Edition) {
 	t.Entries = slices.Clone(t.Entries)
 	for i, entry := range t.Entries {
@@ -56,12 +64,32 @@ func (p *Proposal) Adopt(t Trial, e edition.Edition) {
 	}
 	p.Trial, p.Training = &t, *t.Entries[best].Training
 	for _, entry := range t.Entries {
-		if entry.Training == nil && entry.Skipped == "" && t.Entries[best].Loss > entry.Loss*(1-minGain) {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("no model was clearly better than a constant prediction (%s %s, against %s); "+
+		if entry.Training == nil && entry.Skipped == "" && !t.isClearWin(t.Entries[best].Loss, entry.Loss) {
+			if e.Has(edition.Reports) {
+				p.Bar = p.strictBaseline()
+			}
+			p.Warnings = append(p.Warnings, fmt.Sprintf("no model was clearly better than a constant prediction (%s %s, against %s, on %s); "+
 				"the columns may not predict %s, so check the label, or add columns or records",
-				t.Metric, formatLoss(t.Entries[best].Loss), formatLoss(entry.Loss), oneLine(p.Label)))
+				t.Metric, formatLoss(t.Entries[best].Loss), formatLoss(entry.Loss), humanize.Amount(t.Records, "record"), oneLine(p.Label)))
 		}
 	}
+}
+
+// isClearWin reports whether a loss is further below the constant's than chance explains. The best of several models
+// that learn nothing is often ahead, the more so the fewer records there are. On held-out noise, a model's likelihood is
+// k times the constant's with a probability of at most about 1/k (Markov's inequality), and each model has that chance.
+func (t *Trial) isClearWin(loss, constant float64) bool {
+	gain := constant - loss // in log likelihood per record
+	if t.Metric == model.RMSE {
+		gain = math.Log(constant / loss) // for normal errors
+	}
+	models := 0.0
+	for _, e := range t.Entries {
+		if e.Training != nil {
+			models++
+		}
+	}
+	return loss <= constant*(1-minGain) && gain*cmp.Or(t.Effective, float64(t.Records)) > math.Log(models/maxChance)
 }
 
 func (t *Trial) winner() int {

@@ -26,10 +26,10 @@ func TestInitDetectsRegressionOrClassification(t *testing.T) {
 		label func(i int) string
 		want  string
 	}{
-		"prices":       {func(i int) string { return fmt.Sprintf("%.2f", 100000+float64(i)*99.5) }, "steps.evaluate.rmse < 11500 #"},
+		"prices":       {func(i int) string { return fmt.Sprintf("%.2f", 100000+float64(i)*99.5) }, "predict: number"},
 		"whole prices": {func(i int) string { return fmt.Sprint(i * i) }, "predict: number"},
-		"words":        {func(i int) string { return []string{"ham", "spam"}[i%2] }, "steps.evaluate.log_loss < 0.693 #"},
-		"digits":       {func(i int) string { return fmt.Sprint(i % 10) }, "steps.evaluate.log_loss < 2.3 #"},
+		"words":        {func(i int) string { return []string{"ham", "spam"}[i%2] }, "Trains a classifier"},
+		"digits":       {func(i int) string { return fmt.Sprint(i % 10) }, "Trains a classifier"},
 		"half stars":   {func(i int) string { return fmt.Sprint(float64(i%8) / 2) }, "predict: number"},
 	} {
 		directory := t.TempDir()

@@ -56,14 +56,14 @@ func TestInitChoosesByEvidence(t *testing.T) {
 		flags        []string
 		want, absent []string
 	}{
-		"steps need trees": {"x,y", staircase, nil, []string{"rmse on", "in 5 folds", "trees: {rounds: "}, []string{warning}},
+		"steps need trees": {"x,y", staircase, nil, []string{"rmse on", "in 5 folds", "trees: {rounds: ", "when: steps.evaluate.beats_baseline #"}, []string{warning}},
 		"a smooth interaction needs a network": {"a,b,y", func(_ int, r *rand.Rand) string {
 			a, b := r.NormFloat64(), r.NormFloat64()
 			return fmt.Sprintf("%.3f,%.3f,%.3f", a, b, a*b+r.NormFloat64()/10)
 		}, nil, []string{"layers:", "epochs (chosen)"}, []string{"trees:", warning}},
 		"noise gets a warning": {"x,y", func(_ int, r *rand.Rand) string {
 			return fmt.Sprintf("%.3f,%d", r.Float64(), r.IntN(2))
-		}, nil, []string{"log_loss on", "# Warning: " + warning}, nil},
+		}, nil, []string{"log_loss on", "# Warning: " + warning, "baseline - 3 / steps.evaluate.records"}, nil},
 		"text rules out trees": {"note,y", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("this note w%d is really w%d %s,%d", r.IntN(50), r.IntN(50), []string{"good", "bad"}[i%2], i%2)
 		}, nil, []string{"words(note)", "not tried: trees cannot use lists", "(chosen)"}, []string{warning}},
@@ -164,8 +164,21 @@ func TestTrialIgnoresTheTestSet(t *testing.T) {
 	}
 }
 
+func TestInitTriesModelsOnASmallTable(t *testing.T) {
+	t.Parallel()
+	for _, records := range []int{16, 40} {
+		// The records are sorted by time, and one class has a single record.
+		printed, _ := initWorkflow(t, writeTable(t, "at,x,y", records, func(i int, r *rand.Rand) string {
+			return fmt.Sprintf("2025-01-01 10:%02d,%.3f,%s", i, r.Float64(), []string{"a", "b", "c"}[min(i, 1)*(1+r.IntN(2))])
+		}))
+		if !strings.Contains(printed, "in 5 folds") || !strings.Contains(printed, "no model was clearly better") {
+			t.Errorf("%d records of noise yield\n%s", records, printed)
+		}
+	}
+}
+
 func TestInitWithoutAPossibleTrial(t *testing.T) {
-	path := writeTable(t, "x,y", 30, staircase)
+	path := writeTable(t, "x,y", 8, staircase)
 	if printed, _ := initWorkflow(t, path); !strings.Contains(printed, "training records are too few to compare models") {
 		t.Errorf("a tiny table yields\n%s", printed)
 	}
