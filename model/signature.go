@@ -36,7 +36,7 @@ type Port struct {
 	Shape []int64 `json:"shape,omitempty"`
 	// Kind is the semantic type of an input.
 	Kind Kind `json:"kind,omitempty"`
-	// Optional reports whether a record may omit the value.
+	// Optional reports whether the value may be missing (null). A request must still have the input.
 	Optional bool `json:"optional,omitempty"`
 }
 

@@ -52,7 +52,8 @@ func TestExportedBooleanCategoriesAcceptOtherSpellings(t *testing.T) {
 	w := &writer{graph: new(onnxpb.GraphProto)}
 	w.categoryCodes("x", []string{"", "true", "1"})
 	keys, codes := w.graph.Node[0].Attribute[0].Strings, w.graph.Node[0].Attribute[1].Floats
-	if string(bytes.Join(keys, []byte(" "))) != "true True TRUE 1" || !slices.Equal(codes, []float32{1, 1, 1, 2}) {
+	if !bytes.HasPrefix(bytes.Join(keys, []byte(" ")), []byte("true 1 1. 1.0 ")) || string(keys[len(keys)-1]) != "True" ||
+		codes[1] != 2 || slices.Max(codes[2:]) != 1 {
 		t.Errorf("got keys %q and codes %v", keys, codes)
 	}
 }

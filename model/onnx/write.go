@@ -73,6 +73,8 @@ type writer struct {
 	values   int
 	// reserved holds names that users have chosen, which the sequence skips.
 	reserved map[string]bool
+	// vocabularies has the value of each index that columns assigns, by column.
+	vocabularies map[string][]string
 }
 
 func (w *writer) name() string {

@@ -99,7 +99,8 @@ func TestExportedModelsMatchNative(t *testing.T) {
 	}
 	optional := []model.Feature{{Name: "a", Offset: 1, Scale: 2, Missing: &filler}, {Name: "a", Scale: 1, Indicator: true}, {Name: "b", Scale: 1}, {Name: "c", Scale: 3, Missing: &filler}, {Name: "c", Scale: 1, Indicator: true}}
 	threeClasses, twoClasses := []string{"no", "perhaps", "yes"}, []string{"no", "yes"}
-	words := map[string][]string{"city": {"bern", "oslo", "rome"}, "user": {"1", "2", "3", "4"}}
+	words := map[string][]string{"city": {"bern", "oslo", "rome"}, "user": {"-0.5", "0", "1", "Zürich"}}
+	others := []string{"", "NA", "stranger", "True", "true", "FALSE", "1.0", "1.", "-0", "0.000000", "-.50", ".5", "01", "Zu\u0308rich", "paris"}
 	disabled := false
 	programSpec := model.Spec{Program: &model.Program{Class: "journey", Layout: &model.Layout{
 		Tensors:    []model.TensorShape{{Name: "output.bias", Shape: []int{2}}, {Name: "output.weight", Shape: []int{2, 7}}},
@@ -121,6 +122,8 @@ func TestExportedModelsMatchNative(t *testing.T) {
 		"factorization": {model.Spec{Factors: 3}, model.Schema{Features: numbers(2), Categories: []string{"city", "user"}, Classes: twoClasses, Vocabulary: words}},
 		"deep":          {model.Spec{Factors: 3, Pairs: &disabled, Layers: []model.Layer{{Type: "dense", Units: 4}}}, model.Schema{Features: numbers(2), Categories: []string{"vocabulary(city, rome, oslo)", "user"}, Classes: twoClasses, Vocabulary: words}},
 	}
+	cases["exact"] = testCase{model.Spec{}, model.Schema{Categories: []string{"user", "exact(user)"}, Classes: twoClasses, Vocabulary: words}}
+	cases["listed"] = testCase{model.Spec{}, model.Schema{Categories: []string{"vocabulary(city, rome, paris)", "vocabulary(user, true)"}, Classes: twoClasses, Vocabulary: words}}
 	for _, loss := range model.LossNames() {
 		for _, schema := range []model.Schema{{Features: numbers(3), Classes: twoClasses}, {Features: numbers(3), Target: &model.Feature{Offset: 5, Scale: 0.5}}} {
 			if m, err := model.New(model.Spec{Loss: loss}, schema); err == nil && m.Link().Op != "" {
@@ -132,6 +135,9 @@ func TestExportedModelsMatchNative(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c.schema.Label = "y"
 			p := randomPredictor(t, c.spec, c.schema)
+			if name == "listed" { // A split step stores no values for such columns.
+				p.Bundle.Schema.Vocabulary = nil
+			}
 			content, err := onnx.Write(p.Bundle, p.Model)
 			if err != nil {
 				t.Fatal(err)
@@ -148,7 +154,7 @@ func TestExportedModelsMatchNative(t *testing.T) {
 			if s, err := exported.Signature(); err != nil || !slices.Equal(s.Classes, c.schema.Classes) {
 				t.Errorf("its classes are %v, %v", s, err)
 			}
-			const count = 20
+			const count = 200
 			records := model.Records{Count: count}
 			var inputs []tensor.Tensor
 			rng := rand.New(rand.NewPCG(3, 4))
@@ -165,7 +171,7 @@ func TestExportedModelsMatchNative(t *testing.T) {
 			for _, column := range p.Columns {
 				strs := make([]string, count)
 				for i := range strs {
-					strs[i] = append(slices.Clone(words[column]), "", "NA", "stranger")[rng.IntN(len(words[column])+3)]
+					strs[i] = slices.Concat(words[column], others)[rng.IntN(len(words[column])+len(others))]
 				}
 				records.Columns = append(records.Columns, strs)
 				inputs = append(inputs, tensor.New(tensor.WithShape(count), tensor.WithBacking(slices.Clone(strs))))
@@ -201,6 +207,8 @@ func TestExportedModelsMatchNative(t *testing.T) {
 func TestWriteRejectsUnexportableModels(t *testing.T) {
 	for want, schema := range map[string]model.Schema{
 		"only hashes":             {Categories: []string{"city"}},
+		"term month(day) needs":   {Categories: []string{"city", "month(day)"}},
+		"the term exact(city)":    {Categories: []string{"exact(city)"}},
 		"needs string operations": {Categories: []string{"hash(city, 10)"}, Vocabulary: map[string][]string{"city": {"oslo"}}},
 	} {
 		schema.Label, schema.Classes, schema.Edition = "y", []string{"no", "yes"}, edition.Newest

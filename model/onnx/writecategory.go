@@ -3,6 +3,7 @@ package onnx
 import (
 	"slices"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 )
@@ -46,31 +47,55 @@ func (w *writer) categories() (all categoryValues) {
 // columns adds an input for each categorical column. It returns, by column, the name of the value that holds the
 // vocabulary indexes.
 func (w *writer) columns(categories []model.Category) map[string]string {
-	positions := make(map[string]string)
-	for _, column := range model.Columns(categories) {
-		strs := w.vocabulary(column)
-		w.graph.Input = append(w.graph.Input, portOf(column, onnxpb.TensorProto_STRING))
-		encoder := &onnxpb.NodeProto{OpType: "LabelEncoder", Domain: "ai.onnx.ml", Input: []string{column}, Output: []string{w.name()}}
-		keys := &onnxpb.AttributeProto{Name: "keys_strings", Type: onnxpb.AttributeProto_STRINGS}
-		numbers := &onnxpb.AttributeProto{Name: "values_int64s", Type: onnxpb.AttributeProto_INTS}
-		for i, text := range strs {
-			keys.Strings, numbers.Ints = append(keys.Strings, []byte(text)), append(numbers.Ints, int64(i))
+	terms := make(map[string][]model.Term) // by column
+	for _, c := range categories {
+		for _, term := range c.Terms {
+			if term.IsList() || !slices.Contains([]string{"", exactFunction, "vocabulary"}, term.Function) {
+				fail("the term %s needs string operations that ONNX lacks; compute it as a column in a transform step, and train on that column", term)
+			}
+			terms[term.Column] = append(terms[term.Column], term)
 		}
-		encoder.Attribute = append([]*onnxpb.AttributeProto{keys, numbers}, intAttribute("default_int64", len(strs))...)
-		w.graph.Node = append(w.graph.Node, encoder)
-		positions[column] = encoder.Output[0]
+	}
+	positions := make(map[string]string)
+	w.vocabularies = make(map[string][]string)
+	for _, column := range model.Columns(categories) {
+		strs := w.vocabulary(column, terms[column])
+		keys, indexes := lookupKeys(strs, w.bundle.Schema.Edition.Has(edition.EqualValues))
+		if slices.ContainsFunc(terms[column], isExact) { // The term tells spellings apart, so each needs its own index.
+			for i := len(strs); i < len(keys); i++ {
+				strs, indexes[i] = append(strs, string(keys[i])), int64(i)
+			}
+		}
+		w.graph.Input = append(w.graph.Input, portOf(column, onnxpb.TensorProto_STRING))
+		w.vocabularies[column], positions[column] = strs, w.mlNode("LabelEncoder", slices.Concat(
+			[]*onnxpb.AttributeProto{{Name: "keys_strings", Type: onnxpb.AttributeProto_STRINGS, Strings: keys}},
+			intsAttribute("values_int64s", indexes...), intAttribute("default_int64", len(strs)),
+		), column)
 	}
 	return positions
 }
 
-// vocabulary returns a column's known values: those seen in training, and the missing-value markers.
-func (w *writer) vocabulary(column string) []string {
+const exactFunction = "exact"
+
+func isExact(t model.Term) bool { return t.Function == exactFunction }
+
+// vocabulary returns a column's known values: those seen in training, those that its terms list, and the missing-value
+// markers.
+func (w *writer) vocabulary(column string, terms []model.Term) []string {
 	strs, known := w.bundle.Schema.Vocabulary[column]
-	if !known {
-		fail("the model has only hashes for the values of column %q; the original strings are stored only for columns with up to %d distinct values, and older releases did not store them", column, model.MaxVocabulary)
+	switch {
+	case known:
+	case slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function == "" }):
+		fail("the model has only hashes for the values of column %q; a model stores 1 to %d distinct values per column and 256 KiB in total, or none if an older release trained it; "+
+			"list the values that matter with vocabulary(), and train again", column, model.MaxVocabulary)
+	case slices.ContainsFunc(terms, isExact):
+		fail("the model has only hashes for the term exact(%s); train on the plain column instead", column)
+	}
+	strs = append(slices.Clone(strs), "")
+	for _, term := range terms {
+		strs = append(strs, term.Vocabulary...)
 	}
 	markers := w.bundle.Schema.Markers()
-	strs = append(slices.Clone(strs), "")
 	for _, marker := range markers.InNumbers() {
 		if markers.Missing(marker, slices.Contains(w.bundle.Schema.Quantities, column)) {
 			strs = append(strs, marker)
@@ -88,11 +113,6 @@ const unseen = "\x00unseen"
 func (w *writer) lookupRows(c model.Category, positions map[string]string, dimension int) string {
 	schema := w.bundle.Schema
 	columns := model.Columns([]model.Category{c})
-	for _, term := range c.Terms {
-		if term.IsList() || !slices.Contains([]string{"", "exact", "vocabulary"}, term.Function) {
-			fail("category %q needs string operations that ONNX lacks; only plain columns, exact(), vocabulary() and their crosses can be exported", c.String())
-		}
-	}
 	keys, err := model.BindCategories([]model.Category{c}, func(name string) (int, error) { return slices.Index(columns, name), nil })
 	if err != nil {
 		fail("%w", err)
@@ -100,7 +120,7 @@ func (w *writer) lookupRows(c model.Category, positions map[string]string, dimen
 	keys.UseMarkers(schema.Markers(), schema.Quantities)
 	strs, count := make([][]string, len(columns)), 1
 	for i, column := range columns {
-		strs[i] = append(w.vocabulary(column), unseen)
+		strs[i] = append(slices.Clip(w.vocabularies[column]), unseen)
 		if count *= len(strs[i]); count > maxCombinations {
 			fail("the category %q has more than %d combinations of values", c.String(), maxCombinations)
 		}

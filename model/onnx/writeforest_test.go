@@ -14,6 +14,7 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/test/python"
@@ -30,9 +31,10 @@ type exportedTrees struct {
 // exportTrees trains trees on two numbers and a category, with missing values, and exports them.
 func exportTrees(t *testing.T, loss string, classes []string) (e exportedTrees) {
 	t.Helper()
-	cities := []string{"bern", "oslo", "rome", "", "stranger"}
+	cities := []string{"0", "1", "rome", "", "stranger"}
+	requested := append([]string{"True", "false", "1.0"}, cities...)
 	schema := model.Schema{
-		Label: "y", Classes: classes, Features: []model.Feature{{Name: "a", Scale: 1, KeepMissing: true}, {Name: "b", Scale: 1}},
+		Edition: edition.Newest, Label: "y", Classes: classes, Features: []model.Feature{{Name: "a", Scale: 1, KeepMissing: true}, {Name: "b", Scale: 1}},
 		Categories: []string{"city"}, Vocabulary: map[string][]string{"city": cities[:3]}, MissingValues: []string{"-999"},
 	}
 	if classes == nil {
@@ -60,7 +62,7 @@ func exportTrees(t *testing.T, loss string, classes []string) (e exportedTrees) 
 		if a != a {
 			a = -999
 		}
-		e.Features, e.Cities = append(e.Features, a, b), append(e.Cities, cities[i%len(cities)])
+		e.Features, e.Cities = append(e.Features, a, b), append(e.Cities, requested[i%len(requested)])
 	}
 	params := boost.Params{Rounds: 10, LearningRate: 0.3, FeatureFraction: 1}
 	result, err := boost.Train(t.Context(), boost.Config{Params: params, Loss: loss, Classes: len(classes), Numbers: 2, Categories: 1}, rows, boost.Rows{})

@@ -59,19 +59,15 @@ func (w *writer) toDouble(x string) string {
 	return w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_DOUBLE)), x)
 }
 
-// booleanSpellings has the other spellings of the booleans, which LightGBM stores as in JSON.
-var booleanSpellings = map[string][]string{"false": {"False", "FALSE", "0"}, "true": {"True", "TRUE", "1"}}
-
 // categoryCodes adds the lookup of a string's position in names. The empty string and unknown ones become NaN.
 func (w *writer) categoryCodes(x string, names []string) string {
 	keys := &onnxpb.AttributeProto{Name: "keys_strings", Type: onnxpb.AttributeProto_STRINGS}
 	codes := &onnxpb.AttributeProto{Name: "values_floats", Type: onnxpb.AttributeProto_FLOATS}
 	missing := &onnxpb.AttributeProto{Name: "default_float", Type: onnxpb.AttributeProto_FLOAT, F: float32(math.NaN())}
-	for code, name := range names {
-		for i, spelling := range append(nonEmpty(name), booleanSpellings[name]...) {
-			if i == 0 || !slices.Contains(names, spelling) {
-				keys.Strings, codes.Floats = append(keys.Strings, []byte(spelling)), append(codes.Floats, float32(code))
-			}
+	strs, indexes := lookupKeys(names, true)
+	for i, key := range strs {
+		if len(key) > 0 {
+			keys.Strings, codes.Floats = append(keys.Strings, key), append(codes.Floats, float32(indexes[i]))
 		}
 	}
 	return w.toDouble(w.mlNode("LabelEncoder", []*onnxpb.AttributeProto{keys, codes, missing}, x))

@@ -273,21 +273,24 @@ func (q *Query) joinNumbers() {
 	q.Records.Features = features[:q.Records.Count*width]
 }
 
-// checkComplete returns an error if a model input is missing.
+// checkComplete returns an error if a model input is missing. That includes inputs whose values may be missing: unknown
+// inputs are ignored, so a misspelled name would otherwise change the prediction silently.
 func (q *Query) checkComplete() error {
 	missing := slices.Index(q.supplied, false)
 	if missing < 0 {
 		return nil
 	}
 	m := q.model
-	name := m.signature.Inputs[missing].Name
+	name, hint := m.signature.Inputs[missing].Name, ""
 	if n := m.signature.Numbers; m.public == m.signature && missing == 0 && n > 1 && !slices.Contains(q.supplied[:n], true) {
 		name = model.FeaturesInput
+	} else if m.signature.Inputs[missing].Optional {
+		hint = "; every input is required, so send null if it has no value"
 	}
 	if len(q.unknownInputs) > 0 {
 		return Errorf(codeBadRequest, "input %q is missing, and %q is unknown; the model expects %s", name, q.unknownInputs[0].name, m.describeInputs())
 	}
-	return Errorf(codeBadRequest, "input %q is missing; the model expects %s", name, m.describeInputs())
+	return Errorf(codeBadRequest, "input %q is missing%s; the model expects %s", name, hint, m.describeInputs())
 }
 
 // WrapError converts a *model.RecordError to a client error that uses the request's input names. It returns other

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/model/forest"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
@@ -182,7 +183,7 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 		fmt.Fprintf(w, "\n%s\n", d.GetAbout())
 	}
 	fmt.Fprintf(w, "\nVersion %d expects %s per record, in this order:\n\n", d.GetVersion(), humanize.Amount(len(s.Inputs), "value"))
-	rows := [][]string{{"POSITION", "INPUT", "KIND", "OPTIONAL"}}
+	rows := [][]string{{"POSITION", "INPUT", "KIND", "NULLABLE"}}
 	for i, input := range s.Inputs[:min(len(s.Inputs), maxListed)] {
 		kind, missing := string(input.Kind), "no"
 		if kind == "" {
@@ -198,6 +199,9 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 	}
 	if omitted := len(s.Inputs) - maxListed; omitted > 0 {
 		fmt.Fprintf(w, "… and %d more; -o json lists all of them\n", omitted)
+	}
+	if slices.ContainsFunc(s.Inputs, func(input model.Port) bool { return input.Optional }) {
+		fmt.Fprintln(w, "\nA request must have every input. If a nullable input has no value, send null.")
 	}
 	printOutputs(w, s)
 	if d.GetCommand()+d.GetCurl() == "" {
@@ -404,7 +408,7 @@ func (opts *modelPullOptions) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 		if opts.format == formatONNX {
-			if err := writeONNX(path); err != nil {
+			if err := writeONNX(cmd.ErrOrStderr(), path); err != nil {
 				return err
 			}
 		}
@@ -414,8 +418,12 @@ func (opts *modelPullOptions) run(cmd *cobra.Command, args []string) error {
 
 const formatONNX = "onnx"
 
+// spellingWarning lists the spellings of a category that an ONNX lookup table cannot enumerate.
+const spellingWarning = "warning: unlike serving, model.onnx treats a categorical value as unseen if it has surrounding spaces, " +
+	"trailing zeros beyond 6 decimals, or Unicode that is neither NFC nor NFD; trim and normalize such values first"
+
 // writeONNX converts the downloaded model in dir, and writes the result to model.onnx there.
-func writeONNX(dir string) error {
+func writeONNX(warnings io.Writer, dir string) error {
 	file := filepath.Join(dir, foreign.ONNXFile)
 	description, err := os.ReadFile(filepath.Join(dir, model.DescriptionFile))
 	if _, statErr := os.Stat(file); statErr == nil { // The model was imported as ONNX.
@@ -430,7 +438,7 @@ func writeONNX(dir string) error {
 	}
 	weights, err := os.ReadFile(filepath.Join(dir, model.WeightsFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return writeImportedONNX(dir, description)
+		return writeImportedONNX(warnings, dir, description)
 	}
 	if err != nil {
 		return err
@@ -454,11 +462,14 @@ func writeONNX(dir string) error {
 	if err != nil {
 		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)
 	}
+	if len(bundle.Schema.Categories) > 0 {
+		fmt.Fprintln(warnings, spellingWarning)
+	}
 	return os.WriteFile(file, content, 0o644)
 }
 
 // writeImportedONNX is writeONNX for an imported model in another format.
-func writeImportedONNX(dir string, description []byte) error {
+func writeImportedONNX(warnings io.Writer, dir string, description []byte) error {
 	d, err := foreign.Parse(description)
 	if err != nil || d.Runtime != foreign.Trees {
 		return fmt.Errorf("downloaded the model to %s, but an imported model cannot be converted to ONNX unless it is from LightGBM or XGBoost", dir)
@@ -470,6 +481,9 @@ func writeImportedONNX(dir string, description []byte) error {
 	content, err := onnx.WriteTrees(&trees.Forest, d.Signature)
 	if err != nil {
 		return fmt.Errorf("downloaded the model to %s, but cannot convert it to ONNX: %w", dir, err)
+	}
+	if slices.ContainsFunc(trees.Features, func(f forest.Feature) bool { return len(f.Categories) > 0 }) {
+		fmt.Fprintln(warnings, spellingWarning)
 	}
 	return os.WriteFile(filepath.Join(dir, foreign.ONNXFile), content, 0o644)
 }

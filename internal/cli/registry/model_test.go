@@ -67,9 +67,11 @@ func TestModelShowListsInputsInOrder(t *testing.T) {
 	const want = `
 Version 4 expects 2 values per record, in this order:
 
-POSITION  INPUT     KIND    OPTIONAL
+POSITION  INPUT     KIND    NULLABLE
 1         distance  number  no
 2         when      time    yes
+
+A request must have every input. If a nullable input has no value, send null.
 
 Classes, in the order of the probabilities: late, punctual.
 
