@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -24,6 +25,8 @@ const (
 func (m *Model) comparisonMetrics() []string {
 	hasGroups := m.classes == 2 && (m.group >= 0 || m.hasGroups)
 	switch {
+	case m.loss.metrics == regressionMetrics && m.regressionLoss.Metric != "":
+		return []string{m.regressionLoss.Metric, RMSE}
 	case m.loss.metrics == regressionMetrics:
 		return []string{RMSE}
 	case m.loss.RanksOnly() && hasGroups:
@@ -51,13 +54,13 @@ func (m *Model) ForData(s Schema) *Model {
 func (m *Model) MainMetric() string { return m.comparisonMetrics()[0] }
 
 // LowerIsBetter reports whether lower values of a metric are better.
-func LowerIsBetter(metric string) bool { return metric == LogLoss || metric == RMSE }
+func LowerIsBetter(metric string) bool { return evaluation.LowerIsBetter(metric) }
 
 // outcomes holds the per-record results that a paired comparison needs.
 type outcomes struct {
 	metric  string
 	labels  []int32
-	values  []float64 // correctness, log loss or squared error, depending on the metric
+	values  []float64 // correctness, loss or squared error, depending on the metric
 	scores  []float32 // like Evaluation.scores, but in record order
 	groups  []uint64
 	weights []float64 // nil without weights
@@ -128,7 +131,7 @@ const minCompared = 10
 // do not widen it:
 //
 //	accuracy   Agresti & Min 2005: adds half a record to each cell, for models that rarely disagree
-//	log_loss   Student's t on the differences of the losses
+//	log_loss   Student's t on the differences of the losses; likewise pinball_loss and poisson_deviance
 //	rmse       Student's t on the squared errors, scaled by the delta method
 //	auc        DeLong et al. 1988, with Welch's degrees of freedom; for the mean over classes if multiclass
 //	group_auc  Student's t on the groups, weighted by their sizes
@@ -141,6 +144,9 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	score, hasScore := e.Metrics()[metric]
 	otherScore, hasOtherScore := other.Metrics()[metric] // Metrics also sorts the scores.
 	if !hasScore || !hasOtherScore {
+		if metric == evaluation.PoissonDeviance {
+			return Comparison{}, fmt.Errorf("%s is undefined, because a label is negative or a prediction is not positive; set 'metric: rmse'", metric)
+		}
 		return Comparison{}, fmt.Errorf("%s is undefined on these records; choose another metric, or use records that cover all classes", metric)
 	}
 	if !slices.Equal(e.outcomes.weights, other.outcomes.weights) {

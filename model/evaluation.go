@@ -29,6 +29,8 @@ type Evaluation struct {
 
 	visit func(b Batch, predictions []float32, classes []int32) // see Observe
 
+	regressionLoss float64 // weighted sum; see Model.RegressionLoss
+
 	outcomes *outcomes // nil unless CompareBy was called
 
 	isUnknown []bool // see Unknown
@@ -97,6 +99,7 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	e.findWorst(b, outputs)
 	e.records += b.Rows
 	e.loss += loss
+	e.addRegressionLosses(b, outputs)
 	if e.outcomes != nil {
 		e.addOutcomes(b, outputs)
 	}
@@ -236,6 +239,8 @@ func predictClass(outputs []float32) (class int, margin float32) {
 // A ranking model has only auc and group_auc, because its outputs are not probabilities. A regression model has
 //
 //	rmse               root mean squared error, in the units of the label
+//	pinball_loss       for the quantile loss: mean pinball loss at the model's quantile
+//	poisson_deviance   for the poisson loss: mean Poisson deviance, unless a label is negative
 //
 // Any model with categories also has
 //
@@ -251,6 +256,9 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	mean := e.loss / e.weight
 	if e.model.loss.metrics == regressionMetrics {
 		metrics["rmse"] = math.Sqrt(mean) / float64(e.model.target.Scale)
+		if name := e.model.regressionLoss.Metric; name != "" && !math.IsNaN(e.regressionLoss) {
+			metrics[name] = e.regressionLoss / e.weight
+		}
 		return metrics
 	}
 	if auc, ok := e.auc(); ok {

@@ -17,6 +17,7 @@ import (
 	"sort"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 )
@@ -26,27 +27,28 @@ const maxParameters = math.MaxInt32
 
 // Model is a Spec instantiated for a Schema, with all shapes resolved and validated.
 type Model struct {
-	edition      edition.Edition
-	features     int // numeric features per record
-	inputs       int // of the first layer: the features, plus the factors of all categories if there are layers
-	classes      int
-	target       *Feature // nil for classification
-	outputs      int      // of the last layer
-	categories   int      // per record; 0 for a model without an embedding table
-	factors      int
-	pairs        bool // add pairwise products of factors (factorization machine)
-	loss         *Loss
-	link         *Link   // see setOutputs
-	group        int     // index of the category within which records are compared, or -1
-	hasGroups    bool    // the data has Batch.Groups
-	hasTrees     bool    // a forest replaces the layers
-	layers       []layer // in forward order
-	firstLayer   int     // index of layers[0] in the whole model; nonzero only in a pipeline stage
-	stage        *stage  // nil unless the model is a pipeline stage
-	tensors      []Tensor
-	initializers []initializer // for the tensors that do not start at 0
-	size         int
-	numAverages  int // see NumAverages
+	edition        edition.Edition
+	features       int // numeric features per record
+	inputs         int // of the first layer: the features, plus the factors of all categories if there are layers
+	classes        int
+	target         *Feature // nil for classification
+	outputs        int      // of the last layer
+	categories     int      // per record; 0 for a model without an embedding table
+	factors        int
+	pairs          bool // add pairwise products of factors (factorization machine)
+	loss           *Loss
+	regressionLoss evaluation.Loss // see RegressionLoss
+	link           *Link           // see setOutputs
+	group          int             // index of the category within which records are compared, or -1
+	hasGroups      bool            // the data has Batch.Groups
+	hasTrees       bool            // a forest replaces the layers
+	layers         []layer         // in forward order
+	firstLayer     int             // index of layers[0] in the whole model; nonzero only in a pipeline stage
+	stage          *stage          // nil unless the model is a pipeline stage
+	tensors        []Tensor
+	initializers   []initializer // for the tensors that do not start at 0
+	size           int
+	numAverages    int // see NumAverages
 
 	embeddings []boundEmbedding // nil unless the model is a program
 	base       Base             // frozen tensors of a program

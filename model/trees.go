@@ -26,7 +26,7 @@ type Trees = boost.Params
 // treesTensor names the only tensor in the WeightsFile of trees: the bytes of the serialized forest.
 const treesTensor = "trees"
 
-// isTreeLoss reports whether only trees can be trained with a loss. Such a model is evaluated like one with mse.
+// isTreeLoss reports whether only trees can be trained with a loss.
 func isTreeLoss(name string) bool { return name == boost.Poisson || name == boost.Quantile }
 
 // validateTrees is Validate for a spec with Trees.
@@ -68,6 +68,7 @@ func (m *Model) useTrees(spec Spec, schema Schema) error {
 		return fmt.Errorf("model: trees need one value per record, but category %q is a list; remove it from the split step, or train a network", categories[i])
 	}
 	m.hasTrees, m.outputs, m.link = true, m.NumOutputs(), m.loss.link
+	m.regressionLoss = regressionLossOf(spec)
 	if m.classes == 2 {
 		m.outputs, m.link = 1, SigmoidLink
 	}

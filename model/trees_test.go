@@ -2,6 +2,7 @@ package model
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -82,6 +83,38 @@ func TestTreesRejectUnsuitableData(t *testing.T) {
 		_, err := New(Spec{Trees: &Trees{}, Loss: c.loss}, Schema{Label: "y", Classes: []string{"a", "b"}, Categories: []string{c.category}})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestTreesAreComparedByTheirOwnLoss(t *testing.T) {
+	for metric, c := range map[string]struct {
+		spec       Spec
+		own, other float64
+	}{
+		"pinball_loss":     {Spec{Loss: "quantile", Trees: &Trees{Quantile: 0.9}}, 0.2, 1},
+		"poisson_deviance": {Spec{Loss: "poisson", Trees: &Trees{}}, 4, 4 * math.Ln2},
+	} {
+		// The labels are 0 and 4. The trees predict 4, and a linear model with a normalized label predicts 2.
+		schema := Schema{Label: "y", Target: &Feature{Scale: 1}, Features: []Feature{{Name: "x", Scale: 1}}}
+		trees, err := New(c.spec, schema)
+		if err != nil || trees.MainMetric() != metric || !LowerIsBetter(metric) {
+			t.Fatalf("%s is not the main metric: %v", metric, err)
+		}
+		predictor, _ := (&forest.Forest{Base: []float64{4}, Features: []forest.Feature{{Name: "x"}}}).Compile()
+		schema.Target = &Feature{Offset: 2, Scale: 0.5}
+		linear, _ := New(Spec{}, schema)
+		a, b := trees.NewEvaluation(), linear.WithRegressionLoss(trees.RegressionLoss()).NewEvaluation()
+		a.Use(&treeNetwork{predictor: predictor})
+		batch := func(low, high float32) Batch {
+			return Batch{Rows: 20, Features: make([]float32, 20), Targets: slices.Repeat([]float32{low, high}, 10)}
+		}
+		if err := errors.Join(a.CompareBy(metric), b.CompareBy(metric), a.Add(nil, batch(0, 4)), b.Add(make([]float32, linear.NumParameters()), batch(-1, 1))); err != nil {
+			t.Fatal(err)
+		}
+		got, err := a.Compare(b, 0.95)
+		if err != nil || math.Abs(a.Metrics()[metric]-c.own) > 1e-9 || math.Abs(got.Difference-(c.other-c.own)) > 1e-9 || !(got.Low < got.Difference) {
+			t.Errorf("%s: got %v, %v and %+v, %v", metric, a.Metrics(), b.Metrics(), got, err)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func (r *Records) residuals() *Residuals {
 		deviation := x.score - center.value()
 		variance.add(deviation*deviation, x.weight)
 	}
-	result := &Residuals{Mean: center.value(), Deviation: math.Sqrt(variance.value()), Quantiles: quantiles(sorted, center.weight)}
+	result := &Residuals{Mean: center.value(), Deviation: math.Sqrt(variance.value()), Quantiles: quantiles(sorted, center.weight, quantileLevels...)}
 	result.Histogram = histogram(sorted, result.Quantiles[1].Value, result.Quantiles[len(quantileLevels)-2].Value)
 
 	for _, bin := range bins(r.sortedBy(func(i int) float64 { return r.scores[i] })) {
@@ -56,9 +56,9 @@ func (r *Records) residuals() *Residuals {
 	return result
 }
 
-func quantiles(sorted []ranked, total float64) (result []Quantile) {
+func quantiles(sorted []ranked, total float64, levels ...float64) (result []Quantile) {
 	i, below := 0, sorted[0].weight
-	for _, level := range quantileLevels {
+	for _, level := range levels {
 		for i+1 < len(sorted) && (below/total < level || level == 1) {
 			i++
 			below += sorted[i].weight

@@ -23,6 +23,7 @@ type example struct {
 	Predictions     [][]float64
 	Report          *Report
 	Thresholds      map[string]float64
+	Loss            Loss
 	records         *Records
 }
 
@@ -77,6 +78,18 @@ func TestPythonReportsEqualScikitLearn(t *testing.T) {
 	for task, classes := range map[Task]int{Binary: 2, Multiclass: 4, Ranking: 2, Regression: 0} {
 		for variant := range 4 {
 			examples = append(examples, newExample(task, classes, variant&1 > 0, variant&2 > 0))
+		}
+	}
+	for _, loss := range []Loss{{PinballLoss, 0.9}, {PinballLoss, 0.25}, {Metric: PoissonDeviance}} {
+		for variant := range 4 {
+			e := newExample(Regression, 0, variant&1 > 0, variant&2 > 0)
+			for i, p := range e.Predictions {
+				p[0]++ // The Poisson deviance needs positive predictions.
+				e.records.scores[i] = p[0]
+			}
+			e.Name, e.Loss, e.records.Loss = fmt.Sprint(e.Name, ", ", loss), loss, loss
+			e.Report = e.records.Report()
+			examples = append(examples, e)
 		}
 	}
 	for _, e := range examples {
@@ -180,5 +193,41 @@ func TestImportanceOfUsedAndUnusedColumns(t *testing.T) {
 	used, unused := importance.Columns[0], importance.Columns[1]
 	if want := 1000 / math.Sqrt(6); used.Column != "used" || math.Abs(used.Mean/want-1) > 0.03 || used.Deviation == 0 || unused.Mean != 0 {
 		t.Errorf("got %v, expected %.0f and 0", importance.Columns, want)
+	}
+}
+
+// The labels are x plus 0 to 99, so x + 89 is their exact 0.9 quantile, although its RMSE is worse than the mean's.
+func TestQuantileModelIsJudgedByItsPinballLoss(t *testing.T) {
+	plan := Permutation{Seed: 1, Records: 2000, Repeats: 3}
+	predict := func(_ int, order []int) (*Records, error) {
+		r := (&Records{Task: Regression, Loss: Loss{PinballLoss, 0.9}}).Empty()
+		if order == nil {
+			order = sequence(plan.Records)
+		}
+		for i, from := range order {
+			r.Add(Record{Target: float64(i/100 + i%100), Weight: 1}, []float64{float64(from/100 + 89)})
+		}
+		return r, nil
+	}
+	r, _ := predict(-1, nil)
+	report := r.Report()
+	if b := report.Baseline; !b.Beaten || b.Metric != PinballLoss || b.Prediction != "99" || report.Quantile != 0.9 || report.Metrics["r2"] >= 0 {
+		t.Errorf("got metrics %v and baseline %+v", report.Metrics, b)
+	}
+	importance, err := plan.Measure([]string{"x"}, predict)
+	if err != nil || importance.Metric != PinballLoss || importance.Columns[0].Mean <= 0 {
+		t.Errorf("got importance %+v, %v", importance, err)
+	}
+}
+
+func TestUndefinedPoissonDevianceIsOmitted(t *testing.T) {
+	for _, c := range []struct{ label, prediction float64 }{{-1, 1}, {1, 0}, {0, -1}} {
+		r := &Records{Task: Regression, Loss: Loss{Metric: PoissonDeviance}}
+		r.Add(Record{Target: 5, Weight: 1}, []float64{5})
+		r.Add(Record{Target: c.label, Weight: 1}, []float64{c.prediction})
+		report := r.Report()
+		if _, defined := report.Metrics[PoissonDeviance]; defined || report.Baseline.Beaten {
+			t.Errorf("%+v: got metrics %v and baseline %+v", c, report.Metrics, report.Baseline)
+		}
 	}
 }

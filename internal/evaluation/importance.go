@@ -47,7 +47,7 @@ func (p Permutation) Sample(r *Records) (sample []Record) {
 }
 
 // ErrUndefined reports a sample on which the main metric is undefined.
-var ErrUndefined = errors.New("the sample has only one class")
+var ErrUndefined = errors.New("the main metric is undefined on the sample, as with only one class or a negative count")
 
 // Measure returns the importance of the columns. predict returns the predictions for the sample in which record i has
 // the value of record order[i] in one column. For the unchanged sample, column is -1.
@@ -64,7 +64,7 @@ func (p Permutation) Measure(columns []string, predict func(column int, order []
 	for i := range orders {
 		orders[i] = shuffled(len(unchanged.list), random.Key{Seed: p.Seed, Purpose: random.Evaluate, Stream: uint64(i + 1)})
 	}
-	result := &Importance{Metric: unchanged.Task.MainMetric(), Records: len(unchanged.list), Repeats: p.Repeats}
+	result := &Importance{Metric: unchanged.mainMetric(), Records: len(unchanged.list), Repeats: p.Repeats}
 	increases := make([]float64, p.Repeats)
 	for column, name := range columns {
 		var center, variance mean
@@ -73,7 +73,10 @@ func (p Permutation) Measure(columns []string, predict func(column int, order []
 			if err != nil {
 				return nil, err
 			}
-			loss, _ := records.loss() // The labels are unchanged, so it is defined.
+			loss, ok := records.loss()
+			if !ok {
+				return nil, ErrUndefined
+			}
 			increases[i] = loss - base
 			center.add(increases[i], 1)
 		}
@@ -93,7 +96,8 @@ func (r *Records) loss() (loss float64, ok bool) {
 	case Regression:
 		metrics := make(map[string]float64)
 		r.addRegressionMetrics(metrics)
-		return metrics["rmse"], true
+		loss, ok = metrics[r.mainMetric()]
+		return loss, ok
 	case Ranking:
 		k := r.rank(1)
 		auc, _ := k.areas()

@@ -13,14 +13,14 @@ const minProbability = 0x1p-52
 
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool {
-	return slices.Contains([]string{"log_loss", "rmse", "mae", "calibration_error"}, metric)
+	return slices.Contains([]string{"log_loss", "rmse", "mae", "calibration_error", PinballLoss, PoissonDeviance}, metric)
 }
 
-// MainMetric returns the metric by which the baseline and the importance of columns are judged.
-func (t Task) MainMetric() string {
-	switch t {
+// mainMetric returns the metric by which the baseline and the importance of columns are judged.
+func (r *Records) mainMetric() string {
+	switch r.Task {
 	case Regression:
-		return "rmse"
+		return cmp.Or(r.Loss.Metric, "rmse")
 	case Ranking:
 		return "auc"
 	}
@@ -95,6 +95,9 @@ func (r *Records) addRegressionMetrics(metrics map[string]float64) {
 	metrics["rmse"], metrics["mae"] = math.Sqrt(squared.value()), absolute.value()
 	if varies {
 		metrics["r2"] = 1 - squared.sum/variance.sum
+	}
+	if loss, ok := r.meanLoss(); ok {
+		metrics[r.Loss.Metric] = loss
 	}
 }
 
@@ -171,11 +174,11 @@ func sequence(n int) []int {
 
 // baseline evaluates the best constant prediction.
 func (r *Records) baseline() Baseline {
-	b := Baseline{Metric: r.Task.MainMetric()}
+	b := Baseline{Metric: r.mainMetric()}
 	var predictions []float64
 	var class int
 	if r.Task == Regression {
-		center, _ := r.meanTarget()
+		center := r.bestConstant()
 		predictions, b.Prediction = []float64{center}, formatNumber(center)
 	} else {
 		tallies, total := r.tallies(), 0.0
@@ -211,11 +214,12 @@ func (r *Records) merged() []Record {
 
 // beats reports whether a model is better than the baseline by more than rounding errors.
 func beats(metric string, model, baseline map[string]float64) bool {
-	gain := model[metric] - baseline[metric]
+	score, defined := model[metric]
+	gain := score - baseline[metric]
 	if LowerIsBetter(metric) {
 		gain = -gain
 	}
-	return gain > 1e-6*baseline[metric]
+	return defined && gain > 1e-6*baseline[metric]
 }
 
 // ndcgRanks is the number of top-ranked records of a group that ndcg counts.

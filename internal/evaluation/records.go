@@ -29,6 +29,7 @@ type Records struct {
 	// Classes is nil for regression.
 	Classes   []string
 	HasGroups bool
+	Loss      Loss
 
 	list []Record
 	// scores has width() values per record: the predicted number, the probability of the second of two classes, or the
@@ -76,7 +77,7 @@ func (r *Records) All() []Record { return r.list }
 
 // Empty returns records of the same task.
 func (r *Records) Empty() *Records {
-	return &Records{Task: r.Task, Classes: r.Classes, HasGroups: r.HasGroups}
+	return &Records{Task: r.Task, Classes: r.Classes, HasGroups: r.HasGroups, Loss: r.Loss}
 }
 
 // Select returns the records with the given values of Index. Records must have been added by ascending Index.
@@ -110,7 +111,7 @@ func (s *Sampler) Take() bool {
 // Report returns the parts of the report that depend only on the records, of which there must be at least one. The
 // caller adds the rest, and any metrics that it has computed itself.
 func (r *Records) Report() *Report {
-	report := &Report{Format: Format, Task: r.Task, Baseline: r.baseline(), Worst: r.worst()}
+	report := &Report{Format: Format, Task: r.Task, Quantile: r.Loss.Quantile, Baseline: r.baseline(), Worst: r.worst()}
 	report.Metrics, report.Curves = r.measure()
 	report.Baseline.Beaten = beats(report.Baseline.Metric, report.Metrics, report.Baseline.Metrics)
 	switch r.Task {

@@ -47,13 +47,15 @@ type Report struct {
 	//	classifiers  accuracy, log_loss, auc, average_precision, precision, recall, f1
 	//	binary       also calibration, calibration_error, and group_auc if the records have groups
 	//	ranking      auc, average_precision, group_auc
-	//	regression   rmse, mae, r2
+	//	regression   rmse, mae, r2, and pinball_loss or poisson_deviance for a model with that loss
 	//	with groups  also ndcg, unless there are more than two classes
 	//
 	// With two classes, precision, recall and f1 are those of the second, positive class. With more, they are macro
 	// averages over the classes that occur or are predicted.
-	Metrics  map[string]float64 `json:"metrics"`
-	Baseline Baseline           `json:"baseline"`
+	Metrics map[string]float64 `json:"metrics"`
+	// Quantile is the level of pinball_loss, whose values are comparable only at the same level.
+	Quantile float64  `json:"quantile,omitempty"`
+	Baseline Baseline `json:"baseline"`
 	// Threshold is set if the model has a decision threshold. The predicted classes, and so accuracy, precision,
 	// recall, f1 and the confusion matrix, follow it.
 	Threshold *Threshold `json:"threshold,omitempty"`
@@ -90,14 +92,15 @@ type Data struct {
 	Group  string `json:"group,omitempty"`
 }
 
-// Baseline is the best constant prediction for the evaluated records: the class frequencies, or the mean label.
+// Baseline is the best constant prediction for the evaluated records: the class frequencies, the mean label, or
+// for pinball_loss the quantile of the labels.
 type Baseline struct {
-	// Prediction is the most frequent class, or the mean as text.
+	// Prediction is the most frequent class, or the number as text.
 	Prediction string `json:"prediction"`
 	// Metrics has the same names as Report.Metrics.
 	Metrics map[string]float64 `json:"metrics"`
-	// Metric is the task's main metric: log_loss, rmse, or auc for ranking. Beaten reports whether the model is better
-	// by it.
+	// Metric is the main metric: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking. Beaten reports
+	// whether the model is better by it.
 	Metric string `json:"metric"`
 	Beaten bool   `json:"beaten"`
 }

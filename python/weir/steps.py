@@ -544,7 +544,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -573,8 +573,12 @@ class Evaluate(graph.Outputs):
     """Regression: mean absolute error, in the units of the label."""
     r2: float
     """Regression: coefficient of determination. It is 1 for perfect predictions and 0 for the mean label."""
+    pinball_loss: float
+    """For the quantile loss: mean pinball loss at the model's quantile, in the units of the label."""
+    poisson_deviance: float
+    """For the poisson loss: mean Poisson deviance."""
     baseline: float
-    """The log_loss, the rmse, or for ranking the auc, of the best constant prediction."""
+    """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking."""
     beats_baseline: bool
     """Whether the model is better than the baseline."""
     report: Table
@@ -771,7 +775,7 @@ def compare(
     data: Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it.
     model: New model.
     against: Baseline model. If there is no baseline yet, the new model counts as better.
-    metric: Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, and auc or group_auc for ranking.
+    metric: Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss or poisson_deviance for the quantile or poisson loss, and auc or group_auc for ranking.
     confidence: Confidence level of the interval that the outputs 'low' and 'high' report. Default: 0.95.
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.

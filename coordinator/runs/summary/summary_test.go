@@ -184,6 +184,7 @@ func TestMainMetric(t *testing.T) {
 		steps      []*weirv1.Step
 	}{
 		{"a common metric", "evaluate.accuracy", false, []*weirv1.Step{scored}},
+		{"a quantile model", "evaluate.pinball_loss", true, []*weirv1.Step{step("evaluate", map[string]string{"rmse": "3", "pinball_loss": "1"})}},
 		{"a metric used in a condition", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.log_loss < 0.5"}}},
 		{"the metric of a baseline", "evaluate.log_loss", true, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.beats_baseline"}}},
 		{"a condition on a number of records", "evaluate.accuracy", false, []*weirv1.Step{scored, {Name: "deploy", When: "steps.evaluate.records > 10"}}},

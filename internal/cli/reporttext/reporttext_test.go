@@ -37,3 +37,15 @@ func TestBetterModelIsNamedOnlyOnEqualRecords(t *testing.T) {
 		t.Errorf("a model is named as better on other records:\n%s", text)
 	}
 }
+
+func TestPinballLossesAreComparedOnlyAtOneQuantile(t *testing.T) {
+	report := func(quantile, loss float64) *evaluation.Report {
+		return &evaluation.Report{Quantile: quantile, Metrics: map[string]float64{evaluation.PinballLoss: loss}}
+	}
+	for quantile, want := range map[float64]bool{0.9: true, 0.5: false} {
+		text := SideBySide("first", "second", report(0.9, 2), report(quantile, 1))
+		if regexp.MustCompile(`pinball_loss .* second\n`).MatchString(text) != want {
+			t.Errorf("quantile %v:\n%s", quantile, text)
+		}
+	}
+}

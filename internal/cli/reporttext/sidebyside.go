@@ -17,7 +17,7 @@ func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 		x, hasA := a.Metrics[name]
 		y, hasB := b.Metrics[name]
 		row := []string{name, metric(a.Metrics, name), metric(b.Metrics, name), "-", "-"}
-		if hasA && hasB && a.Data.Digest == b.Data.Digest {
+		if hasA && hasB && a.Data.Digest == b.Data.Digest && (name != evaluation.PinballLoss || a.Quantile == b.Quantile) {
 			row[3] = fmt.Sprintf("%+.4g", y-x)
 			switch lossA, lossB := asLoss(name, x), asLoss(name, y); {
 			case lossA < lossB:
@@ -46,7 +46,7 @@ func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 	})
 	p.confusion("confusion matrix of "+nameA, a.Confusion)
 	p.confusion("confusion matrix of "+nameB, b.Confusion)
-	if main := a.Baseline.Metric; main == b.Baseline.Metric {
+	if main := a.Baseline.Metric; main == b.Baseline.Metric && a.Quantile == b.Quantile {
 		pair(main+" by slice", "SLICE", func(r *evaluation.Report) (list []entry) {
 			for _, s := range r.Slices {
 				list = append(list, entry{s.Slice + "=" + s.Value, cell(s.Slice) + "=" + cell(s.Value), metric(s.Metrics, main)})

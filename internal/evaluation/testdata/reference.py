@@ -21,10 +21,14 @@ def ndcg(y, scores, w, groups):
     return np.average([metrics.ndcg_score([y[m]], [scores[m]], k=10) for m in members], weights=[w[m].mean() for m in members])
 
 
-def metrics_of(task, y, p, w, groups):
+def metrics_of(task, y, p, w, groups, loss):
     want = {} if task == "multiclass" else {"ndcg": ndcg(y, p[:, -1], w, groups)}
     if task == "regression":
         functions = {"rmse": metrics.root_mean_squared_error, "mae": metrics.mean_absolute_error, "r2": metrics.r2_score}
+        if loss["Metric"] == "pinball_loss":
+            want["pinball_loss"] = metrics.mean_pinball_loss(y, p[:, 0], sample_weight=w, alpha=loss["Quantile"])
+        elif loss["Metric"] == "poisson_deviance":
+            functions["poisson_deviance"] = metrics.mean_poisson_deviance
         return want | {name: f(y, p[:, 0], sample_weight=w) for name, f in functions.items()}
     scores = p if task == "multiclass" else p[:, 1]
     want["auc"] = metrics.roc_auc_score(y, scores, sample_weight=w, multi_class="ovr")
@@ -88,8 +92,11 @@ def check_case(case):
     report, task = case["Report"], case["Report"]["task"]
     y = y if task == "regression" else y.astype(int)
     constant = [np.average(y, weights=w)] if task == "regression" else np.bincount(y, w) / w.sum()
-    check_metrics(report["metrics"], metrics_of(task, y, p, w, groups))
-    check_metrics(report["baseline"]["metrics"], metrics_of(task, y, np.tile(constant, (len(y), 1)), w, groups))
+    loss = case["Loss"]
+    if loss["Metric"] == "pinball_loss":
+        constant = [min(np.unique(y), key=lambda c: metrics.mean_pinball_loss(y, np.full(len(y), c), sample_weight=w, alpha=loss["Quantile"]))]
+    check_metrics(report["metrics"], metrics_of(task, y, p, w, groups, loss))
+    check_metrics(report["baseline"]["metrics"], metrics_of(task, y, np.tile(constant, (len(y), 1)), w, groups, loss))
     if task == "regression":
         check_residuals(report["residuals"], y - p[:, 0], w)
         check("worst", column(report["worst"], "record"), np.argsort(-abs(y - p[:, 0]), kind="stable")[:20])

@@ -20,7 +20,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	if config.Model.IsImported() && config.Against != nil && !config.Against.IsImported() {
 		config.Data = config.Data.WithSchema(config.Against.Schema) // An imported model adopts the label and classes of the other.
 	}
-	candidate, err := scoreForComparison(ctx, step, &config, config.Model)
+	candidate, err := scoreForComparison(ctx, step, &config, config.Model, nil)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
 	}
@@ -35,7 +35,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	} else if err := checkSameTask(candidate.data.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(err)
 	}
-	baseline, err := scoreForComparison(ctx, step, &config, *config.Against)
+	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, candidate)
 	if err != nil {
 		return nil, fmt.Errorf("against: %w", err)
 	}
@@ -63,19 +63,24 @@ func isBetter(c model.Comparison, atLeast, tolerance float64) bool {
 
 // scoredModel is the evaluation of one model. labels holds the label of each record in a model-independent encoding.
 type scoredModel struct {
+	model      *model.Model
 	evaluation *model.Evaluation
 	data       dataloader.Dataset
 	labels     []float32
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
-func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained) (*scoredModel, error) {
+// The baseline is scored by the loss of candidate, which is nil for the candidate itself.
+func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel) (*scoredModel, error) {
 	s, data, release, err := openScorer(ctx, step, trained, config.Data)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	v := &scoredModel{evaluation: s.Model.NewEvaluation(), data: data}
+	if candidate != nil {
+		s.Model = s.Model.WithRegressionLoss(candidate.model.RegressionLoss())
+	}
+	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)

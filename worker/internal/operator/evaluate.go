@@ -39,6 +39,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
 		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
 	}
+	if metric := s.Model.RegressionLoss().Metric; metric != "" && outputs[metric] == nil {
+		step.Notes.Notef("%s is undefined, because a label is negative or a prediction is 0; check the labels", metric)
+	}
 	if d, found := evaluation.Dominant(); found {
 		step.Notes.Notef("%v", atRecord(ctx, s.open, data, d.Record, fmt.Errorf(
 			"this record alone causes %.0f%% of the loss on %d records, and without it %s would be %.4g instead of %.4g; "+

@@ -15,7 +15,7 @@ func (s *Scorer) collect(data dataloader.Dataset) *evaluation.Records {
 	r := &evaluation.Records{Task: evaluation.Multiclass, Classes: data.Schema.Classes}
 	switch {
 	case data.Schema.IsNumber():
-		r.Task, r.Classes = evaluation.Regression, nil
+		r.Task, r.Classes, r.Loss = evaluation.Regression, nil, s.Model.RegressionLoss()
 	case s.Model.Loss().RanksOnly():
 		r.Task = evaluation.Ranking
 	case len(r.Classes) == 2:

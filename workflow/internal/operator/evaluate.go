@@ -19,7 +19,7 @@ type EvaluateConfig struct {
 var _ = register(Operator{
 	Name: "evaluate", position: 3,
 	Traits:   Traits{ReadsTables: true, Scores: true},
-	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "rmse {rmse}"},
+	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "pinball_loss {pinball_loss}", "poisson_deviance {poisson_deviance}", "rmse {rmse}"},
 	Computes: true,
 	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
@@ -43,7 +43,9 @@ var _ = register(Operator{
 		{Name: "ndcg", Kind: Number, Doc: "With groups, for two classes or a non-negative numeric label: mean normalized discounted cumulative gain of the 10 highest scores of each group."},
 		{Name: "mae", Kind: Number, Doc: "Regression: mean absolute error, in the units of the label."},
 		{Name: "r2", Kind: Number, Doc: "Regression: coefficient of determination. It is 1 for perfect predictions and 0 for the mean label."},
-		{Name: "baseline", Kind: Number, Doc: "The log_loss, the rmse, or for ranking the auc, of the best constant prediction."},
+		{Name: "pinball_loss", Kind: Number, Doc: "For the quantile loss: mean pinball loss at the model's quantile, in the units of the label."},
+		{Name: "poisson_deviance", Kind: Number, Doc: "For the poisson loss: mean Poisson deviance."},
+		{Name: "baseline", Kind: Number, Doc: "Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking."},
 		{Name: "beats_baseline", Kind: Boolean, Doc: "Whether the model is better than the baseline."},
 		{Name: "report", Kind: File, Doc: "Evaluation report, as a JSON file; see docs/guides/evaluation.md."},
 		{Name: "model_digest", Kind: Text, Doc: "Digest of the evaluated model."},
