@@ -118,9 +118,11 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 	isParquet := format == formatParquet
 	values, nonNumbers, sampled := 0, 0, 0
 	add := func(text string) {
+		// Booleans in text are not inferred to be numbers, which would add a feature to existing workflows.
+		isText := model.BooleanAsInteger(text) != text
 		if _, err := l.Number(text); errors.Is(err, tabular.ErrMissing) {
 			hasMissing = true
-		} else if values++; err != nil && !(isParquet && (text == "true" || text == "false")) {
+		} else if values++; (err != nil || isText) && !(isParquet && (text == "true" || text == "false")) {
 			nonNumbers++
 		}
 	}

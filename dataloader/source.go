@@ -212,7 +212,7 @@ func (p *Place) Number(field int, text string) (float32, error) {
 	if text = strings.TrimSpace(text); l.Markers.Missing(text, true) {
 		return tabular.MissingNumber, nil
 	}
-	number, err := l.Number(text)
+	number, err := l.Number(model.BooleanAsInteger(text))
 	if err != nil {
 		return 0, p.Wrong(field, err)
 	}

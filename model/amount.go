@@ -108,3 +108,15 @@ func NumberAdvice(text string) string {
 	}
 	return "use a decimal point and no thousands separators, as in 1234.5"
 }
+
+// BooleanAsInteger converts true and false, in any case, to 1 and 0. It returns other strings unchanged. Use it where a
+// number is required, never to decide whether a column is numeric.
+func BooleanAsInteger(text string) string {
+	switch word := strings.TrimSpace(text); {
+	case strings.EqualFold(word, "false"):
+		return "0"
+	case strings.EqualFold(word, "true"):
+		return "1"
+	}
+	return text
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/model"
 )
 
 // Table is an in-memory table of records. Values are stored as strings and parsed on demand by Numbers.
@@ -114,7 +115,7 @@ func (t *Table) Numbers(columns ...string) (*tensor.Dense, error) {
 			return nil, err
 		}
 		for r, text := range strs {
-			if values[r*len(columns)+i], err = dataloader.Quantity(text, &markers); err != nil {
+			if values[r*len(columns)+i], err = dataloader.Quantity(model.BooleanAsInteger(text), &markers); err != nil {
 				return nil, fmt.Errorf("record %d, column %s: %w", r+1, name, err)
 			}
 		}

@@ -144,3 +144,7 @@ const (
 	// Folds adds stratified splits and cross-validation.
 	Folds Edition = 3
 )
+
+// BooleanNumbers reads the text true and false as 1 and 0 in a numeric column. Earlier editions reject such records, or
+// skip them as bad records.
+const BooleanNumbers Edition = 3

@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/model"
 )
 
 const (
@@ -102,7 +103,7 @@ func (p prediction) loss(f *weirv1.RequestFeedback) (loss float64, problem strin
 		}
 		return 1, ""
 	}
-	x, err := strconv.ParseFloat(f.Label, 64)
+	x, err := strconv.ParseFloat(model.BooleanAsInteger(f.Label), 64)
 	loss = math.Abs(x - math.Float64frombits(p.Values[f.GetRecord()]))
 	if err != nil || !(loss <= maxMagnitude) {
 		return 0, fmt.Sprintf("%.40q cannot be compared with the number that version %d predicts", f.Label, p.version.Version)

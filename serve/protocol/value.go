@@ -85,7 +85,7 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 			return float32(math.NaN()), nil
 		}
 		var err error
-		if widened, err = strconv.ParseFloat(text, 32); errors.Is(err, strconv.ErrSyntax) {
+		if widened, err = strconv.ParseFloat(model.BooleanAsInteger(text), 32); errors.Is(err, strconv.ErrSyntax) {
 			widened, err = strconv.ParseFloat(model.Amount(text), 32)
 		}
 		if errors.Is(err, strconv.ErrRange) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -291,6 +292,9 @@ func (l *Layout) Class(text string) (string, error) {
 	}
 	if l.belowClass == "" {
 		l.belowClass, l.aboveClass = model.ThresholdClasses(*l.Threshold)
+	}
+	if l.Rules.Edition.Has(edition.BooleanNumbers) {
+		text = model.BooleanAsInteger(text)
 	}
 	number, err := ParseNumber(text)
 	if number < *l.Threshold {

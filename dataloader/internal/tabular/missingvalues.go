@@ -25,11 +25,16 @@ func (t *ColumnTraits) add(text string, markers *model.Markers) {
 	t.HasWords = !markers.Missing(text, true) && !model.IsQuantity(text)
 }
 
-// Number is like ParseNumber, but also accepts currency amounts and recognizes missing-value markers.
+// Number is like ParseNumber, but also accepts currency amounts and booleans, and recognizes missing-value markers.
 func (l *Layout) Number(field string) (float32, error) {
 	v, err := ParseNumber(field)
 	if err != nil && err != ErrMissing && l.Markers.Missing(strings.TrimSpace(field), true) {
 		return MissingNumber, ErrMissing
+	}
+	if err != nil && l.Rules.Edition.Has(edition.BooleanNumbers) {
+		if number := model.BooleanAsInteger(field); number != field {
+			return ParseNumber(number)
+		}
 	}
 	if err != nil && l.Rules.Edition.Has(edition.Amounts) {
 		if number := model.Amount(field); number != "" {

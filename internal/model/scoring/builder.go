@@ -1,8 +1,6 @@
 package scoring
 
 import (
-	"strings"
-
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
 )
@@ -30,7 +28,7 @@ func (b *BatchBuilder) Add(fields []string, at *dataloader.Place) error {
 		case Category:
 			column.Strings = append(column.Strings, at.Plain(first+i, text))
 		case Float64:
-			x, err := dataloader.Quantity(booleanAsInteger(text), &b.markers)
+			x, err := dataloader.Quantity(model.BooleanAsInteger(text), &b.markers)
 			if err != nil {
 				return at.Wrong(first+i, err)
 			}
@@ -55,15 +53,4 @@ func (b *BatchBuilder) Take() Batch {
 	batch := b.batch
 	b.batch = Batch{Columns: make([]Column, len(b.inputs))}
 	return batch
-}
-
-// booleanAsInteger converts true and false to 1 and 0, as libraries do. It returns other strings unchanged.
-func booleanAsInteger(text string) string {
-	switch {
-	case strings.EqualFold(text, "false"):
-		return "0"
-	case strings.EqualFold(text, "true"):
-		return "1"
-	}
-	return text
 }

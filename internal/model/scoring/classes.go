@@ -56,7 +56,7 @@ func OwnClass(m Model, class int) int {
 
 // looseValue ignores case, and equates booleans with the integers to which libraries convert them.
 func looseValue(class string) string {
-	return booleanAsInteger(strings.ToLower(model.PlainValue(class)))
+	return model.BooleanAsInteger(strings.ToLower(model.PlainValue(class)))
 }
 
 type reordered struct {

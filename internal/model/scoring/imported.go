@@ -84,7 +84,7 @@ func appendValue(t *protocol.Tensor, c Column, row int) error {
 	}
 	text := c.Strings[row]
 	if t.Datatype != model.DatatypeText {
-		if text = booleanAsInteger(text); text == "" {
+		if text = model.BooleanAsInteger(text); text == "" {
 			return errMissingInteger
 		}
 	}

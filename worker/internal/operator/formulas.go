@@ -124,6 +124,9 @@ func typedValue(text string, column formula.Column, origin *formula.Origin, mark
 // likelier mistake.
 func numberValue(text, column string, markers *model.Markers) (formula.Value, error) {
 	v, err := dataloader.ExactQuantity(text, markers)
+	if number := model.BooleanAsInteger(text); err != nil && number != text {
+		return dataloader.ExactQuantity(number, markers)
+	}
 	if err != nil && model.IsQuantity(strings.TrimSpace(text)) {
 		return v, fmt.Errorf("%.40q is a time, not a number; if the column holds times, compute with seconds(%s), "+
 			"the seconds since 1970", text, reference(column))
