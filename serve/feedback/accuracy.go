@@ -32,29 +32,42 @@ type scorer struct {
 	problem string
 }
 
+// add counts the newest well-formed outcome of each key.
 func (s *scorer) add(r *request) {
-	isAmbiguous := slices.ContainsFunc(r.served, func(p prediction) bool { return p.Ambiguous })
-	for _, f := range r.outcomes {
-		isKnown, isMatched := false, false
-		for _, p := range r.served {
-			if !isAmbiguous && f.GetRecord() < p.Records {
-				isKnown, isMatched = true, s.score(p, f) || isMatched
-			}
-		}
-		switch {
-		case isMatched:
-			s.total.Matched++
-		case isKnown:
-			s.total.Malformed++
-		default:
-			s.total.Unknown++
-			if isAmbiguous {
-				s.ambiguous++
-			} else if len(r.served) == 0 && age(f.Time, s.now) < pendingTime {
-				s.pending++
+	for _, list := range r.outcomes {
+		for earlier, f := range slices.Backward(list) {
+			if s.count(r, f) {
+				s.total.Duplicate += uint64(earlier)
+				break
 			}
 		}
 	}
+}
+
+// count adds one outcome of a request, and reports whether it replaces earlier ones.
+func (s *scorer) count(r *request, f *weirv1.RequestFeedback) bool {
+	isAmbiguous := slices.ContainsFunc(r.served, func(p prediction) bool { return p.Ambiguous })
+	isKnown, isMatched := false, false
+	for _, p := range r.served {
+		if !isAmbiguous && f.GetRecord() < p.Records {
+			isKnown, isMatched = true, s.score(p, f) || isMatched
+		}
+	}
+	switch {
+	case isMatched:
+		s.total.Matched++
+	case isKnown:
+		s.total.Malformed++
+		return false
+	default:
+		s.total.Unknown++
+		if isAmbiguous {
+			s.ambiguous++
+		} else if len(r.served) == 0 && age(f.Time, s.now) < pendingTime {
+			s.pending++
+		}
+	}
+	return true
 }
 
 // score adds one outcome to the totals of a version, and reports whether it is valid for that version.

@@ -1,6 +1,7 @@
 package feedback
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -20,6 +21,8 @@ const (
 	orphanTime  = time.Hour
 	// maxJoinBytes bounds the estimated memory of one deployment's requests. Beyond it, request IDs are sampled.
 	maxJoinBytes = 32 << 20
+	// maxLabels is the number of distinct labels that are kept for one record.
+	maxLabels = 8
 )
 
 // join matches the feedback of one deployment with its predictions, by request ID (J13). Events may arrive in any
@@ -36,8 +39,10 @@ type join struct {
 
 // request holds the events of one request ID.
 type request struct {
-	served   []prediction // at most one per version
-	outcomes map[outcomeKey]*weirv1.RequestFeedback
+	served []prediction // at most one per version
+	// outcomes has the distinct labels of each record, oldest first, and the newest report of each value. Only the
+	// prediction, which may arrive last, tells whether a correction is valid.
+	outcomes map[outcomeKey][]*weirv1.RequestFeedback
 }
 
 type prediction struct {
@@ -124,22 +129,30 @@ func (j *join) addOutcome(r *request, f *weirv1.RequestFeedback) {
 		j.closed.Late++
 		return
 	}
-	if known := r.outcomes[keyOf(f)]; known != nil {
-		if j.closed.Duplicate++; f.Time < known.Time {
-			return
-		}
-		j.bytes -= outcomeBytes(known)
-	}
 	if r.outcomes == nil {
-		r.outcomes = make(map[outcomeKey]*weirv1.RequestFeedback)
+		r.outcomes = make(map[outcomeKey][]*weirv1.RequestFeedback)
 		j.bytes += outcomeMapBytes
 	}
-	r.outcomes[keyOf(f)] = f
+	list := append(r.outcomes[keyOf(f)], f)
 	j.bytes += outcomeBytes(f)
+	slices.SortStableFunc(list, func(a, b *weirv1.RequestFeedback) int { return cmp.Compare(a.Time, b.Time) })
+	repeats := func(g *weirv1.RequestFeedback) bool {
+		return g.Label == f.Label && (g.Record == nil) == (f.Record == nil)
+	}
+	oldest := slices.IndexFunc(list, repeats)
+	if !slices.ContainsFunc(list[oldest+1:], repeats) {
+		oldest = len(list) - maxLabels - 1 // negative unless the list is too long
+	}
+	if oldest >= 0 {
+		j.closed.Duplicate++
+		j.bytes -= outcomeBytes(list[oldest])
+		list = slices.Delete(list, oldest, oldest+1)
+	}
+	r.outcomes[keyOf(f)] = list
 }
 
 // outcomeMapBytes is the size of the smallest map.
-const outcomeMapBytes = 336
+const outcomeMapBytes = 464
 
 func outcomeBytes(f *weirv1.RequestFeedback) int { return 160 + len(f.Name) + len(f.Label) }
 
@@ -152,10 +165,21 @@ func (r *request) bytes() int {
 	if r.outcomes != nil {
 		n += outcomeMapBytes
 	}
-	for _, f := range r.outcomes {
+	for f := range r.allOutcomes {
 		n += outcomeBytes(f)
 	}
 	return n
+}
+
+// allOutcomes yields the outcomes of a request, those of one key in order.
+func (r *request) allOutcomes(yield func(*weirv1.RequestFeedback) bool) {
+	for _, list := range r.outcomes {
+		for _, f := range list {
+			if !yield(f) {
+				return
+			}
+		}
+	}
 }
 
 // expire removes the requests that expect no more events, and samples more IDs again if memory allows.
@@ -164,7 +188,7 @@ func (j *join) expire(now time.Time) {
 		if len(r.served) > 0 {
 			return age(r.served[0].Time, now) > 2*feedbackWindow
 		}
-		for _, f := range r.outcomes {
+		for f := range r.allOutcomes {
 			if age(f.Time, now) <= orphanTime {
 				return false
 			}
@@ -203,7 +227,7 @@ func (j *join) state(segments map[string]uint64, _ time.Time) proto.Message {
 			}
 			groups[key].Requests = append(groups[key].Requests, p.RequestPredictions)
 		}
-		open.Outcomes = slices.AppendSeq(open.Outcomes, maps.Values(r.outcomes))
+		open.Outcomes = slices.AppendSeq(open.Outcomes, r.allOutcomes)
 	}
 	return &weirv1.LiveSums{Created: j.created, Segments: segments, Every: j.every, Open: open, Closed: j.closed}
 }

@@ -129,6 +129,20 @@ func TestLiveAccuracy(t *testing.T) {
 	})
 }
 
+func TestMalformedCorrectionKeepsTheEarlierLabel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		for _, label := range []string{"false", "true", "true", `"maybe"`} {
+			s.send(http.StatusOK, `{"id": "a", "label": `+label+`}`)
+			time.Sleep(time.Second)
+		}
+		s.expect("matched 0, pending 1, late 0, unknown 0, duplicate 3, malformed 0")
+		s.compact()
+		s.classify(1, "a", "true") // Its segment arrives after the feedback.
+		s.expect("matched 1, pending 0, late 0, unknown 0, duplicate 2, malformed 1; v1 1.00 of 1, 1 recent")
+	})
+}
+
 func TestLiveErrorsAndValues(t *testing.T) {
 	s := newSite(t)
 	s.serve(1, Served{ID: "a", Numbers: []float64{10, 20}})
