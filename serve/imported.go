@@ -26,6 +26,9 @@ func (m importedModel) close() {
 }
 
 func (m importedModel) predict(ctx context.Context, jobs []*job) error {
+	for _, j := range jobs {
+		j.result.Unknown = runtime.CountUnknown(m.Model, j.query.Tensors)
+	}
 	if len(jobs) == 1 {
 		outputs, err := m.Run(ctx, jobs[0].query.Tensors)
 		jobs[0].result.Tensors = outputs

@@ -35,6 +35,9 @@ func (l *loadedModel) monitorImported(baseline *drift.Baseline) {
 		return
 	}
 	l.schema = &model.Schema{Classes: s.Classes, Baseline: baseline}
+	for _, p := range l.columns().Inputs[l.columns().Numbers:] {
+		l.schema.Categories = append(l.schema.Categories, p.Name)
+	}
 	if baseline != nil {
 		l.schema.ClassRecords = baseline.ClassRecords
 	}

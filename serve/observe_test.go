@@ -199,3 +199,20 @@ func (p *pushed) inputWidth() int64 {
 	}
 	return d.Signature.Inputs[0].Shape[0]
 }
+
+func TestUnseenCategoriesOfAnImportedModel(t *testing.T) {
+	p := push(t, "../internal/model/forest/lightgbm/testdata/model.txt", runtime.Names{Columns: []string{"age", "city", "shop"}}, "")
+	infer := func(shop string) string {
+		return string(p.Answer(t.Context(), &protocol.Request{
+			Deployment: "churn", Version: p.version, Method: http.MethodPost, Path: protocol.PathInfer, Header: protocol.Header{JSONBytes: -1},
+			Body: fmt.Appendf(nil, `{"inputs": [{"name": "age", "shape": [1], "datatype": "FP64", "data": [30]},
+				{"name": "city", "shape": [1], "datatype": "BYTES", "data": ["Oslo"]},
+				{"name": "shop", "shape": [1], "datatype": "BYTES", "data": [%q]}]}`, shop),
+		}).Body)
+	}
+	expectParts(t, infer("11"), `"unknown_categories":"shop"`, `"unknown_share":0.5`)
+	if body := infer("10"); strings.Contains(body, "unknown") {
+		t.Errorf("known categories: %s", body)
+	}
+	expectParts(t, p.call(http.StatusOK, protocol.Request{}), `"unknown_values":{"shop":0.5}`)
+}

@@ -119,7 +119,7 @@ func (s *versionStats) recordValues(j *job, series *series) {
 			series.missing.Add(float64(missing))
 		}
 	}
-	if u := &j.result.Unknown; u.Total > 0 && !j.model.isImported() { // A pooled job keeps the counts of its last native model.
+	if u := &j.result.Unknown; u.Total > 0 {
 		s.numCategorical += uint64(u.Total)
 		series.categories.Add(float64(u.Total))
 		if n := u.Count(); n > 0 {

@@ -281,6 +281,8 @@ class Cluster:
             inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
             workflow = serving.push_workflow(path, name, alias, reference is not None, label=label, **names)
             run = self.submit(workflow, inputs).wait(quiet=True)
+        for note in run.get("export.notes", ()):
+            warnings.warn(f"{name}: {note}", stacklevel=2)
         return f"{run['export.model']['name']}@{run['export.model']['version']}"
 
     def deploy(self, /, model: str | int | Run, name: str = "", **settings: Any) -> str:

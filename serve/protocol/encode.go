@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 )
 
 // Response parameters. They identify the serving version and report unknown category values. During a rollout they also
@@ -32,20 +33,36 @@ func (u *Unknown) Count() (unknown int) {
 	return unknown
 }
 
-// unknown returns the fraction of unknown values and the affected categories. It reports none for imported models, or
-// for models of the first edition, whose responses must not change.
+// unknown returns the fraction of unknown values and the affected categories. It reports none for models of the first
+// edition, whose responses must not change.
 func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	n := u.Count()
-	if n == 0 || m.isImported || !m.edition.Has(edition.EqualValues) {
+	if n == 0 || !m.isImported && !m.edition.Has(edition.EqualValues) {
 		return 0, ""
 	}
 	var names []string
 	for i, n := range u.ByCategory {
 		if n > 0 {
-			names = append(names, m.predictor.Categories[i].String())
+			names = append(names, m.categoryName(i))
 		}
 	}
 	return float64(n) / float64(u.Total), strings.Join(names, ", ")
+}
+
+// categoryName returns the name of entry i of Unknown.ByCategory. An imported model has one for each string input.
+func (m *Model) categoryName(i int) string {
+	if !m.isImported {
+		return m.predictor.Categories[i].String()
+	}
+	for _, p := range m.signature.Inputs {
+		if p.Datatype != model.DatatypeText {
+			continue
+		}
+		if i--; i < 0 {
+			return p.Name
+		}
+	}
+	return ""
 }
 
 // encodeV2 returns a V2 response body and the length of its JSON part, or -1 if no binary tensors follow.

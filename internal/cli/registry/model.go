@@ -65,7 +65,7 @@ in the output.`,
 func listModels(versions []*weirv1.ModelVersion, digest func(string) string) output.List {
 	l := output.List{
 		Value: output.Messages(versions), EmptyMessage: "no models in the registry; add one with an 'export' step or 'weir model push'",
-		Header: []string{"MODEL", "VERSION", "ALIASES", "SERVED BY", "DIGEST", "CREATED", "DERIVED FROM", "USED BY RUNS", "RUN", "STEP", "FILES"}, DefaultColumns: 8,
+		Header: []string{"MODEL", "VERSION", "ALIASES", "SERVED BY", "DIGEST", "CREATED", "RUN INPUTS", "USED BY RUNS", "RUN", "STEP", "FILES"}, DefaultColumns: 8,
 	}
 	for _, v := range versions {
 		l.Rows = append(l.Rows, []string{
@@ -317,7 +317,7 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 		err = found.Name(args[1], opts.names)
 	}
 	if err == nil && opts.reference != "" {
-		if found.Description.Baseline, err = readBaseline(cmd.Context(), found.Description.Signature, opts.reference); err != nil {
+		if err = useReference(cmd.Context(), found, opts.reference, cmd.ErrOrStderr()); err != nil {
 			err = fmt.Errorf("--reference: %w", err)
 		}
 	}

@@ -2,19 +2,20 @@ package registry
 
 import (
 	"context"
+	"fmt"
+	"io"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/model/scoring"
-	"github.com/weir-ml/weir/model"
 )
 
-// readBaseline computes the drift baseline of a model from a table on this machine: a file, a directory or a glob.
-func readBaseline(ctx context.Context, s *model.Signature, table string) (*drift.Baseline, error) {
+// useReference is scoring.UseReference for a table on this machine: a file, a directory or a glob.
+func useReference(ctx context.Context, found *runtime.Found, table string, warnings io.Writer) error {
 	paths, err := source.Find(ctx, table)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	files := make([]dataloader.File, len(paths))
 	for i, path := range paths {
@@ -22,7 +23,7 @@ func readBaseline(ctx context.Context, s *model.Signature, table string) (*drift
 	}
 	records, err := dataloader.NewSource(files, nil, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return scoring.Baseline(ctx, s, records, source.Open)
+	return scoring.UseReference(ctx, found, records, source.Open, func(text string) { fmt.Fprintln(warnings, "warning:", text) })
 }

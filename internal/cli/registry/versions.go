@@ -185,7 +185,7 @@ func (k Kind) removeVersions(ctx context.Context, cmd *cobra.Command, client wei
 	return nil
 }
 
-// formatSources lists the versions from which a version was derived.
+// formatSources lists the versions that a version's run read, whether to train it or only to compare it.
 func formatSources(lineage *weirv1.Lineage) string {
 	var names []string
 	for _, use := range lineage.GetMadeFrom() {

@@ -245,20 +245,23 @@ func readExamples(paths map[string]string) (map[string][]byte, error) {
 // startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
 // serving.
 func startWithFiles(ctx context.Context, paths map[string]string, runtime string) (*program, error) {
-	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, nil, func(dir string) error {
-		for name, path := range paths {
-			to := filepath.Join(dir, filepath.FromSlash(name))
-			if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
-				return err
-			}
-			if abs, err := filepath.Abs(path); err != nil {
-				return err
-			} else if err := os.Symlink(abs, to); err != nil {
-				return err
-			}
+	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, nil, func(dir string) error { return linkFiles(paths, dir) })
+}
+
+// linkFiles creates links in dir to the files whose local paths are given by name.
+func linkFiles(paths map[string]string, dir string) error {
+	for name, path := range paths {
+		to := filepath.Join(dir, filepath.FromSlash(name))
+		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+			return err
 		}
-		return nil
-	})
+		if abs, err := filepath.Abs(path); err != nil {
+			return err
+		} else if err := os.Symlink(abs, to); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // runProbes runs the model on synthetic records to infer its output types and shapes and its batch size. declared is

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"path"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -53,8 +54,6 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 	if err != nil {
 		return nil, err
 	}
-	signature := d.Signature
-	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
 	read := func(name string) ([]byte, error) {
 		file, known := d.Files[name]
 		if !known {
@@ -62,23 +61,43 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 		}
 		return cas.New(cfg.Store).Get(ctx, file.Digest, file.Bytes)
 	}
+	return start(ctx, cfg, *d, version.GetPrefix(), read, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
+}
+
+// Load loads the model from its local files, as it will run once it is registered.
+func (f *Found) Load(ctx context.Context) (Model, error) {
+	d := f.Description
+	d.Files = make(map[string]cas.File, len(f.Paths))
+	for name := range f.Paths {
+		d.Files[name] = cas.File{}
+	}
+	read := func(name string) ([]byte, error) { return os.ReadFile(f.Paths[name]) }
+	return start(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, d, "model", read, func(dir string) error { return linkFiles(f.Paths, dir) })
+}
+
+// start loads a model in its runtime. read returns one of the model's files, and fetch puts all of them in a directory.
+func start(ctx context.Context, cfg Config, d foreign.Description, prefix string,
+	read func(name string) ([]byte, error), fetch func(dir string) error,
+) (_ Model, err error) {
+	signature := d.Signature
+	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
 	var m Model
 	var declared int
 	switch d.Runtime {
 	case foreign.Kept:
 		return nil, errors.New(d.Unserved())
 	case foreign.Trees:
-		if m, err = loadTrees(d, signature.Inputs, read); err != nil {
-			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
+		if m, err = loadTrees(&d, signature.Inputs, read); err != nil {
+			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
 	case foreign.ONNX:
 		n, err := openNative(read)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
+			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
 		if err := n.graph.Check(); err != nil && cfg.Logger != nil { // An earlier release registered it without this check.
 			cfg.Logger.Warn("predictions may be wrong; register the model again to serve it with onnxruntime",
-				"model", version.GetPrefix(), "error", err)
+				"model", prefix, "error", err)
 		}
 		n.signature = d.Signature
 		m, declared = n, n.graph.Batch()
@@ -88,9 +107,9 @@ func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model
 			settings[foreign.MethodsSetting] = "" // Without it, the runtime detects them as at registration.
 		}
 		maps.Copy(settings, d.Settings)
-		p, err := startProgram(ctx, cfg, path.Dir(version.GetPrefix()), d.Runtime, settings, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
+		p, err := startProgram(ctx, cfg, path.Dir(prefix), d.Runtime, settings, fetch)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", version.GetPrefix(), err)
+			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
 		p.signature = d.Signature
 		m, declared = p, p.records

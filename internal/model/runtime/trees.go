@@ -26,6 +26,20 @@ type Explainer interface {
 	Explain(ctx context.Context, inputs []protocol.Tensor) ([][]float64, error)
 }
 
+// unknownCounter is a capability of models that know the categories of their training data.
+type unknownCounter interface {
+	countUnknown(inputs []protocol.Tensor) protocol.Unknown
+}
+
+// CountUnknown counts the categories in the inputs of Run that m did not see in training. The result has a category for
+// each string input, in order. It is zero if m does not know its categories.
+func CountUnknown(m Model, inputs []protocol.Tensor) protocol.Unknown {
+	if counter, ok := Unwrap(m).(unknownCounter); ok {
+		return counter.countUnknown(inputs)
+	}
+	return protocol.Unknown{}
+}
+
 // trees runs a LightGBM or XGBoost model in this process.
 type trees struct {
 	predictor *forest.Predictor
@@ -128,6 +142,32 @@ func (t *trees) Explain(ctx context.Context, inputs []protocol.Tensor) ([][]floa
 	return explanations, nil
 }
 
+func (t *trees) countUnknown(inputs []protocol.Tensor) (u protocol.Unknown) {
+	if !slices.ContainsFunc(t.categories, func(c *categoryCodes) bool { return c != nil }) {
+		return u
+	}
+	for column, input := range inputs {
+		if input.Datatype != model.DatatypeText {
+			continue
+		}
+		unknown := 0
+		for codes, data := t.categories[column], input.Data; codes != nil; {
+			end, err := stringEnd(data)
+			if err != nil { // the end of the column
+				break
+			}
+			if name := data[4:end]; math.IsNaN(codes.find(name)) && !defaultMarkers.Missing(model.PlainValue(string(name)), false) {
+				unknown++
+			}
+			data = data[end:]
+		}
+		u.Total, u.ByCategory = u.Total+int(input.Shape[0]), append(u.ByCategory, unknown)
+	}
+	return u
+}
+
+var defaultMarkers = model.NewMarkers(edition.Newest, nil)
+
 // rows converts one tensor per column to the rows of package forest.
 func (t *trees) rows(inputs []protocol.Tensor) (rows []float64, count int, err error) {
 	count, width := int(inputs[0].Shape[0]), len(inputs)
@@ -197,7 +237,7 @@ func (c *categoryCodes) find(name []byte) float64 {
 // parseCode parses the value of a categorical column that was trained on integer codes.
 func parseCode(text string) (float64, error) {
 	text = model.PlainValue(text)
-	if markers := model.NewMarkers(edition.Newest, nil); markers.Missing(text, true) {
+	if defaultMarkers.Missing(text, true) {
 		return math.NaN(), nil
 	}
 	code, err := strconv.ParseInt(text, 10, 64)

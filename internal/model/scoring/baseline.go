@@ -1,6 +1,7 @@
 package scoring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,12 +22,23 @@ const maxCandidates = 1000
 // Baseline returns the drift baseline of an imported model with the signature s, given a table like its training data.
 // If the table has the model's label, the baseline also describes that.
 func Baseline(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*drift.Baseline, error) {
+	r, err := readReference(ctx, s, source, open)
+	if err != nil {
+		return nil, err
+	}
+	return r.baseline(), nil
+}
+
+func readReference(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*reference, error) {
 	table, err := runtime.TableOf(s)
 	if err != nil {
 		return nil, err
 	}
 	names, err := source.Names(ctx, open)
 	if err != nil {
+		return nil, err
+	}
+	if err := checkUnderscores(s.Inputs, names); err != nil {
 		return nil, err
 	}
 	r := newReference(table.Signature)
@@ -46,7 +58,28 @@ func Baseline(ctx context.Context, s *model.Signature, source dataloader.Source,
 	if r.records < drift.MinRecords {
 		return nil, fmt.Errorf("the table has %d records; a baseline needs at least %d", r.records, drift.MinRecords)
 	}
-	return r.baseline(), nil
+	return r, nil
+}
+
+// checkUnderscores reports an input that a table has only with spaces in its name, which LightGBM does not store.
+func checkUnderscores(inputs []model.Port, columns []string) error {
+	original := make(map[string]string, len(columns))
+	for _, name := range columns {
+		if stored := strings.ReplaceAll(name, " ", "_"); stored == name || original[stored] == "" {
+			original[stored] = name
+		}
+	}
+	names, example := make([]string, len(inputs)), -1
+	for i, p := range inputs {
+		if names[i] = cmp.Or(original[p.Name], p.Name); names[i] != p.Name {
+			example = i
+		}
+	}
+	if example < 0 {
+		return nil
+	}
+	return fmt.Errorf("the model reads %q, but the table has %q; LightGBM replaces spaces in names, so specify 'columns' (%.500s) %s",
+		inputs[example].Name, names[example], strings.Join(names, ","), runtime.NamingHint)
 }
 
 // reference samples the records of a reference table.

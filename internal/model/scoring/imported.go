@@ -73,6 +73,8 @@ func (m *imported) Predict(ctx context.Context, b Batch) (p Predictions, err err
 	if p.Values, p.Classes, err = m.outputs.Decode(outputs, b.Rows); err != nil {
 		return p, m.findRejected(ctx, b, err)
 	}
+	unknown := runtime.CountUnknown(m.model, inputs)
+	p.Categorical, p.Unknown = unknown.Total, unknown.Count()
 	return p, nil
 }
 

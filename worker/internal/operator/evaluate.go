@@ -36,6 +36,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 		return nil, Permanent(errNoWeight)
 	}
 	outputs := metricsOf(evaluation, records)
+	if s.categorical > 0 {
+		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
+	}
 	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
 		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
 	}

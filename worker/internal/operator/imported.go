@@ -11,7 +11,6 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
@@ -100,24 +99,24 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 		step.Logger.Warn(runtime.CoupledNote, "model", config.Name)
 	}
 	if config.Reference != "" {
-		if found.Description.Baseline, err = readBaseline(ctx, step, found.Description.Signature, config.Reference); err != nil {
+		if err := useReference(ctx, step, found, config.Reference); err != nil {
 			return model.Exported{}, fmt.Errorf("reference: %w", err)
 		}
 	}
 	return storeImported(ctx, to, config.Name, &found.Description, found.Paths)
 }
 
-// readBaseline computes the drift baseline of a model from a table or a set of a split.
-func readBaseline(ctx context.Context, step Step, s *model.Signature, table string) (*drift.Baseline, error) {
+// useReference is scoring.UseReference for a table or a set of a split.
+func useReference(ctx context.Context, step Step, found *runtime.Found, table string) error {
 	files, err := step.resolve(ctx, table, dataloader.Preparation{})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	records, err := step.newSource(files, nil, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return scoring.Baseline(ctx, s, records, step.files().Open)
+	return DataError(scoring.UseReference(ctx, found, records, step.files().Open, func(text string) { step.Notes.Notef("%s", text) }))
 }
 
 // storeImported writes a model's files, whose local paths are given by name, and its description.

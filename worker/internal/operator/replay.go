@@ -137,6 +137,7 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 			err = Permanent(atRecord(ctx, s.open, data, len(outputs)/width+rejected.Record, rejected))
 		}
 		s.replayed = append(s.replayed, p.Values...)
+		s.categorical, s.unknown = s.categorical+p.Categorical, s.unknown+p.Unknown
 		for _, x := range p.Values {
 			if info.Classes != nil {
 				x = max(x, minProbability)

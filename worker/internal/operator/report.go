@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -47,6 +48,8 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 		advice := "check the label, the features and the training curve"
 		if auc := report.Metrics["auc"]; auc >= informativeAUC {
 			advice = fmt.Sprintf("its auc is %.4g, so it ranks records well but is poorly calibrated; check for overfitting", auc)
+		} else if _, defined := report.Metrics["auc"]; defined && auc < scoring.InvertedAUC && config.Model.IsImported() {
+			advice = fmt.Sprintf("its auc is %.4g, which is worse than chance; %s", auc, scoring.ClassOrderAdvice(s.Predictor))
 		}
 		step.Notes.Notef("the model is no better than a constant prediction: its %s is %.4g, and the constant's is %.4g; %s",
 			baseline.Metric, score, baseline.Metrics[baseline.Metric], advice)

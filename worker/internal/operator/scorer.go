@@ -84,6 +84,8 @@ type Scorer struct {
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
+	// categorical and unknown are the sums of these counts of the replayed predictions.
+	categorical, unknown int
 }
 
 // score returns the metrics and the count of the given number of records. block returns a range of them.

@@ -1,0 +1,125 @@
+package scoring
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/model"
+)
+
+// InvertedAUC is the AUC below which a classifier's classes are probably named in the wrong order.
+const InvertedAUC = 0.4
+
+const (
+	// A model is tested on about sampleRecords records of its reference table, sampleBatch at a time.
+	sampleRecords, sampleBatch = 1000, 32
+	// minDeviations is how many standard errors an AUC must be below 0.5, so that a rare class raises no false alarm.
+	minDeviations = 4
+)
+
+// UseReference sets the drift baseline of a model from a table like its training data. It fails unless the model can
+// score a sample of that table, and calls warn if the predictions contradict the table's labels.
+func UseReference(ctx context.Context, found *runtime.Found, source dataloader.Source, open dataloader.Opener, warn func(string)) error {
+	r, err := readReference(ctx, found.Description.Signature, source, open)
+	if err != nil {
+		return err
+	}
+	found.Description.Baseline = r.baseline()
+	if found.Coupled { // Such a model cannot score any table.
+		return nil
+	}
+	loaded, err := found.Load(ctx)
+	if err != nil {
+		return err
+	}
+	defer loaded.Close() // No prediction is pending.
+	m, err := Imported(loaded, found.Description.Signature)
+	if err != nil || m.Info().TakesFiles { // The table does not have the content of the files.
+		return err
+	}
+	values, labels, err := r.scoreSample(ctx, m, source, open)
+	if err != nil {
+		return fmt.Errorf("the model cannot score this table: %w", err)
+	}
+	for class, name := range m.Info().Classes {
+		if auc, deviation := classAUC(values, labels, class); auc < InvertedAUC && 0.5-auc > minDeviations*deviation {
+			warn(fmt.Sprintf("the model is worse than chance on the reference table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m)))
+			break
+		}
+	}
+	return nil
+}
+
+// ClassOrderAdvice tells the owner of an imported classifier how to check the order of its classes.
+func ClassOrderAdvice(m Model) string {
+	if r, ok := m.(*reordered); ok {
+		m = r.Model
+	}
+	return fmt.Sprintf("its classes are named in the order %.200s; register it again with 'classes' in the order of its probabilities, "+
+		"which for an estimator is classes_ and usually sorted", strings.Join(m.Info().Classes, ", "))
+}
+
+// scoreSample returns the predictions for a random sample of the table, and each record's class, or -1 if it has none.
+func (r *reference) scoreSample(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) (values []float64, labels []int, err error) {
+	columns := m.Info().Columns()
+	if r.label != "" {
+		columns = slices.Insert(columns, 0, r.label)
+	}
+	builder, random := NewBatchBuilder(m.Info(), source.Markers()), rand.NewPCG(0, 0)
+	var places []dataloader.RecordPlace // of the builder's records
+	flush := func() error {
+		p, err := m.Predict(ctx, builder.Take())
+		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
+			return fmt.Errorf("%s: %w", places[rejected.Record], rejected)
+		}
+		values, places = append(values, p.Values...), places[:0]
+		return err
+	}
+	err = source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {
+		if random.Uint64()%uint64(r.records) >= sampleRecords {
+			return nil
+		}
+		class, known := r.classes[runtime.CategoryKey(at.Plain(0, fields[0]))]
+		if !known || r.label == "" {
+			class = -1
+		}
+		labels, places = append(labels, class), append(places, at.Later())
+		if err := builder.Add(fields, at); err != nil || builder.Rows() < sampleBatch {
+			return err
+		}
+		return flush()
+	})
+	if err == nil {
+		err = flush()
+	}
+	return values, labels, err
+}
+
+// classAUC returns the AUC of one class against the others, and its standard error for a model without skill. The AUC
+// is NaN unless both kinds of records occur.
+func classAUC(probabilities []float64, labels []int, class int) (auc, deviation float64) {
+	var positives, negatives []float64
+	for record, label := range labels {
+		if p := probabilities[record*(len(probabilities)/len(labels))+class]; label == class {
+			positives = append(positives, p)
+		} else if label >= 0 {
+			negatives = append(negatives, p)
+		}
+	}
+	balance := 0 // pairs in the right order minus those in the wrong order
+	for _, p := range positives {
+		for _, q := range negatives {
+			balance += cmp.Compare(p, q)
+		}
+	}
+	pairs := len(positives) * len(negatives)
+	return float64(pairs+balance) / float64(2*pairs), math.Sqrt(float64(len(positives)+len(negatives)+1) / float64(12*pairs))
+}
