@@ -32,13 +32,19 @@ type Names struct {
 func (n Names) IsZero() bool { return len(n.Columns) == 0 && n.Label == "" && len(n.Classes) == 0 }
 
 // Name gives the model that Inspect found at path the interface of a model that Weir trained: one input per column, and
-// the outputs label and probabilities, or prediction. names overrides the NamesFile in the model's directory. Without
-// either, the model keeps the interface of its file.
+// the outputs label and probabilities, or prediction. names overrides the NamesFile in the model's directory, but
+// must not reorder its names. Without either, the model keeps the interface of its file.
 func (f *Found) Name(path string, names Names) error {
 	if content, err := os.ReadFile(filepath.Join(path, NamesFile)); err == nil {
 		var stored Names
 		if err := json.Unmarshal(content, &stored); err != nil {
 			return fmt.Errorf("%s: %w", NamesFile, err)
+		}
+		if err := checkNotMoved(stored.Columns, names.Columns); err != nil {
+			return fmt.Errorf("columns: %w", err)
+		}
+		if err := checkClassOrder(stored.Classes, names.Classes); err != nil {
+			return fmt.Errorf("classes: %w", err)
 		}
 		names.Label = cmp.Or(names.Label, stored.Label)
 		if len(names.Columns) == 0 {
@@ -139,12 +145,32 @@ func nameClasses(s *model.Signature, classes []string) error {
 	case len(s.Classes) > 0 && len(s.Classes) != len(classes):
 		return fmt.Errorf("the model has %d classes, but there are %d names", len(s.Classes), len(classes))
 	}
-	err := checkDistinct(classes)
-	if slices.Equal(slices.Sorted(slices.Values(s.Classes)), slices.Sorted(slices.Values(classes))) { // 0, 1 may become 1, 2.
-		err = checkNotMoved(s.Classes, classes)
-	}
+	err := cmp.Or(checkDistinct(classes), checkClassOrder(s.Classes, classes))
 	s.Classes = classes
 	return err
+}
+
+// checkClassOrder rejects names that move a known class, in any spelling, and so give it the probability of another. Only
+// integer codes may move, as when 0, 1 become 1, 2, unless they are merely permuted.
+func checkClassOrder(known, classes []string) error {
+	old, names := looseNames(known), looseNames(classes)
+	if checkDistinct(old) != nil { // The classes differ only in their spelling.
+		old, names = known, classes
+	}
+	areCodes := !slices.ContainsFunc(old, func(name string) bool { return strings.Trim(name, "-0123456789") != "" })
+	isPermutation := slices.Equal(slices.Sorted(slices.Values(old)), slices.Sorted(slices.Values(names)))
+	if checkNotMoved(old, names) == nil || areCodes && !isPermutation {
+		return nil
+	}
+	return fmt.Errorf("the model's classes are %.200q, and another order would swap their meanings; use the model's order or omit them, "+
+		"and choose the positive class with 'positive' in evaluate or decision_threshold", known)
+}
+
+func looseNames(classes []string) (names []string) {
+	for _, class := range classes {
+		names = append(names, strings.ToLower(model.PlainValue(class)))
+	}
+	return names
 }
 
 func checkDistinct(names []string) error {

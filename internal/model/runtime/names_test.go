@@ -101,6 +101,40 @@ func TestContradictoryNamesAreRefused(t *testing.T) {
 	}
 }
 
+// The file has the classes 0 and 1 and a matrix input, so only the names beside it tell what they mean.
+func TestStoredNamesCannotBeReordered(t *testing.T) {
+	content, err := os.ReadFile(models + "scikit-forest.onnx")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	for name, content := range map[string][]byte{"m.onnx": content, NamesFile: []byte(`{"columns": ["a", "b", "c", "d"], "classes": ["fraud", "ok"]}`)} {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct {
+		names     Names
+		isRefused bool
+	}{
+		{Names{Classes: []string{"ok", "fraud"}}, true},
+		{Names{Classes: []string{"OK", "Fraud"}}, true},
+		{Names{Classes: []string{"ok", "scam"}}, true},
+		{Names{Columns: []string{"b", "a", "c", "d"}}, true},
+		{Names{Classes: []string{"fraud", "ok"}, Columns: fourColumns}, false},
+		{Names{Classes: []string{"scam", "OK"}}, false},
+		{Names{Classes: []string{"1", "2"}}, false},
+	} {
+		found, err := Inspect(t.Context(), dir, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := found.Name(dir, c.names); (err != nil) != c.isRefused || err != nil && !strings.Contains(err.Error(), "use the model's order") {
+			t.Errorf("%+v: got %v, want a refusal: %t", c.names, err, c.isRefused)
+		}
+	}
+}
+
 func TestOutputsAreRecognized(t *testing.T) {
 	float := func(name string, shape ...int64) model.Port {
 		return model.Port{Name: name, Datatype: "FP64", Shape: shape}
