@@ -64,6 +64,18 @@ func Step(run *weirv1.Run, name string) *weirv1.Step {
 	return run.GetSteps()[i]
 }
 
+// ChildrenHint points a user who finds nothing in a run to its child runs. It returns "" if there are none.
+func ChildrenHint(run *weirv1.Run) string {
+	for _, step := range run.GetSteps() {
+		for _, child := range step.GetChildren().GetList() {
+			if child.GetNumber() != 0 {
+				return fmt.Sprintf("try a child run such as %d, which 'weir run ls --of %d' lists", child.GetNumber(), run.GetNumber())
+			}
+		}
+	}
+	return ""
+}
+
 // DecodeOutput decodes an output of a step.
 func DecodeOutput(step *weirv1.Step, name string, value any) error {
 	text, ok := step.GetOutputs()[name]

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -18,7 +20,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/runview"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -51,6 +55,9 @@ func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*wei
 	if len(available) > 0 {
 		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s", run.Number, stepName, strings.Join(available, ", "))
 	}
+	if children := runview.ChildrenHint(run); children != "" {
+		return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report of its own; %s", run.Number, children)
+	}
 	return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; an evaluate step writes one when it succeeds, in runs of edition 3 or later", run.Number)
 }
 
@@ -68,8 +75,34 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 	if err != nil {
 		return nil, err
 	}
+	latest, err := c.latestReport(ctx, version.Digest)
+	if err != nil {
+		return nil, err
+	}
+	label, digests := c.beforeExport(ctx, version)
+	for _, digest := range digests {
+		found, err := c.latestReport(ctx, digest)
+		if err != nil {
+			return nil, err
+		}
+		if hasLabel(found, label) && (latest == nil || latest.EvaluatedAt.AsTime().Before(found.EvaluatedAt.AsTime())) {
+			latest = found
+		}
+	}
+	switch {
+	case latest == nil && warning != "":
+		return nil, status.Errorf(codes.FailedPrecondition, "find the evaluations of %s: %s", ref, warning)
+	case latest == nil:
+		return nil, status.Errorf(codes.NotFound, "%[1]s@%[2]d has no evaluation report; create one with 'weir model evaluate %[1]s@%[2]d --data TABLE'", version.Name, version.Version)
+	}
+	latest.Model, latest.Version = version.Name, version.Version
+	return latest, nil
+}
+
+// latestReport returns the latest report of the model with a digest, or nil.
+func (c *call) latestReport(ctx context.Context, digest string) (*weirv1.GetReportResponse, error) {
 	page, err := c.Archive().List(ctx, runs.Query{Children: true, Limit: searchedRuns, Bytes: evaluation.MaxBytes, Filter: filter.Filter{
-		Conditions: []filter.Condition{{Field: filter.EvaluatedModel, Operator: filter.Equal, Values: []filter.Value{{Text: version.Digest, Quoted: true}}}},
+		Conditions: []filter.Condition{{Field: filter.EvaluatedModel, Operator: filter.Equal, Values: []filter.Value{{Text: digest, Quoted: true}}}},
 		Order:      []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: filter.Number}, Descending: true}},
 	}})
 	if err != nil {
@@ -82,23 +115,57 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 		if err != nil {
 			return nil, err
 		}
-		step := lastEvaluation(run, func(step *weirv1.Step) bool { return summary.EvaluatedModel(step) == version.Digest })
+		step := lastEvaluation(run, func(step *weirv1.Step) bool { return summary.EvaluatedModel(step) == digest })
 		if step != nil && (latest == nil || endedBefore(latest, step)) {
 			latestRun, latest = run, step
 		}
 	}
-	switch {
-	case latest == nil && warning != "":
-		return nil, status.Errorf(codes.FailedPrecondition, "find the evaluations of %s: %s", ref, warning)
-	case latest == nil:
-		return nil, status.Errorf(codes.NotFound, "%[1]s@%[2]d has no evaluation report; create one with 'weir model evaluate %[1]s@%[2]d --data TABLE'", version.Name, version.Version)
+	if latest == nil {
+		return nil, nil
 	}
-	response, err := c.readReport(ctx, latestRun, latest)
-	if err != nil {
-		return nil, err
+	return c.readReport(ctx, latestRun, latest)
+}
+
+// beforeExport returns the label of an imported version, and its unlabeledDigests.
+func (c *call) beforeExport(ctx context.Context, version model.Exported) (label string, digests []string) {
+	if version.Runtime == "" {
+		return "", nil
 	}
-	response.Model, response.Version = version.Name, version.Version
-	return response, nil
+	d, err := foreign.Read(ctx, c.Blobs(), version.Prefix)
+	if err != nil || d.Signature == nil { // The reports of the version itself do not need the description.
+		return "", nil
+	}
+	return d.Signature.Label, slices.DeleteFunc(unlabeledDigests(*d), func(digest string) bool { return digest == version.Digest })
+}
+
+// unlabeledDigests returns the digests that an imported model may have had before an export added a label or a
+// reference, which do not affect its predictions.
+func unlabeledDigests(d foreign.Description) (digests []string) {
+	add := func(signature model.Signature) {
+		d.Signature = &signature
+		if content, err := d.Marshal(); err == nil {
+			digests = append(digests, cas.Digest(content))
+		}
+	}
+	named := *d.Signature
+	d.Baseline = nil
+	add(named)
+	if named.Label == "" || d.Declared == nil {
+		return digests
+	}
+	named.Label = ""
+	add(named)
+	if own := *d.Declared; reflect.DeepEqual(own.Inputs, named.Inputs) && slices.Equal(own.Classes, named.Classes) { // Only the label is named.
+		own.Decision, d.Declared = named.Decision, nil
+		add(own)
+	}
+	return digests
+}
+
+// hasLabel reports whether there is a report, and it is for the given label, if that is known.
+func hasLabel(response *weirv1.GetReportResponse, label string) bool {
+	var report struct{ Data evaluation.Data }
+	return json.Unmarshal([]byte(response.GetReport()), &report) == nil && (label == "" || report.Data.Label == label)
 }
 
 // findVersion resolves a model version. A name alone means the latest version.

@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/runview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
@@ -166,10 +167,17 @@ func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 	if file, known := files[name]; known {
 		return file, nil
 	}
-	if len(files) == 0 {
+	var advice []string
+	if children := runview.ChildrenHint(run); children != "" {
+		advice = append(advice, children)
+	}
+	if len(files) > 0 {
+		advice = append(advice, "available files: "+strings.Join(slices.Sorted(maps.Keys(files)), ", "))
+	}
+	if advice == nil {
 		return cas.File{}, status.Errorf(codes.NotFound, "run %d has no output files; a command step declares them with the 'files' setting", run.GetNumber())
 	}
-	return cas.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; available files: %s", run.GetNumber(), name, strings.Join(slices.Sorted(maps.Keys(files)), ", "))
+	return cas.File{}, status.Errorf(codes.NotFound, "run %d has no file %q; %s", run.GetNumber(), name, strings.Join(advice, "; "))
 }
 
 // readModel streams the files of a model version as a tar archive.

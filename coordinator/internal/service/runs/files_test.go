@@ -99,3 +99,11 @@ func TestReadRequestLog(t *testing.T) {
 		t.Errorf("path traversal: %v", err)
 	}
 }
+
+func TestMissingFileOfAParentPointsToItsChildRuns(t *testing.T) {
+	run := &weirv1.Run{Number: 4, Steps: []*weirv1.Step{{Name: "each", Children: &weirv1.Children{List: []*weirv1.Child{{}, {Number: 5}}}}}}
+	const want = "try a child run such as 5, which 'weir run ls --of 4' lists"
+	if _, err := fileOf(run, "split.test"); status.Code(err) != codes.NotFound || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want NotFound with %q", err, want)
+	}
+}
