@@ -25,12 +25,19 @@ export default function ReportView({ first, second }: { first: NamedReport; seco
   if (!models || (second && !b)) return <Notice kind="error">The report is damaged, or a newer release of Weir wrote it.</Notice>
   const prefix = (model: Evaluated) => (b ? `${model.name}: ` : '')
   const sameData = models.every(({ report }) => report.data.digest === models[0].report.data.digest)
+  const samePositive = models.every(({ report }) => report.positive === models[0].report.positive)
   return (
     <div className="report">
       {!sameData && (
         <Notice kind="error">
-          <strong>These versions were evaluated on different records, so their metrics are not comparable.</strong> Evaluate both on one
-          table with <code>weir model evaluate</code>.
+          <strong>These versions were evaluated on different records, weights or groups, so their metrics are not comparable.</strong>{' '}
+          Evaluate both alike with <code>weir model evaluate</code>.
+        </Notice>
+      )}
+      {sameData && !samePositive && (
+        <Notice kind="error">
+          <strong>These reports have different positive classes, so their metrics are not comparable.</strong> Evaluate both with the same{' '}
+          <code>--positive</code>.
         </Notice>
       )}
       {models.map((model) => (
@@ -43,7 +50,7 @@ export default function ReportView({ first, second }: { first: NamedReport; seco
         model.report.warnings?.map((warning) => <Notice key={prefix(model) + warning}>{prefix(model) + warning}</Notice>),
       )}
       <div className="report-row">
-        <Headline models={models} sameData={sameData} />
+        <Headline models={models} comparable={sameData && samePositive} />
         <Importance models={models} />
       </div>
       <ClassifierCurves models={models} />
@@ -68,9 +75,10 @@ function useEvaluated(named: NamedReport | undefined, series: number): Evaluated
   )
 }
 
-function describe({ data, threshold }: Report): string {
+function describe({ data, positive, threshold }: Report): string {
   return [
     `${formatNumber(data.records)} records with the label “${data.label}”`,
+    positive && ` and the positive class “${positive}”`,
     data.weight && `, weighted by “${data.weight}”`,
     data.group && `, grouped by “${data.group}”`,
     '.',

@@ -26,8 +26,8 @@ function recordColumns<Row extends { each: ({ records: number } | undefined)[] }
   return perModel<Row>(equal ? [models[0]] : models, 'Records', (row, i) => row.each[i]?.records, formatCount)
 }
 
-/** Headline lists the metrics beside those of the constant baseline. Only models scored on the same data are judged. */
-export function Headline({ models, sameData }: { models: Models; sameData: boolean }) {
+/** Headline lists the metrics beside those of the constant baseline. Only models scored on the same data and class are judged. */
+export function Headline({ models, comparable }: { models: Models; comparable: boolean }) {
   const [a, b] = models
   const { baseline } = a.report
   const column = (head: string, metrics: typeof baseline.metrics): DataColumn<string> => ({
@@ -49,13 +49,13 @@ export function Headline({ models, sameData }: { models: Models; sameData: boole
     ...models.map((model) => column(b ? model.name : 'Model', model.report.metrics)),
   ]
   if (!b) columns.push(column('Baseline', baseline.metrics))
-  if (sameData) columns.push({ head: 'Difference', align: 'right', cell: difference })
-  if (b && sameData) columns.push(column('Baseline', baseline.metrics))
+  if (comparable) columns.push({ head: 'Difference', align: 'right', cell: difference })
+  if (b && comparable) columns.push(column('Baseline', baseline.metrics))
   return (
     <section>
       <h3>Metrics</h3>
       <DataTable name="Metrics" rows={metricNames(models.map((model) => model.report.metrics))} columns={columns} />
-      {sameData && (
+      {comparable && (
         <p className="report-note">
           {b && `The difference is ${a.name} minus ${b.name}. `}
           The baseline is a constant prediction:{' '}

@@ -7,6 +7,7 @@ export interface Report {
   format: number
   task: 'binary' | 'multiclass' | 'regression' | 'ranking'
   data: { digest: string; records: number; sampled?: number; label: string; weight?: string; group?: string }
+  positive?: string
   metrics: Metrics
   baseline: { prediction: string; metrics: Metrics; metric: string; beaten: boolean }
   threshold?: { value: number; class: string; objective: string }
