@@ -114,6 +114,9 @@ func (r *Records) Report() *Report {
 	report := &Report{Format: Format, Task: r.Task, Quantile: r.Loss.Quantile, Baseline: r.baseline(), Worst: r.worst()}
 	report.Metrics, report.Curves = r.measure()
 	report.Baseline.Beaten = beats(report.Baseline.Metric, report.Metrics, report.Baseline.Metrics)
+	if r.Task == Binary || r.Task == Ranking {
+		report.Positive = Truncate(r.Classes[1])
+	}
 	switch r.Task {
 	case Regression:
 		report.Residuals = r.residuals()

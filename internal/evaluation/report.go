@@ -42,6 +42,8 @@ type Report struct {
 	Task   Task  `json:"task"`
 	Model  Model `json:"model"`
 	Data   Data  `json:"data"`
+	// Positive is the second of two classes, to which the curves and the metrics of DependsOnPositive refer.
+	Positive string `json:"positive,omitempty"`
 	// Metrics holds the same numbers as the outputs of the evaluate step, by the same names:
 	//
 	//	classifiers  accuracy, log_loss, auc, average_precision, precision, recall, f1
@@ -59,7 +61,8 @@ type Report struct {
 	// Threshold is set if the model has a decision threshold. The predicted classes, and so accuracy, precision,
 	// recall, f1 and the confusion matrix, follow it.
 	Threshold *Threshold `json:"threshold,omitempty"`
-	// Classes are in the model's order. Of more than 50, only the 50 most frequent are listed.
+	// Classes are in the model's order, except that the positive class is the second. Of more than 50, only the 50 most
+	// frequent are listed.
 	Classes   []Class    `json:"classes,omitempty"`
 	Confusion *Confusion `json:"confusion,omitempty"`
 	// Curves has one element for two classes, that of the positive class. For 3 to 20 classes, it has one for each

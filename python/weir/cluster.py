@@ -373,7 +373,17 @@ class Cluster:
         keep = ("model", "version", "aliases", "deployments", "created_at", "run_id", "digest")
         return frames.Rows({key: version[key] for key in keep} for version in self.call("GET", path)["versions"])
 
-    def evaluate(self, model: str, data: Any, *, slices: Iterable[str] = (), importance: bool | None = None) -> dict[str, Any]:
+    def evaluate(
+        self,
+        model: str,
+        data: Any,
+        *,
+        slices: Iterable[str] = (),
+        importance: bool | None = None,
+        positive: str | int | None = None,
+        weight: str | None = None,
+        group: str | None = None,
+    ) -> dict[str, Any]:
         """Evaluate a model version on a table, like `weir model evaluate`.
 
         Args:
@@ -381,6 +391,9 @@ class Cluster:
             data: A table with the model's columns and its label: a path, a data frame or a registered dataset.
             slices: Columns or categorical features by which to break down the metrics.
             importance: Whether to compute permutation importance. By default, only if it is cheap.
+            positive: The positive class of a binary classifier. By default, the class of its threshold, or else the second.
+            weight: A column or formula that gives each record's weight. By default, as in training by Weir.
+            group: A column that identifies related records. By default, as in training by Weir.
 
         Returns:
             The evaluation report. docs/guides/evaluation.md describes its fields.
@@ -391,8 +404,10 @@ class Cluster:
         settings: dict[str, Any] = {"model": model if "@" in model else f"{model}@latest", "data": "${inputs.data}"}
         if slices := [slices] if isinstance(slices, str) else list(slices):
             settings["slices"] = slices
-        if importance is not None:
-            settings["importance"] = importance
+        if positive is not None:
+            settings["positive"] = fitted.class_name(positive)
+        optional = {"importance": importance, "weight": weight, "group": group}
+        settings |= {name: value for name, value in optional.items() if value is not None}
         workflow = EVALUATE_WORKFLOW.format(settings=json.dumps(settings, ensure_ascii=False))
         return self.submit(workflow, {"data": data}).wait(quiet=True).evaluation()
 

@@ -91,9 +91,13 @@ func Full(title string, r *evaluation.Report) string {
 	return p.String()
 }
 
-// describeData returns the size, the label and the roles of the evaluated data.
-func describeData(d evaluation.Data) string {
+// describeData returns the size, the label, the positive class and the roles of the evaluated data.
+func describeData(r *evaluation.Report) string {
+	d := r.Data
 	text := fmt.Sprintf("%s, label %s", humanize.Amount(d.Records, "record"), cell(d.Label))
+	if r.Positive != "" {
+		text += ", positive class " + cell(r.Positive)
+	}
 	if d.Weight != "" {
 		text += ", weighted by " + cell(d.Weight)
 	}
@@ -104,7 +108,7 @@ func describeData(d evaluation.Data) string {
 }
 
 func (p *page) overview(title string, r *evaluation.Report) {
-	fmt.Fprintf(p, "report of %s: %s\n", title, describeData(r.Data))
+	fmt.Fprintf(p, "report of %s: %s\n", title, describeData(r))
 	if t := r.Threshold; t != nil {
 		fmt.Fprintf(p, "predicts %s from a probability of %s (%s)\n", cell(t.Class), number(t.Value), output.OneLine(t.Objective))
 	}

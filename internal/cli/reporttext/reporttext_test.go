@@ -49,3 +49,32 @@ func TestPinballLossesAreComparedOnlyAtOneQuantile(t *testing.T) {
 		}
 	}
 }
+
+func TestMetricsOfDifferentClassesAreNotCompared(t *testing.T) {
+	a, b := reportOf(0.99), reportOf(0.7)
+	b.Positive, b.Metrics["precision"] = "no", 0.5
+	text := SideBySide("first", "second", a, b)
+	for _, want := range []string{`second: .*positive class no\n`, `\n  precision +1 +0.5 +- +-\n`, `log_loss .* second\n`} {
+		if !regexp.MustCompile(want).MatchString(text) {
+			t.Errorf("no match for %s in\n%s", want, text)
+		}
+	}
+}
+
+func TestMismatchSaysWhatDiffers(t *testing.T) {
+	for want, change := range map[string]func(*evaluation.Report){
+		`^$`:                         func(*evaluation.Report) {},
+		`their records, .* --data$`:  func(r *evaluation.Report) { r.Data.Digest = "other" },
+		`and b predicts z, so their`: func(r *evaluation.Report) { r.Data.Label = "z" },
+		`and no\), so metrics such as precision .* --data, --positive$`: func(r *evaluation.Report) { r.Positive = "no" },
+		`their weight \(none and w\), group \(none and g\), so their .* --data, --weight, --group$`: func(r *evaluation.Report) {
+			r.Data.Digest, r.Data.Weight, r.Data.Group = "other", "w", "g"
+		},
+	} {
+		b := reportOf(0.7)
+		change(b)
+		if got := Mismatch("a", "b", reportOf(0.9), b); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("got %q, want a match for %s", got, want)
+		}
+	}
+}

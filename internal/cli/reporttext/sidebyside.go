@@ -8,16 +8,16 @@ import (
 	"github.com/weir-ml/weir/internal/evaluation"
 )
 
-// SideBySide returns two reports in shared tables. It names the better model only if both have the same records.
+// SideBySide returns two reports in shared tables. It names the better model only by comparable metrics.
 func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 	var p page
-	fmt.Fprintf(&p, "%s: %s\n%s: %s\n", nameA, describeData(a.Data), nameB, describeData(b.Data))
+	fmt.Fprintf(&p, "%s: %s\n%s: %s\n", nameA, describeData(a), nameB, describeData(b))
 	var rows [][]string
 	for _, name := range metricOrder {
 		x, hasA := a.Metrics[name]
 		y, hasB := b.Metrics[name]
 		row := []string{name, metric(a.Metrics, name), metric(b.Metrics, name), "-", "-"}
-		if hasA && hasB && a.Data.Digest == b.Data.Digest && (name != evaluation.PinballLoss || a.Quantile == b.Quantile) {
+		if hasA && hasB && isComparable(name, a, b) {
 			row[3] = fmt.Sprintf("%+.4g", y-x)
 			switch lossA, lossB := asLoss(name, x), asLoss(name, y); {
 			case lossA < lossB:
@@ -73,7 +73,7 @@ func thresholdOf(r *evaluation.Report) string {
 	if r.Threshold == nil {
 		return "-"
 	}
-	return number(r.Threshold.Value)
+	return number(r.Threshold.Value) + " for " + cell(r.Threshold.Class)
 }
 
 // entry is one report's part of a row.

@@ -134,8 +134,8 @@ func newModelCompareCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compare MODEL[@VERSION] MODEL[@VERSION]",
 		Short: "Show the evaluation reports of two model versions side by side",
-		Long: `Show the most recent evaluations of two model versions side by side. If they are on different
-records, it warns; evaluate both on one table with 'weir model evaluate'.
+		Long: `Show the most recent evaluations of two model versions side by side. If they differ in their
+records, weight, group or positive class, it warns; evaluate both alike with 'weir model evaluate'.
 -o json prints a list of the two reports.
 
 To test whether a difference is statistically significant, use a compare step.`,
@@ -150,9 +150,8 @@ To test whether a difference is statistically significant, use a compare step.`,
 			if err != nil {
 				return err
 			}
-			if a.Data.Digest != b.Data.Digest {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the evaluations differ in their records, label, weights or groups, so their metrics are not comparable; "+
-					"run 'weir model evaluate' for %s and %s with the same --data\n", a.version(), b.version())
+			if mismatch := reporttext.Mismatch(a.version(), b.version(), &a.Report, &b.Report); mismatch != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", mismatch)
 			}
 			return format.Write(cmd.OutOrStdout(), []any{a.content(), b.content()}, func(w io.Writer) error {
 				return output.Printf(w, "%s", reporttext.SideBySide(a.version(), b.version(), &a.Report, &b.Report))
@@ -172,12 +171,16 @@ func newModelEvaluateCommand() *cobra.Command {
 of the version (default: the latest). TABLE is a file, a directory, a URL or a registered dataset.
 It must have the model's columns and its label. An imported model must have been pushed with --label.`,
 		Example: `  weir model evaluate churn@3 --data march.csv
+  weir model evaluate fraud@2 --data march.csv --positive fraud --weight amount --group customer
   weir model evaluate churn@champion --data customers@latest --slice region --slice 'bin(age, 10)'`,
 		Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(opts.run),
 	}
 	cmd.Flags().StringVar(&opts.data, "data", "", "`table` to evaluate on (required)")
 	cmd.Flags().StringArrayVar(&opts.slices, "slice", nil, "`column` or categorical feature by which to break down the metrics (repeatable)")
+	cmd.Flags().StringVar(&opts.positive, "positive", "", "positive `class` of a binary classifier (default: the class of its threshold, or else the second)")
+	cmd.Flags().StringVar(&opts.weight, "weight", "", "`column` or formula that gives each record's weight (default: as in training by Weir)")
+	cmd.Flags().StringVar(&opts.group, "group", "", "`column` that identifies related records (default: as in training by Weir)")
 	cmd.Flags().BoolVar(&opts.importance, "importance", false, "compute permutation importance; true or false (default: only if it is cheap)")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
@@ -185,6 +188,9 @@ It must have the model's columns and its label. An imported model must have been
 
 type evaluateOptions struct {
 	data       string
+	positive   string
+	weight     string
+	group      string
 	slices     []string
 	importance bool
 	format     output.Format
@@ -202,6 +208,11 @@ func (opts *evaluateOptions) prepare(cmd *cobra.Command, version string) (*clien
 		return nil, exitcode.Usagef("--data is not set; pass a table with the model's columns and its label")
 	}
 	settings := map[string]any{"model": version, "data": "${inputs.data}"}
+	for name, value := range map[string]string{"positive": opts.positive, "weight": opts.weight, "group": opts.group} {
+		if value != "" {
+			settings[name] = value
+		}
+	}
 	if opts.slices != nil {
 		settings["slices"] = opts.slices
 	}

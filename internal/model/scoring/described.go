@@ -13,6 +13,7 @@ func Described(m Model, d *foreign.Description) (Model, error) {
 	}
 	info := m.Info()
 	info.Digest, info.Decision, info.Cost = cas.Digest(content), d.Signature.Decision, d.Bytes()/4
+	info.UnlistedClasses = len(info.Classes) != len(d.Signature.Classes)
 	if d.Runtime == foreign.Trees {
 		info.Cost = d.Bytes() / 32 // A record visits few of the nodes.
 	}

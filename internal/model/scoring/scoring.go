@@ -26,6 +26,9 @@ type Info struct {
 	Label string
 	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
 	Classes []string
+	// UnlistedClasses reports that only the file of an imported model has the classes, and not its description, which
+	// therefore cannot hold a Decision.
+	UnlistedClasses bool
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool
 	// Decision, if not nil, determines the predicted class. Its class is an index into Classes.

@@ -1,7 +1,9 @@
 package operator
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -19,6 +21,11 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("slices: %w", err))
 	}
+	if config.Data.Selection != nil && (config.Weight != "" || config.Group != "") {
+		return nil, Permanent(errors.New("'weight' and 'group' apply only to a table, but the data is a set of a split; set them in the split step"))
+	}
+	schema := &config.Data.Schema
+	schema.Weight, schema.Group = cmp.Or(config.Weight, schema.Weight), cmp.Or(config.Group, schema.Group)
 	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
 	if err != nil {
 		return nil, err
@@ -27,6 +34,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	records := s.Table.Records()
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.Reports) {
 		s.collect(data)
+		if err := s.choosePositive(config.Positive); err != nil {
+			return nil, err
+		}
 	}
 	evaluation := s.Model.NewEvaluation()
 	if err := s.evaluateAll(ctx, evaluation, data); err != nil {
@@ -39,6 +49,7 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	if s.categorical > 0 {
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
 	}
+	s.correctCalibration(outputs, s.collected)
 	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
 		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
 	}

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ func (s *Scorer) measureImportance(ctx context.Context, plan evaluation.Permutat
 		records := s.collected.Empty()
 		records.Grow(len(sample))
 		for first := 0; first < len(sample); first += size {
-			p, err := s.Predictor.Predict(ctx, shuffled.Slice(first, min(first+size, len(sample))))
+			p, err := cmp.Or(s.swapped, s.Predictor).Predict(ctx, shuffled.Slice(first, min(first+size, len(sample))))
 			if err != nil {
 				return nil, err
 			}

@@ -53,7 +53,7 @@ func (s *Scorer) observe(e *model.Evaluation, schema model.Schema) {
 			if s.collected != nil && sampler.Take() {
 				record := recordOf(&b, row, classes, schema.Target)
 				record.Index, s.collected.HasGroups = index, b.Groups != nil
-				s.collected.Add(record, values)
+				s.addRecord(record, values)
 			}
 			index++
 		}

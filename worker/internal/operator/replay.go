@@ -63,9 +63,11 @@ func openReplay(ctx context.Context, step Step, trained model.Trained, from data
 func bindLabel(ctx context.Context, step Step, m scoring.Model, data dataloader.Dataset) (_ scoring.Model, _ dataloader.Dataset, err error) {
 	info := m.Info()
 	if data.Schema.Label == "" {
+		weight, group := data.Schema.Weight, data.Schema.Group
 		if data, err = describeLabel(ctx, step, info, data); err != nil {
 			return nil, data, err
 		}
+		data.Schema.Weight, data.Schema.Group = weight, group // The step has set them, so their columns must exist.
 	}
 	schema := &data.Schema
 	switch {

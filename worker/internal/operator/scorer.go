@@ -86,6 +86,8 @@ type Scorer struct {
 	collected *evaluation.Records // see collect
 	// categorical and unknown are the sums of these counts of the replayed predictions.
 	categorical, unknown int
+	// swapped is Predictor with its two classes in the order of collected. It is nil if their orders agree.
+	swapped scoring.Model
 }
 
 // score returns the metrics and the count of the given number of records. block returns a range of them.

@@ -76,6 +76,10 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		if trained.IsImported() && json.Unmarshal(settings["against"], &against) == nil && against.Digest != "" {
 			trained = against
 		}
+		var weight string
+		if json.Unmarshal(settings["weight"], &weight) == nil && weight != "" {
+			trained.Schema.Weight = "" // The step's weight replaces the model's, whose columns the table may lack.
+		}
 		data, err := tableFor(ctx, step, table, trained)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", setting.Name, err)

@@ -39,7 +39,9 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 				delete(metrics, model.Accuracy) // Only the collected classes follow the threshold.
 			}
 			if s.collected != nil {
-				mergeMetrics(metrics, s.collected.Select(p.records).Metrics())
+				selected := s.collected.Select(p.records)
+				s.correctCalibration(metrics, selected)
+				mergeMetrics(metrics, selected.Metrics())
 			}
 			metrics["slice"], metrics["value"] = category.String(), p.value
 			scores = append(scores, metrics)

@@ -17,9 +17,6 @@ import (
 var DecisionThreshold = define("decision_threshold", runThreshold)
 
 func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfig) (map[string]any, error) {
-	if config.Model.IsImported() { // Opening it with any decision shows early whether it can have one.
-		config.Model = config.Model.WithDecision(model.Decision{})
-	}
 	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
 	if err != nil {
 		return nil, err
@@ -29,13 +26,24 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	if records.Task != evaluation.Binary {
 		return nil, Permanent(fmt.Errorf("a decision threshold needs a binary classifier, but this is a %s model; remove the step", records.Task))
 	}
+	info := s.Predictor.Info()
+	if info.UnlistedClasses {
+		return nil, Permanent(errUnnamedClasses)
+	}
+	if err := s.choosePositive(config.Positive); err != nil {
+		return nil, err
+	}
 	if err := s.evaluateAll(ctx, s.Model.NewEvaluation(), data); err != nil {
 		return nil, err
 	}
 	if len(records.All()) == 0 {
 		return nil, Permanent(errNoWeight)
 	}
-	decision := model.Decision{Class: scoring.OwnClass(s.Predictor, 1), Threshold: config.Value, Objective: "fixed"}
+	if share := shareOfPositives(records); share > dominantShare && config.Positive == "" && info.Decision == nil {
+		step.Notes.Notef("the threshold is for the class %q, which %.0f%% of the records have; if you want to detect %q, set 'positive' to it",
+			records.Classes[1], 100*share, records.Classes[0])
+	}
+	decision := model.Decision{Class: scoring.OwnClass(s.Predictor, s.positive()), Threshold: config.Value, Objective: "fixed"}
 	if config.Value == 0 {
 		objective := evaluation.Objective{MinPrecision: config.MinPrecision, MinRecall: config.MinRecall}
 		if decision.Threshold, err = records.Choose(objective); err != nil {
@@ -50,7 +58,7 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 			step.Notes.Notef("the threshold is chosen on a random sample of %d records", records.Capacity())
 		}
 	}
-	outputs := map[string]any{"model": config.Model.WithDecision(decision), "threshold": decision.Threshold}
+	outputs := map[string]any{"model": config.Model.WithDecision(decision), "threshold": decision.Threshold, "positive": records.Classes[1]}
 	for name, value := range records.MetricsAt(decision.Threshold) {
 		outputs[name] = value
 	}
@@ -58,14 +66,28 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	return outputs, nil
 }
 
+// dominantShare is the share of the records above which a class is unlikely to be the one that the user wants to detect.
+const dominantShare = 2.0 / 3
+
+// shareOfPositives ignores weights, which often serve to balance the classes.
+func shareOfPositives(records *evaluation.Records) float64 {
+	positives := 0
+	for _, record := range records.All() {
+		positives += int(record.Label)
+	}
+	return float64(positives) / float64(len(records.All()))
+}
+
+var errUnnamedClasses = errors.New("a decision threshold needs a classifier that names exactly two classes; " +
+	"if this is one, specify 'classes' " + runtime.NamingHint)
+
 // setDecision replaces the decision threshold of an imported model, unless decision is nil.
 func setDecision(d *foreign.Description, decision *model.Decision) error {
 	if decision == nil {
 		return nil
 	}
 	if d.Signature == nil || len(d.Signature.Classes) != 2 {
-		return Permanent(errors.New("a decision threshold needs a classifier that names exactly two classes; " +
-			"if this is one, specify 'classes' " + runtime.NamingHint))
+		return Permanent(errUnnamedClasses)
 	}
 	d.Signature.Decision = decision
 	return nil

@@ -14,6 +14,11 @@ type EvaluateConfig struct {
 	Slices []string `json:"slices,omitempty"`
 	// Importance turns permutation importance on or off. If it is nil, the cost decides.
 	Importance *bool `json:"importance,omitempty"`
+	// Positive names the positive class of a binary classifier.
+	Positive string `json:"positive,omitempty"`
+	// Weight and Group replace those of the model's training data, if Data is a table.
+	Weight string `json:"weight,omitempty"`
+	Group  string `json:"group,omitempty"`
 }
 
 var _ = register(Operator{
@@ -27,17 +32,20 @@ var _ = register(Operator{
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
 		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
+		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class."},
+		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
+		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
 		{Name: "log_loss", Kind: Number, Doc: "Classification: mean negative log probability of the true class."},
-		{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."},
+		{Name: "auc", Kind: Number, Doc: "Binary classification: area under the ROC curve. For 3 to 20 classes, the mean one-vs-rest AUC."},
 		{Name: "group_auc", Kind: Number, Doc: "Binary classification and ranking, if the model or the split sets 'group': mean AUC within the groups."},
-		{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."},
-		{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."},
+		{Name: "calibration", Kind: Number, Doc: "Binary classification: mean predicted probability of the positive class, divided by its actual frequency. The ideal value is 1."},
+		{Name: "calibration_error", Kind: Number, Doc: "Binary classification: mean difference between the predicted probability of the positive class and its actual frequency, over 20 bins of records sorted by probability."},
 		{Name: "rmse", Kind: Number, Doc: "Regression: root mean squared error, in the units of the label."},
-		{Name: "precision", Kind: Number, Doc: "Classification: fraction of the predictions of the second class that are correct. For more than two classes, the mean over the classes."},
-		{Name: "recall", Kind: Number, Doc: "Classification: fraction of the records of the second class that are predicted as such. For more than two classes, the mean over the classes."},
+		{Name: "precision", Kind: Number, Doc: "Classification: fraction of the predictions of the positive class that are correct. For more than two classes, the mean over the classes."},
+		{Name: "recall", Kind: Number, Doc: "Classification: fraction of the records of the positive class that are predicted as such. For more than two classes, the mean over the classes."},
 		{Name: "f1", Kind: Number, Doc: "Classification: harmonic mean of precision and recall. For more than two classes, the mean over the classes."},
 		{Name: "average_precision", Kind: Number, Doc: "Binary classification and ranking: area under the precision-recall curve. For 3 to 20 classes, the one-vs-rest mean."},
 		{Name: "ndcg", Kind: Number, Doc: "With groups, for two classes or a non-negative numeric label: mean normalized discounted cumulative gain of the 10 highest scores of each group."},

@@ -11,6 +11,8 @@ import (
 type ThresholdConfig struct {
 	Data  dataloader.Dataset `json:"data"`
 	Model model.Trained      `json:"model"`
+	// Positive names the class to which the threshold applies.
+	Positive string `json:"positive,omitempty"`
 	// At most one of these is set. With none, the threshold maximizes F1.
 	MinPrecision float64 `json:"min_precision,omitempty"`
 	MinRecall    float64 `json:"min_recall,omitempty"`
@@ -20,8 +22,8 @@ type ThresholdConfig struct {
 var _ = register(Operator{
 	Name: "decision_threshold", position: 12,
 	Traits:   Traits{ReadsTables: true},
-	Summary:  []string{"threshold {threshold}", "precision {precision}", "recall {recall}"},
-	Doc:      "Choose the probability from which a binary classifier predicts its second class. By default, the threshold maximizes F1.",
+	Summary:  []string{"threshold {threshold}", "for {positive}", "precision {precision}", "recall {recall}"},
+	Doc:      "Choose the probability from which a binary classifier predicts its positive class. By default, the threshold maximizes F1.",
 	Since:    edition.Reports,
 	Computes: true,
 	Settings: ObjectOf(
@@ -30,10 +32,12 @@ var _ = register(Operator{
 		Setting{Name: "min_precision", Type: Type{Kind: Number, Range: share}, Doc: "Maximize recall, with at least this precision. The step fails if no threshold achieves it."},
 		Setting{Name: "min_recall", Type: Type{Kind: Number, Range: share}, Doc: "Maximize precision, with at least this recall."},
 		Setting{Name: "value", Type: Type{Kind: Number, Range: share}, Doc: "Use this threshold, and only measure its precision and recall."},
+		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the second class."},
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "The model with the threshold, which evaluate, compare, predict, export and serving apply."},
-		{Name: "threshold", Kind: Number, Doc: "Lowest probability of the second class at which the model predicts it."},
+		{Name: "threshold", Kind: Number, Doc: "Lowest probability of the positive class at which the model predicts it."},
+		{Name: "positive", Kind: Text, Doc: "Class to which the threshold, the precision and the recall refer."},
 		{Name: "precision", Kind: Number, Doc: "Precision on the data at this threshold."},
 		{Name: "recall", Kind: Number, Doc: "Recall on the data at this threshold."},
 		{Name: "f1", Kind: Number, Doc: "F1 score on the data at this threshold."},

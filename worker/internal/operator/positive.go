@@ -1,0 +1,59 @@
+package operator
+
+import (
+	"fmt"
+
+	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/scoring"
+)
+
+// choosePositive makes the positive class the second one of s.collected, which must be empty. That is the class with the
+// given name, or else the class of the model's decision threshold, or else the model's second class.
+func (s *Scorer) choosePositive(name string) (err error) {
+	records, positive := s.collected, 1
+	switch decision := s.Predictor.Info().Decision; {
+	case name != "" && records.Task != evaluation.Binary:
+		return Permanent(fmt.Errorf("positive: only a binary classifier has a choice of its positive class, but this is a %s model; remove the setting", records.Task))
+	case name != "":
+		first, err := scoring.WithClasses(s.Predictor, []string{name})
+		if err != nil {
+			return Permanent(fmt.Errorf("positive: %q is not a class of the model; specify %q or %q", name, records.Classes[0], records.Classes[1]))
+		}
+		positive = scoring.OwnClass(first, 0)
+	case decision != nil:
+		positive = decision.Class
+	}
+	if positive == 0 {
+		records.Classes = []string{records.Classes[1], records.Classes[0]}
+		s.swapped, err = scoring.WithClasses(s.Predictor, records.Classes)
+	}
+	return err
+}
+
+// positive returns the index of the positive class in the classes of s.Predictor.
+func (s *Scorer) positive() int {
+	if s.swapped != nil {
+		return 0
+	}
+	return 1
+}
+
+// addRecord adds a record, whose classes and values are in the order of s.Predictor, to s.collected.
+func (s *Scorer) addRecord(record evaluation.Record, values []float64) {
+	if s.swapped != nil {
+		record.Label, record.Class, values = 1-record.Label, 1-record.Class, []float64{values[1], values[0]}
+	}
+	s.collected.Add(record, values)
+}
+
+// correctCalibration makes the calibration in metrics that of the positive class of records. It is the only metric of a
+// model.Evaluation that depends on the order of two classes.
+func (s *Scorer) correctCalibration(metrics map[string]any, records *evaluation.Records) {
+	if s.swapped == nil {
+		return
+	}
+	delete(metrics, "calibration")
+	if calibration, defined := records.Calibration(); defined {
+		metrics["calibration"] = calibration
+	}
+}
