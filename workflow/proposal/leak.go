@@ -60,7 +60,7 @@ func inSameOrder(a, b []float64) bool {
 	return math.Abs(correlation) >= minCorrelation
 }
 
-// rankCorrelation returns Spearman's coefficient of two samples, or 0 if they are too small to tell, and the number of
+// rankCorrelation returns Spearman's coefficient of two samples, or 0 if they are too small, and the number of
 // records that have a value in both.
 func rankCorrelation(a, b []float64) (correlation float64, records int) {
 	var xs, ys []float64

@@ -25,8 +25,8 @@ func (p *Proposal) warnOfTrend(label dataloader.Column, times, features []datalo
 			continue
 		}
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: %s has a trend over this time (rank correlation %.2f), but the model sees only "+
-			"cyclic parts such as the weekday; add the elapsed time in a transform step with new: {days: %s}, and send days in prediction requests too; "+
-			"see docs/guides/data.md#trends-over-time",
+			"cyclic parts such as the weekday; add the elapsed time in a transform step with new: {days: %s}, send days in prediction requests too, "+
+			"and avoid trees, which do not extrapolate; see docs/guides/data.md#trends-over-time",
 			oneLine(c.Name), oneLine(p.Label), math.Abs(correlation), strconv.Quote(daysFormula(c))))
 		return // One measure of elapsed time is enough.
 	}
