@@ -293,3 +293,11 @@ func fromInt8(dst []float32, src []uint8, scale float32) {
 	}
 	fromInt8Portable(dst[n:], src[n:], scale)
 }
+
+func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32) {
+	if useAVX2() {
+		addToHistogramsAVX2(histograms, bins, stride, pairs, rows)
+	} else {
+		addToHistogramsPortable(histograms, bins, stride, pairs, rows)
+	}
+}

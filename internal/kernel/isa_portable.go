@@ -70,3 +70,7 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 func fingerprint(lanes *[32]uint32, words []uint32, factor uint32) {
 	fingerprintPortable(lanes, words, factor)
 }
+
+func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32) {
+	addToHistogramsPortable(histograms, bins, stride, pairs, rows)
+}

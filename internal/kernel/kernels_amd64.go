@@ -114,6 +114,11 @@ func maximumAVX2(x []float32) float32
 //go:noescape
 func fingerprintAVX2(lanes *[32]uint32, words []uint32, factor uint32)
 
+// addToHistogramsAVX2 is addToHistogramsPortable for 1 to 8 histograms and at least one row.
+//
+//go:noescape
+func addToHistogramsAVX2(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32)
+
 // prefetch prefetches every cache line of each region.
 //
 //go:noescape

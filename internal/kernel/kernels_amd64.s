@@ -3416,6 +3416,304 @@ done:
 	VZEROUPPER
 	RET
 
+// func addToHistogramsAVX2(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32)
+// Requires: AVX, CMOV, MMX+
+TEXT ·addToHistogramsAVX2(SB), NOSPLIT, $0-104
+	MOVQ histograms_base+0(FP), AX
+	MOVQ bins_base+24(FP), CX
+	MOVQ stride+48(FP), DX
+	MOVQ pairs_base+56(FP), BX
+	MOVQ rows_base+80(FP), SI
+	MOVQ rows_len+88(FP), DI
+	LEAQ -4(SI)(DI*4), DI
+	MOVQ histograms_len+8(FP), R8
+	CMPQ R8, $0x08
+	JE   histograms8
+	CMPQ R8, $0x07
+	JE   histograms7
+	CMPQ R8, $0x06
+	JE   histograms6
+	CMPQ R8, $0x05
+	JE   histograms5
+	CMPQ R8, $0x04
+	JE   histograms4
+	CMPQ R8, $0x03
+	JE   histograms3
+	CMPQ R8, $0x02
+	JE   histograms2
+
+histograms1:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 (CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     (AX)(R8*8), X0, X0
+	VMOVDQU    X0, (AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms1
+	RET
+
+histograms2:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 1(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     4096(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 4096(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms2
+	RET
+
+histograms3:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 2(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     8192(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 8192(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms3
+	RET
+
+histograms4:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 3(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     8192(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 8192(AX)(R9*8)
+	MOVBQZX    3(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     12288(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 12288(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms4
+	RET
+
+histograms5:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 4(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     8192(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 8192(AX)(R9*8)
+	MOVBQZX    3(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     12288(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 12288(AX)(R9*8)
+	MOVBQZX    4(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     16384(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 16384(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms5
+	RET
+
+histograms6:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 5(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     8192(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 8192(AX)(R9*8)
+	MOVBQZX    3(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     12288(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 12288(AX)(R9*8)
+	MOVBQZX    4(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     16384(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 16384(AX)(R9*8)
+	MOVBQZX    5(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     20480(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 20480(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms6
+	RET
+
+histograms7:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 6(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     8192(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 8192(AX)(R9*8)
+	MOVBQZX    3(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     12288(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 12288(AX)(R9*8)
+	MOVBQZX    4(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     16384(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 16384(AX)(R9*8)
+	MOVBQZX    5(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     20480(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 20480(AX)(R9*8)
+	MOVBQZX    6(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     24576(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 24576(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms7
+	RET
+
+histograms8:
+	LEAQ       64(SI), R8
+	CMPQ       R8, DI
+	CMOVQHI    DI, R8
+	MOVLQSX    (R8), R8
+	PREFETCHT0 (BX)(R8*8)
+	IMULQ      DX, R8
+	PREFETCHT0 7(CX)(R8*1)
+	MOVLQSX    (SI), R8
+	VPMOVSXDQ  (BX)(R8*8), X0
+	IMULQ      DX, R8
+	MOVBQZX    (CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     (AX)(R9*8), X0, X1
+	VMOVDQU    X1, (AX)(R9*8)
+	MOVBQZX    1(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     4096(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 4096(AX)(R9*8)
+	MOVBQZX    2(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     8192(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 8192(AX)(R9*8)
+	MOVBQZX    3(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     12288(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 12288(AX)(R9*8)
+	MOVBQZX    4(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     16384(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 16384(AX)(R9*8)
+	MOVBQZX    5(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     20480(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 20480(AX)(R9*8)
+	MOVBQZX    6(CX)(R8*1), R9
+	ADDQ       R9, R9
+	VPADDQ     24576(AX)(R9*8), X0, X1
+	VMOVDQU    X1, 24576(AX)(R9*8)
+	MOVBQZX    7(CX)(R8*1), R8
+	ADDQ       R8, R8
+	VPADDQ     28672(AX)(R8*8), X0, X0
+	VMOVDQU    X0, 28672(AX)(R8*8)
+	ADDQ       $0x04, SI
+	CMPQ       SI, DI
+	JLS        histograms8
+	RET
+
 // func prefetch(regions []*byte, size int)
 // Requires: MMX+
 TEXT ·prefetch(SB), NOSPLIT, $0-32

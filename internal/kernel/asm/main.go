@@ -16,6 +16,7 @@ func main() {
 	mathFunctions()
 	reductions()
 	fingerprint()
+	histograms()
 	prefetch()
 	philox()
 	halfConversions()
