@@ -267,9 +267,10 @@ func withNulls(entries []int32, levels []byte, presentLevel byte, missing int32)
 
 // readEntries decodes dictionary indexes, converting each entry on first use.
 func (c *columnReader) readEntries(words []uint64, entries []int32) {
+	var v parquet.Value // It escapes, so one for each entry would cost an allocation.
 	for i, entry := range entries {
 		if !c.known[entry] {
-			var v parquet.Value
+			v = parquet.Value{}
 			if int(entry) < c.dictionary.Len() {
 				v = c.dictionary.Index(entry)
 			}
