@@ -133,14 +133,16 @@ type rowRange struct {
 func (d *treeData) restore(ctx context.Context, s shard.Subtree, records []float32, scores []byte) (*rowRange, error) {
 	first, end := d.rangeOf(d.training, s)
 	r := &rowRange{Subtree: s, Replica: d.problem.NewReplica(first), rows: end - first}
+	validationFirst, validationEnd := 0, 0
+	if d.validation != nil {
+		validationFirst, validationEnd = d.rangeOf(d.validation, s)
+	}
+	r.Grow(r.rows + validationEnd - validationFirst)
 	if err := feed(ctx, d.training, first, end, r.AddTraining); err != nil {
 		return nil, err
 	}
-	if d.validation != nil {
-		first, end := d.rangeOf(d.validation, s)
-		if err := feed(ctx, d.validation, first, end, r.AddValidation); err != nil {
-			return nil, fmt.Errorf("validation: %w", err)
-		}
+	if err := feed(ctx, d.validation, validationFirst, validationEnd, r.AddValidation); err != nil {
+		return nil, fmt.Errorf("validation: %w", err)
 	}
 	return r, r.Restore(records, scores, func(int) error {
 		r.recomputed++

@@ -288,6 +288,18 @@ func TestAnUnrelatedCategoryIsRarelySplit(t *testing.T) {
 	}
 }
 
+func TestRadixSort(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	values := []float32{0, 1, 1, -1, math.MaxFloat32, -math.MaxFloat32, math.SmallestNonzeroFloat32, -math.SmallestNonzeroFloat32}
+	for range 1000 {
+		values = append(values, float32(random.NormFloat64()))
+	}
+	want := slices.Sorted(slices.Values(values))
+	if radixSort(values, make([]float32, len(values))); !slices.Equal(values, want) {
+		t.Errorf("got %v, want %v", values, want)
+	}
+}
+
 func TestBinEdges(t *testing.T) {
 	for name, test := range map[string]struct{ values, want []float32 }{
 		"no values":                   {nil, nil},

@@ -1,25 +1,32 @@
 package boost
 
-import "slices"
+import (
+	"encoding/binary"
+	"slices"
+	"unsafe"
 
-// pack interleaves the sampled features in fours, so that one load yields four bins of a row, and their histograms fit
-// in the L1 cache together. The last group is filled by repeating a feature.
+	"github.com/weir-ml/weir/internal/kernel"
+)
+
+// stride returns the length of a row of r.packed.
+func (r *Replica) stride() int { return (len(r.features) + 3) &^ 3 }
+
+// pack stores the bins of the sampled features row by row. The rows of a leaf are scattered, so each costs a cache miss,
+// which then serves all features. It copies four features at once, and fills the last four by repeating features.
 func (r *Replica) pack() {
-	if r.packed == nil {
-		for range (len(r.features) + 3) / 4 {
-			r.packed = append(r.packed, make([][4]uint8, r.training))
-		}
-	}
-	for group, packed := range r.packed {
-		column := func(i int) []uint8 { return r.columns[r.packedFeature(4*group+i)][:len(packed)] }
-		a, b, c, d := column(0), column(1), column(2), column(3)
-		for i := range packed {
-			packed[i] = [4]uint8{a[i], b[i], c[i], d[i]}
+	stride := r.stride()
+	r.packed = resize(r.packed, r.training*stride)
+	for start := 0; start < r.training; start += blockRows {
+		n := min(blockRows, r.training-start)
+		column := func(i int) []uint8 { return r.columns[r.features[i%len(r.features)]][start:][:n] }
+		for j := 0; j < stride; j += 4 {
+			a, b, c, d, packed := column(j), column(j+1), column(j+2), column(j+3), r.packed[start*stride+j:]
+			for i := range a {
+				binary.LittleEndian.PutUint32(packed[i*stride:], uint32(a[i])|uint32(b[i])<<8|uint32(c[i])<<16|uint32(d[i])<<24)
+			}
 		}
 	}
 }
-
-func (r *Replica) packedFeature(i int) int { return r.features[i%len(r.features)] }
 
 // histograms returns the histograms of a leaf. Of two siblings, only the one with fewer rows is counted: the other is
 // the difference from their parent. The sums are integers, so both ways yield the same result.
@@ -63,71 +70,17 @@ func (r *Replica) count(l *layout, node int) (histograms []histogram) {
 	if free := r.scratch.histograms; len(free) > 0 {
 		histograms, r.scratch.histograms = free[len(free)-1], free[:len(free)-1]
 	} else {
-		histograms = make([]histogram, 4*len(r.packed))
+		histograms = make([]histogram, len(r.features))
 	}
 	for i, f := range r.features {
 		clear(histograms[i][:r.problem.bins(f)])
 		histograms[i][missingBin] = sums{}
 	}
-	for rows := range slices.Chunk(l.sampled.of(node), gatherRows) {
-		gradients := gather(&r.scratch.gradients, l.gradients, rows)
-		for group, packed := range r.packed {
-			bins := gather(&r.scratch.bins, packed, rows)
-			if len(r.features)-4*group <= 2 {
-				accumulatePair((*[2]histogram)(histograms[4*group:]), bins, gradients)
-			} else {
-				accumulate((*[4]histogram)(histograms[4*group:]), bins, gradients)
-			}
-		}
-	}
+	// The kernel takes the structs sums and gradient as arrays of two elements.
+	totals := unsafe.Slice((*[256][2]int64)(unsafe.Pointer(unsafe.SliceData(histograms))), len(histograms))
+	pairs := unsafe.Slice((*[2]int32)(unsafe.Pointer(unsafe.SliceData(l.gradients))), len(l.gradients))
+	kernel.AddToHistograms(totals, r.packed, r.stride(), pairs, l.sampled.of(node))
 	return histograms
-}
-
-// gatherRows is the number of rows that are gathered at once. Their gradients and bins stay in the cache.
-const gatherRows = 2048
-
-// gather returns the values of some ascending rows, in buffer unless they are contiguous. It is a loop of its own, because
-// the CPU overlaps more cache misses in a short loop.
-func gather[T any](buffer *[]T, all []T, rows []int32) []T {
-	if first := int(rows[0]); int(rows[len(rows)-1])-first == len(rows)-1 {
-		return all[first:][:len(rows)]
-	}
-	*buffer = slices.Grow((*buffer)[:0], len(rows))
-	values := (*buffer)[:len(rows)]
-	for i, row := range rows {
-		values[i] = all[row]
-	}
-	return values
-}
-
-// accumulate is the inner loop of training.
-func accumulate(histograms *[4]histogram, rows [][4]uint8, gradients []gradient) {
-	gradients = gradients[:len(rows)]
-	for i := range rows {
-		bins, g, h := &rows[i], int64(gradients[i].g), int64(gradients[i].h)
-		a, b, c, d := &histograms[0][bins[0]], &histograms[1][bins[1]], &histograms[2][bins[2]], &histograms[3][bins[3]]
-		a.g += g
-		a.h += h
-		b.g += g
-		b.h += h
-		c.g += g
-		c.h += h
-		d.g += g
-		d.h += h
-	}
-}
-
-// accumulatePair is accumulate for a last group that has at most two features.
-func accumulatePair(histograms *[2]histogram, rows [][4]uint8, gradients []gradient) {
-	gradients = gradients[:len(rows)]
-	for i := range rows {
-		bins, g, h := &rows[i], int64(gradients[i].g), int64(gradients[i].h)
-		a, b := &histograms[0][bins[0]], &histograms[1][bins[1]]
-		a.g += g
-		a.h += h
-		b.g += g
-		b.h += h
-	}
 }
 
 // residuals returns a histogram by residualBin, with the weighted residuals as gradients and the weights as Hessians.

@@ -4,40 +4,54 @@ import "slices"
 
 // scratch holds a replica's reusable buffers.
 type scratch struct {
-	indices    []int32
-	gradients  []gradient
-	bins       [][4]uint8
-	histograms [][]histogram // unused sets of histograms
+	all, sample []int32       // the roots of the row indexes
+	histograms  [][]histogram // unused sets of histograms
 }
 
-func (s *scratch) rows(n int) []int32 {
-	s.indices = slices.Grow(s.indices[:0], n)
-	return s.indices[:n]
-}
+// resize returns a slice of length n with arbitrary contents. It reuses s if possible.
+func resize[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }
 
-// rowIndex orders rows so that those of each node of a tree are contiguous and ascending.
+// rowIndex lists the rows of each leaf of a growing tree, in ascending or descending order.
 type rowIndex struct {
-	rows  []int32
-	spans [][2]int // by node
+	nodes []span
+	// A node's children take its place in the buffer that it does not use, so a split moves each row only once.
+	buffers [2][]int32
 }
 
+// span is the rows of a node, and their place in the buffers.
+type span struct {
+	rows         []int32
+	start, depth int
+}
+
+// reset leaves only a root. It retains the rows, which must be ascending, but does not modify them.
 func (x *rowIndex) reset(rows []int32) {
-	x.rows, x.spans = append(x.rows[:0], rows...), append(x.spans[:0], [2]int{0, len(rows)})
+	x.nodes = append(x.nodes[:0], span{rows: rows})
+	for i, buffer := range x.buffers {
+		x.buffers[i] = resize(buffer, len(rows))
+	}
 }
 
-func (x *rowIndex) of(node int) []int32 { return x.rows[x.spans[node][0]:x.spans[node][1]] }
+func (x *rowIndex) of(leaf int) []int32 { return x.nodes[leaf].rows }
 
-// divide adds the two children of a node. It has no branch on the data, which would often be mispredicted.
-func (x *rowIndex) divide(node int, column []uint8, goesLeft *[256]uint8, s *scratch) {
-	rows := x.of(node)
-	right, n := s.rows(len(rows)), 0
-	for i, row := range rows {
-		rows[n], right[i-n] = row, row
-		n += int(goesLeft[column[row]])
+// divide adds the two children of a leaf.
+func (x *rowIndex) divide(leaf int, column []uint8, goesLeft *[256]uint8) {
+	parent := x.nodes[leaf]
+	rows := x.buffers[parent.depth%2][parent.start:][:len(parent.rows)]
+	n := partition(rows, parent.rows, column, goesLeft)
+	x.nodes = append(x.nodes, span{rows[:n], parent.start, parent.depth + 1}, span{rows[n:], parent.start + n, parent.depth + 1})
+}
+
+// partition fills dst with the rows that go left from its start, and with the others from its end. It returns the number
+// of the former. It has no branch on the data, which would often be mispredicted.
+func partition(dst, rows []int32, column []uint8, goesLeft *[256]uint8) (left int) {
+	right := len(dst) - 1
+	for _, row := range rows {
+		dst[left], dst[right] = row, row
+		step := int(goesLeft[column[row]])
+		left, right = left+step, right+step-1
 	}
-	copy(rows[n:], right)
-	span := x.spans[node]
-	x.spans = append(x.spans, [2]int{span[0], span[0] + n}, [2]int{span[0] + n, span[1]})
+	return left
 }
 
 // layout is a replica's view of one tree of the current round.
@@ -56,16 +70,16 @@ func (l *layout) reset(sampled, others []int32) {
 }
 
 // follow applies the splits of t that l lacks.
-func (l *layout) follow(t tree, columns [][]uint8, s *scratch) {
-	for len(l.sampled.spans) < len(t) {
-		parent := t[len(l.sampled.spans)].parent
+func (l *layout) follow(t tree, columns [][]uint8) {
+	for len(l.sampled.nodes) < len(t) {
+		parent := t[len(l.sampled.nodes)].parent
 		split := &t[parent].split
 		var goesLeft [256]uint8
 		for bin := range goesLeft {
 			goesLeft[bin] = uint8(one(split.left.has(uint8(bin))))
 		}
-		l.sampled.divide(parent, columns[split.feature], &goesLeft, s)
-		l.others.divide(parent, columns[split.feature], &goesLeft, s)
+		l.sampled.divide(parent, columns[split.feature], &goesLeft)
+		l.others.divide(parent, columns[split.feature], &goesLeft)
 	}
 }
 

@@ -29,9 +29,9 @@ type Replica struct {
 	scored   int       // the number of rounds in scores
 	prepared bool      // whether the following fields belong to round number scored
 	losses   [2]lossSum
-	features []int        // the sampled features, ascending
-	packed   [][][4]uint8 // the bins of the training rows for each four of these features
-	layouts  []layout     // one per output
+	features []int    // the sampled features, ascending
+	packed   []uint8  // their bins in the training rows, row-major
+	layouts  []layout // one per output
 	scratch  scratch
 }
 
@@ -41,6 +41,15 @@ func (p *Problem) NewReplica(firstRow int) *Replica {
 		problem: p, growth: newGrowth(p), binner: newBinner(p), first: firstRow,
 		columns: make([][]uint8, p.config.features()), layouts: make([]layout, p.objective.outputs),
 	}
+}
+
+// Grow reserves memory for n more rows, so that adding them in batches does not copy the earlier ones.
+func (r *Replica) Grow(n int) {
+	for f, column := range r.columns {
+		r.columns[f] = slices.Grow(column, n)
+	}
+	r.labels, r.weights = slices.Grow(r.labels, n), slices.Grow(r.weights, n)
+	r.scores = slices.Grow(r.scores, n*len(r.layouts))
 }
 
 // AddTraining adds the next training rows. It must not follow AddValidation.
@@ -201,7 +210,7 @@ func (r *Replica) catchUp(progress func(rounds int) error) error {
 			if !r.prepared {
 				l.reset(nil, r.allRows())
 			}
-			l.follow(t, r.columns, &r.scratch)
+			l.follow(t, r.columns)
 			l.addValues(t, r.scores[min(output, len(r.scores)):], len(r.layouts))
 		}
 		r.scored, r.prepared = r.scored+1, false
@@ -219,17 +228,19 @@ func (r *Replica) catchUp(progress func(rounds int) error) error {
 		r.prepared = true
 	}
 	for output, t := range r.growth.current {
-		r.layouts[output].follow(t, r.columns, &r.scratch)
+		r.layouts[output].follow(t, r.columns)
 	}
 	return nil
 }
 
 func (r *Replica) allRows() []int32 {
-	rows := r.scratch.rows(len(r.labels))
-	for i := range rows {
-		rows[i] = int32(i)
+	if r.scratch.all == nil {
+		r.scratch.all = make([]int32, len(r.labels))
+		for i := range r.scratch.all {
+			r.scratch.all[i] = int32(i)
+		}
 	}
-	return rows
+	return r.scratch.all
 }
 
 func (r *Replica) sampleRows() {
@@ -242,8 +253,8 @@ func (r *Replica) sampleRows() {
 		}
 		return
 	}
-	buffer := r.scratch.rows(2 * n)
-	sampled, others := buffer[:n], buffer[n:]
+	r.scratch.sample = resize(r.scratch.sample, 2*n)
+	sampled, others := r.scratch.sample[:n], r.scratch.sample[n:]
 	in := 0
 	for i := range n {
 		sampled[in], others[i-in] = int32(i), int32(i)
@@ -281,7 +292,7 @@ func (r *Replica) computeGradients() {
 		for output := range r.layouts {
 			l := &r.layouts[output]
 			if start == 0 {
-				l.gradients, l.squares = slices.Grow(l.gradients[:0], r.training)[:r.training], squares{}
+				l.gradients, l.squares = resize(l.gradients, r.training), squares{}
 			}
 			o.gradients(l.gradients[start:end], output, scores, buffer, r.labels[start:end], r.weights[start:end])
 			if r.problem.config.Categories > 0 {

@@ -96,7 +96,7 @@ func (s *Survey) Finish() (*Problem, error) {
 	}
 	c := s.config
 	p := &Problem{config: c, rows: s.rows, objective: newObjective(c, s.labels, s.rows, s.sample)}
-	var values []float32
+	var values, buffer []float32
 	for f := range c.Numbers {
 		values = values[:0]
 		for i := f; i < len(s.sample.Numbers); i += c.Numbers {
@@ -104,7 +104,8 @@ func (s *Survey) Finish() (*Problem, error) {
 				values = append(values, max(-math.MaxFloat32, min(x, math.MaxFloat32)))
 			}
 		}
-		slices.Sort(values)
+		buffer = resize(buffer, len(values))
+		radixSort(values, buffer)
 		p.edges = append(p.edges, binEdges(values, c.Bins))
 	}
 	for f := range c.Categories {
@@ -119,6 +120,27 @@ func (s *Survey) Finish() (*Problem, error) {
 		p.keys = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)]))
 	}
 	return p, nil
+}
+
+// radixSort sorts numbers, several times faster than slices.Sort. It overwrites a buffer of the same length.
+func radixSort(values, buffer []float32) {
+	for shift := 0; shift < 32; shift += 8 { // After an even number of passes, the result is in the caller's values.
+		digit := func(x float32) uint8 { return uint8((rank(x) ^ math.MinInt32) >> shift) }
+		var next [256]int
+		for _, x := range values {
+			next[digit(x)]++
+		}
+		start := 0
+		for d, count := range next {
+			next[d], start = start, start+count
+		}
+		for _, x := range values {
+			d := digit(x)
+			buffer[next[d]] = x
+			next[d]++
+		}
+		values, buffer = buffer, values
+	}
 }
 
 // binEdges divides sorted values into bins of about equal size, or one bin per distinct value if there are few.
@@ -211,22 +233,32 @@ func rank(x float32) int32 {
 	return (bits&math.MaxInt32 ^ sign) - sign
 }
 
-// appendTo appends the bins of rows to one column per feature.
-func (b *binner) appendTo(columns [][]uint8, rows Rows) {
-	for f := range b.edges {
-		edges, column := &b.edges[f], columns[f]
-		for i := f; i < len(rows.Numbers); i += len(b.edges) {
-			x := rows.Numbers[i]
-			r, bin := int64(rank(x)), uint8(0)
-			for step := uint8(128); step > 0; step >>= 1 {
-				bin += step & uint8((int64(edges[bin+step-1])-r)>>63)
-			}
-			if x != x {
-				bin = missingBin
-			}
-			column = append(column, bin)
+// searchEdges sets each bin, which must be 0, to the number of edges below a rank. The binary searches advance together,
+// so that none waits for its previous step.
+func searchEdges(bins []uint8, ranks []int32, edges *[256]int32) {
+	bins = bins[:len(ranks)]
+	for step := uint8(128); step > 0; step >>= 1 {
+		for i, r := range ranks {
+			bins[i] += step & uint8((int64(edges[bins[i]+step-1])-int64(r))>>63)
 		}
-		columns[f] = column
+	}
+}
+
+// appendTo appends the bins of at most blockRows rows to one column per feature.
+func (b *binner) appendTo(columns [][]uint8, rows Rows) {
+	var ranks [blockRows]int32
+	for f := range b.edges {
+		var bins [blockRows]uint8
+		for i := range rows.Len() {
+			ranks[i] = rank(rows.Numbers[i*len(b.edges)+f])
+		}
+		searchEdges(bins[:], ranks[:rows.Len()], &b.edges[f])
+		for i := range rows.Len() {
+			if x := rows.Numbers[i*len(b.edges)+f]; x != x {
+				bins[i] = missingBin
+			}
+		}
+		columns[f] = append(columns[f], bins[:rows.Len()]...)
 	}
 	for c, codes := range b.codes {
 		f := len(b.edges) + c

@@ -35,6 +35,7 @@ func NewLocal(config Config, training, validation Rows) (*Local, error) {
 		return nil, err
 	}
 	l := &Local{Replica: problem.NewReplica(0), candidates: make([]float32, CandidatesLen(config.Classes))}
+	l.Grow(training.Len() + validation.Len())
 	if err := l.AddTraining(training); err != nil {
 		return nil, err
 	}
