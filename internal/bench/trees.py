@@ -1,10 +1,11 @@
 """Compare Weir's gradient-boosted trees, and the model that `weir init` chooses, with other libraries.
 
-    PYTHONPATH=python python3 internal/bench/trees.py speed [FLIGHTS.parquet]
+    PYTHONPATH=python python3 internal/bench/trees.py speed [--repeat N] [FLIGHTS.parquet]
     PYTHONPATH=python python3 internal/bench/trees.py tables [--splits N] [--only trees|init] [--cache FILE] TABLE.csv:LABEL...
 
 It needs Linux, weir on the PATH, pandas, scikit-learn, LightGBM and, for tables, XGBoost and CatBoost. Every library uses
 one thread. Weir's CPU time is that of the whole local cluster during the train step, including the coordinator and the agent.
+`speed` also reports the share of the workers and parameter servers, and the medians of all repetitions.
 
 In `tables`, the column trees is the default trees with early stopping, refitted on all training rows. Every library
 follows `weir init` in treating a label as classes or as a number.
@@ -17,6 +18,7 @@ import subprocess
 import tempfile
 import time
 from pathlib import Path
+from typing import NamedTuple
 
 os.environ["OMP_NUM_THREADS"] = "1"
 
@@ -28,24 +30,44 @@ import yaml
 from sklearn import metrics
 
 
-def descendants_cpu() -> float:
-    """Return the CPU seconds of all descendants of this process, including those that have exited."""
-    children: dict[int, list[tuple[int, int]]] = {}
-    for path in Path("/proc").glob("[0-9]*/stat"):
+class CPU(NamedTuple):
+    """CPU seconds."""
+
+    cluster: float
+    tasks: float  # The share of the workers and parameter servers, which are the descendants of the agent.
+
+
+def cluster_cpu() -> CPU:
+    """Return the CPU time of all descendants of this process, including those that have exited."""
+    children: dict[int, list[int]] = {}
+    own, reaped, agents = {}, {}, set()
+    for path in Path("/proc").glob("[0-9]*"):
         try:
-            fields = path.read_text().rpartition(")")[2].split()
-        except OSError:
+            fields = (path / "stat").read_text().rpartition(")")[2].split()
+            arguments = (path / "cmdline").read_bytes().split(b"\0")
+        except (FileNotFoundError, ProcessLookupError):
+            return cluster_cpu()  # Its time has moved to its parent, which may have been read already.
+        except PermissionError:
             continue
-        children.setdefault(int(fields[1]), []).append((int(path.parent.name), sum(map(int, fields[11:15]))))
+        pid = int(path.name)
+        children.setdefault(int(fields[1]), []).append(pid)
+        own[pid], reaped[pid] = sum(map(int, fields[11:13])), sum(map(int, fields[13:15]))
+        if arguments[1:2] == [b"agent"]:
+            agents.add(pid)
 
-    def below(pid: int) -> int:
-        return sum(ticks + below(child) for child, ticks in children.get(pid, []))
+    def below(pid: int) -> list[int]:
+        return [process for child in children.get(pid, []) for process in (child, *below(child))]
 
-    return below(os.getpid()) / os.sysconf("SC_CLK_TCK")
+    def seconds_below(pid: int) -> float:
+        return (reaped[pid] + sum(own[process] + reaped[process] for process in below(pid))) / os.sysconf("SC_CLK_TCK")
+
+    return CPU(seconds_below(os.getpid()), sum(map(seconds_below, agents.intersection(below(os.getpid())))))
 
 
 def train(cluster, directory: Path, split: dict, settings: dict):
-    """Return a run that trains on train.* and evaluates on test.*, and the CPU seconds of its train step."""
+    """Return a run that trains on train.* and evaluates on test.*, and the CPU time of its train step."""
+    if "trees" in settings.get("model", {}):
+        split = {"missing": "keep"} | split  # Otherwise adding the train step changes this default, and the split runs again.
     inputs = {name: {"type": "file", "default": split[name]} for name in ("data", "test")}
     steps = {"split": {"operator": "split", "with": split | {"data": "${inputs.data}", "test": "${inputs.test}"}}}
 
@@ -56,11 +78,11 @@ def train(cluster, directory: Path, split: dict, settings: dict):
 
     submit()  # The step cache keeps each run from repeating the steps of the previous one.
     steps["train"] = {"operator": "train", "with": {"data": "${steps.split.train}", **settings}}
-    start = descendants_cpu()
+    start = cluster_cpu()
     submit()
-    seconds = descendants_cpu() - start
+    end = cluster_cpu()
     steps["evaluate"] = {"operator": "evaluate", "with": {"data": "${steps.split.test}", "model": "${steps.train.model}"}}
-    return submit(), seconds
+    return submit(), CPU(end.cluster - start.cluster, end.tasks - start.tasks)
 
 
 def synthetic() -> pandas.DataFrame:
@@ -73,28 +95,41 @@ def synthetic() -> pandas.DataFrame:
 def flights(path: str) -> pandas.DataFrame:
     table = pandas.read_parquet(path)
     at = table["date"].dt
-    columns = {"minute": at.hour * 60 + at.minute, "weekday": at.day_of_week, "day": at.day_of_year, "distance": table["distance"]}
-    columns |= {name: table[name].astype("category") for name in ("origin", "destination")}
-    return pandas.DataFrame(columns).assign(y=(table["delay"] >= 15).astype("int32"))
+    categories = {"origin": table["origin"], "destination": table["destination"], "hour": at.hour, "weekday": at.day_of_week}
+    return pandas.DataFrame(categories).astype("category").assign(distance=table["distance"], y=(table["delay"] >= 15).astype("int32"))
 
 
-def speed(cluster, directory: Path, options: argparse.Namespace) -> None:
+def measure_speed(directory: Path, table: pandas.DataFrame, rows: int) -> dict[str, float]:
+    """Train LightGBM and then Weir on the first rows of a table, and test both on the others."""
+    x, y = table.drop(columns="y"), table["y"]
+    start = time.process_time()
+    booster = lightgbm.train({"objective": "binary", "num_threads": 1, "verbose": -1}, lightgbm.Dataset(x[:rows], y[:rows]), 100)
+    peer = time.process_time() - start
+    table[:rows].to_parquet(directory / "train.parquet", index=False, row_group_size=50_000)
+    table[rows:].to_parquet(directory / "test.parquet", index=False, row_group_size=50_000)
+    split = {"data": "train.parquet", "test": "test.parquet", "label": "y"}
+    if categories := list(x.select_dtypes("category")):
+        split["categories"] = categories
+    trees = {"rounds": 100, "leaves": 31, "learning_rate": 0.1, "min_leaf_rows": 20, "feature_fraction": 1, "row_fraction": 1}
+    with weir.dev(quiet=True) as cluster:  # A new cluster has an empty step cache.
+        run, cpu = train(cluster, directory, split, {"model": {"trees": trees}, "workers": 1})
+        return {
+            "LightGBM s": peer,
+            "workers+servers s": cpu.tasks,
+            "ratio": cpu.tasks / peer,
+            "cluster s": cpu.cluster,
+            "LightGBM AUC": metrics.roc_auc_score(y[rows:], booster.predict(x[rows:])),
+            "Weir AUC": run["evaluate.auc"],
+        }
+
+
+def speed(directory: Path, options: argparse.Namespace) -> None:
     tables = {"synthetic": (synthetic(), 500_000)} | ({"flights": (flights(options.flights), 2_700_000)} if options.flights else {})
-    print(f"{'CPU seconds / AUC':18}{'LightGBM':>16}{'Weir':>16}")
     for name, (table, rows) in tables.items():
-        x, y = table.drop(columns="y"), table["y"]
-        start = time.process_time()
-        booster = lightgbm.train({"objective": "binary", "num_threads": 1, "verbose": -1}, lightgbm.Dataset(x[:rows], y[:rows]), 100)
-        peer = f"{time.process_time() - start:.1f} / {metrics.roc_auc_score(y[rows:], booster.predict(x[rows:])):.4f}"
-        table[:rows].to_parquet(directory / "train.parquet", index=False, row_group_size=50_000)
-        table[rows:].to_parquet(directory / "test.parquet", index=False, row_group_size=50_000)
-        split = {"data": "train.parquet", "test": "test.parquet", "label": "y"}
-        if categories := list(x.select_dtypes("category")):
-            split["categories"] = categories
-        trees = {"rounds": 100, "leaves": 31, "learning_rate": 0.1, "min_leaf_rows": 20, "feature_fraction": 1, "row_fraction": 1}
-        run, seconds = train(cluster, directory, split, {"model": {"trees": trees}, "workers": 1})
-        ours = f"{seconds:.1f} / {run['evaluate.auc']:.4f}"
-        print(f"{name:18}{peer:>16}{ours:>16}", flush=True)
+        results = pandas.DataFrame([measure_speed(directory, table, rows) for _ in range(options.repeat)])
+        results.loc["median"] = results.median()
+        results = results.round({column: 4 if column.endswith("AUC") else 2 for column in results})
+        print(results.rename_axis(columns=name).to_string(), flush=True)
 
 
 def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dict[str, tuple[float, float]]:
@@ -166,11 +201,12 @@ def compare(cluster, directory: Path, table: pandas.DataFrame, label: str, only:
         )
         split.pop("validation", None)
         run, second = train(cluster, directory, split, {"model": {"trees": {"rounds": max(1, run["train.best"] * 11 // 10)}}})
-        results["trees"] = error(run), first + second
+        results["trees"] = error(run), first.cluster + second.cluster
     return results, choice
 
 
-def tables(cluster, directory: Path, options: argparse.Namespace) -> None:
+def tables(directory: Path, options: argparse.Namespace) -> None:
+    cluster = weir.dev()
     cache = json.loads(options.cache.read_text()) if options.cache and options.cache.exists() else {}
     ratios, seconds, failures = [], [], 0
     print("Test error relative to CatBoost's (log loss or RMSE), and seconds: wall clock for init with its run, otherwise CPU")
@@ -201,6 +237,7 @@ def main() -> None:
     commands = parser.add_subparsers(required=True)
     command = commands.add_parser("speed")
     command.add_argument("flights", nargs="?", help="flights-3m.parquet; see examples/flights")
+    command.add_argument("--repeat", type=int, default=1, metavar="N", help="number of measurements of each table")
     command.set_defaults(measure=speed)
     command = commands.add_parser("tables")
     command.add_argument("tables", nargs="+", metavar="TABLE.csv:LABEL")
@@ -209,8 +246,8 @@ def main() -> None:
     command.add_argument("--cache", type=Path, help="file that keeps the peers' results between runs")
     command.set_defaults(measure=tables)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory, weir.dev() as cluster:
-        options.measure(cluster, Path(directory), options)
+    with tempfile.TemporaryDirectory() as directory:
+        options.measure(Path(directory), options)
 
 
 if __name__ == "__main__":
