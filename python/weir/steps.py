@@ -550,19 +550,19 @@ class Evaluate(graph.Outputs):
     log_loss: float
     """Classification: mean negative log probability of the true class."""
     auc: float
-    """Binary classification: area under the ROC curve, with the second class as the positive class. For 3 to 20 classes, the mean one-vs-rest AUC."""
+    """Binary classification: area under the ROC curve. For 3 to 20 classes, the mean one-vs-rest AUC."""
     group_auc: float
     """Binary classification and ranking, if the model or the split sets 'group': mean AUC within the groups."""
     calibration: float
-    """Binary classification: mean predicted probability of the second class, divided by its actual frequency. The ideal value is 1."""
+    """Binary classification: mean predicted probability of the positive class, divided by its actual frequency. The ideal value is 1."""
     calibration_error: float
-    """Binary classification: mean difference between the predicted probability of the second class and its actual frequency, over 20 bins of records sorted by probability."""
+    """Binary classification: mean difference between the predicted probability of the positive class and its actual frequency, over 20 bins of records sorted by probability."""
     rmse: float
     """Regression: root mean squared error, in the units of the label."""
     precision: float
-    """Classification: fraction of the predictions of the second class that are correct. For more than two classes, the mean over the classes."""
+    """Classification: fraction of the predictions of the positive class that are correct. For more than two classes, the mean over the classes."""
     recall: float
-    """Classification: fraction of the records of the second class that are predicted as such. For more than two classes, the mean over the classes."""
+    """Classification: fraction of the records of the positive class that are predicted as such. For more than two classes, the mean over the classes."""
     f1: float
     """Classification: harmonic mean of precision and recall. For more than two classes, the mean over the classes."""
     average_precision: float
@@ -599,6 +599,9 @@ def evaluate(
     model: Model | str,
     slices: Sequence[str] | None = None,
     importance: bool | None = None,
+    positive: str | None = None,
+    weight: str | None = None,
+    group: str | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
     """Compute metrics and an evaluation report for a model on held-out data.
@@ -607,6 +610,9 @@ def evaluate(
     model: Model to evaluate.
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
     importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
+    positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class.
+    weight: Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns.
+    group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
     """
     return _add(Evaluate, "evaluate", locals())
 
@@ -956,11 +962,13 @@ def replicate(
 class DecisionThreshold(graph.Outputs):
     """Outputs of decision_threshold."""
 
-    _kinds = {"model": "trained model", "threshold": "number", "precision": "number", "recall": "number", "f1": "number"}
+    _kinds = {"model": "trained model", "threshold": "number", "positive": "string", "precision": "number", "recall": "number", "f1": "number"}
     model: Model
     """The model with the threshold, which evaluate, compare, predict, export and serving apply."""
     threshold: float
-    """Lowest probability of the second class at which the model predicts it."""
+    """Lowest probability of the positive class at which the model predicts it."""
+    positive: str
+    """Class to which the threshold, the precision and the recall refer."""
     precision: float
     """Precision on the data at this threshold."""
     recall: float
@@ -976,14 +984,16 @@ def decision_threshold(
     min_precision: float | None = None,
     min_recall: float | None = None,
     value: float | None = None,
+    positive: str | None = None,
     **options: Unpack[Options],
 ) -> DecisionThreshold:
-    """Choose the probability from which a binary classifier predicts its second class. By default, the threshold maximizes F1.
+    """Choose the probability from which a binary classifier predicts its positive class. By default, the threshold maximizes F1.
 
     data: Data to choose the threshold on: the validation set of a split step, or a table. Keep the test set for the evaluation.
     model: Binary classifier, trained or imported. A threshold that it already has is replaced.
     min_precision: Maximize recall, with at least this precision. The step fails if no threshold achieves it.
     min_recall: Maximize precision, with at least this recall.
     value: Use this threshold, and only measure its precision and recall.
+    positive: Class to detect. Default: the class of the threshold that the model already has, or else the second class.
     """
     return _add(DecisionThreshold, "decision_threshold", locals())
