@@ -162,10 +162,21 @@ func (m *Machine) poolNamed(name string) *weirv1.Deployment {
 	return m.pool(name)
 }
 
+// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
+// deployment's processes, unless current has a layout too; see editionOf.
+func (m *Machine) SupportsLayout(current *weirv1.ServedVersion) bool {
+	return m.Has(RuleLayouts) && (current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels))
+}
+
 // editionOf returns the edition that a node must support to run a process of a pool or deployment.
 func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 	if isPool(d) {
 		return edition.SharedServing
 	}
-	return edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
+	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
+	// Earlier releases would ignore a layout, and return wrong predictions.
+	if d.Layout != nil || d.Next.GetVersion().GetLayout() != nil || d.Trial.GetVersion().GetLayout() != nil {
+		return max(e, edition.ImportedModels)
+	}
+	return e
 }

@@ -204,7 +204,7 @@ func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCh
 	// Between two versions that Weir has trained, another order means that the data has changed, so it is reported.
 	// Users have little control over the order and the datatypes of an imported model.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
-	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.Has(state.RuleLayouts) })
+	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.SupportsLayout(check.Current) })
 	difference := current.Difference(candidate)
 	if canAdapt {
 		if layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried()); err == nil {

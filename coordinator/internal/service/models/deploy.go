@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -92,8 +93,8 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
 			}
-			if err == nil && len(check.Config.KeepColumns) > 0 && !m.Has(state.RuleLayouts) {
-				err = errors.New("keep: not all coordinators support this setting; finish upgrading the cluster")
+			if err == nil && len(check.Config.KeepColumns) > 0 && !(m.Has(state.RuleLayouts) && m.Edition().Has(edition.KeptColumns)) {
+				err = errors.New("keep: not all coordinators and nodes support this setting; finish upgrading the cluster")
 			}
 			if err != nil {
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
