@@ -142,6 +142,7 @@ func (r *reconciler) setDesired(deployment string, versions []*weirv1.ServedVers
 		isSame := func(w *desiredVersion) bool { return isSameVersion(w.version, v) }
 		if index := slices.IndexFunc(old, isSame); index >= 0 {
 			next[i] = old[index]
+			next[i].version = v // Its layout may have changed.
 			continue
 		}
 		next[i] = &desiredVersion{deployment: deployment, version: v, backoff: minBackoff, isLoading: true}
@@ -197,8 +198,9 @@ func (r *reconciler) publish(deployment string) {
 // startLoad loads and pins a version in the background.
 func (r *reconciler) startLoad(ctx context.Context, w *desiredVersion) {
 	r.loading++
+	version := w.version
 	r.tasks.Go(func() {
-		v, err := r.process.cache.acquire(ctx, w.version, false)
+		v, err := r.process.cache.acquire(ctx, version, false)
 		if err == nil {
 			r.process.cache.pin(v, 1)
 			r.process.cache.release(v)

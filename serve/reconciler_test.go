@@ -127,3 +127,15 @@ func TestLackOfMemoryIsRoutineAtFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestDirectClientsFollowAChangedLayout(t *testing.T) {
+	p := New(Config{Logger: slog.New(slog.DiscardHandler)})
+	defer p.Close()
+	rec := newReconciler(p)
+	rec.setDesired("m", []*weirv1.ServedVersion{{Model: "m", Version: 2, Layout: &weirv1.Layout{Inputs: []string{"b", "a"}}}})
+	rec.desired["m"][0].entry = new(cacheEntry) // It has been loaded.
+	rec.setDesired("m", []*weirv1.ServedVersion{{Model: "m", Version: 2}})
+	if layout := p.index.deployments["m"].versions[0].Layout; layout != nil || len(rec.waiting) != 1 {
+		t.Errorf("layout %v and %d loads, want none and 1", layout, len(rec.waiting))
+	}
+}
