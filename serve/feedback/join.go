@@ -33,6 +33,8 @@ type join struct {
 	bytes    int
 	every    uint32 // one request ID in this many is kept
 	requests map[uint64]*request
+	// versions has the latest description of recent versions. Every segment repeats it, with up to maxListedClasses.
+	versions map[versionKey]*weirv1.VersionPredictions
 	// closed has the results of the requests that were removed, and the counts that belong to no request.
 	closed *weirv1.LiveTotals
 }
@@ -47,7 +49,7 @@ type request struct {
 
 type prediction struct {
 	*weirv1.RequestPredictions
-	version *weirv1.VersionPredictions // without its requests; shared by the predictions of a segment
+	version *weirv1.VersionPredictions // without its requests; see describe
 }
 
 // outcomeKey identifies the outcomes that replace each other.
@@ -66,13 +68,13 @@ func keyOf(f *weirv1.RequestFeedback) outcomeKey {
 func newJoin(created time.Time) *join {
 	return &join{
 		created: uint64(max(created.UnixMicro(), 0)), maxBytes: maxJoinBytes, every: 1,
-		requests: make(map[uint64]*request), closed: new(weirv1.LiveTotals),
+		requests: make(map[uint64]*request), versions: make(map[versionKey]*weirv1.VersionPredictions), closed: new(weirv1.LiveTotals),
 	}
 }
 
 func (j *join) add(events *weirv1.TrialNews) {
 	for _, group := range events.Predictions {
-		version := &weirv1.VersionPredictions{Model: group.Model, Version: group.Version, Classifier: group.Classifier, Classes: group.Classes}
+		version := j.describe(group)
 		j.closed.Dropped += group.Dropped
 		for _, p := range group.Requests {
 			if r := j.requestOf(p.Id, p.Time); r != nil {
@@ -90,6 +92,19 @@ func (j *join) add(events *weirv1.TrialNews) {
 			j.closed.Malformed += n
 		}
 	}
+}
+
+// describe returns a group without its requests. Equal descriptions share their memory, which j.bytes does not count.
+func (j *join) describe(group *weirv1.VersionPredictions) *weirv1.VersionPredictions {
+	key := versionKey{group.Model, group.Version}
+	if known := j.versions[key]; known != nil && known.Classifier == group.Classifier && slices.Equal(known.Classes, group.Classes) {
+		return known
+	}
+	if len(j.versions) >= maxVersions {
+		clear(j.versions)
+	}
+	j.versions[key] = &weirv1.VersionPredictions{Model: group.Model, Version: group.Version, Classifier: group.Classifier, Classes: group.Classes}
+	return j.versions[key]
 }
 
 func (j *join) addDamaged() { j.closed.Damaged++ }

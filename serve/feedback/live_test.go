@@ -198,3 +198,19 @@ func TestJoinSamplesBeyondItsMemory(t *testing.T) {
 		t.Errorf("after expiry: %d bytes, %d requests, %d matched", j.bytes, len(j.requests), j.closed.Matched)
 	}
 }
+
+func TestSegmentsShareTheClassesOfAVersion(t *testing.T) {
+	j := newJoin(time.Time{})
+	for id := range uint64(100) {
+		j.add(&weirv1.TrialNews{Predictions: []*weirv1.VersionPredictions{{
+			Version: id % 2, Classifier: true, Classes: make([]uint64, maxListedClasses), Requests: []*weirv1.RequestPredictions{{Id: id}},
+		}}})
+	}
+	copies := make(map[*uint64]bool)
+	for _, r := range j.requests {
+		copies[&r.served[0].version.Classes[0]] = true
+	}
+	if len(copies) != 2 {
+		t.Errorf("two versions have %d lists of classes", len(copies))
+	}
+}
