@@ -322,3 +322,13 @@ func TestUnscaledKeepsRawValues(t *testing.T) {
 		}
 	}
 }
+
+func TestIdentifiersOfARequestLogAreNotFeatures(t *testing.T) {
+	log := writeFile(t, "log.csv", "x,weir_answer,y,weir_id,weir_record\n"+strings.Repeat("1,,a,order-1,0\n2,,b,,1\n", 20))
+	for _, e := range []edition.Edition{edition.First, edition.Newest} {
+		parts, err := Divide(t.Context(), openFile, Description{Edition: e, Files: []File{log}, Label: "y", Ignore: []string{"weir_answer"}, Holdout: 0.5})
+		if features := parts.Train.Schema.Features; err != nil || len(features) != 1 || features[0].Name != "x" {
+			t.Errorf("edition %d: features %v, error %v", e, features, err)
+		}
+	}
+}
