@@ -17,8 +17,12 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// maxDatasetBytes limits the files of a dataset that the leader decodes for a client.
-const maxDatasetBytes = 1 << 30
+const (
+	// maxDatasetBytes limits the files of a dataset that the leader decodes for a client.
+	maxDatasetBytes = 1 << 30
+	// maxAssignedRecords limits the files of a split whose reader keeps about 30 bytes of every record in memory.
+	maxAssignedRecords = 5_000_000
+)
 
 // readDataset streams the records of a split's output as a table. format is a file extension, such as csv.
 func (h Handler) readDataset(runName, output, format string, stream weirv1.Control_ReadFileServer) error {
@@ -70,16 +74,25 @@ func (c *call) datasetOf(ctx context.Context, run *weirv1.Run, name string) (dat
 		if json.Unmarshal([]byte(value), &data) != nil || len(data.Files) == 0 {
 			break
 		}
-		var bytes int64
-		for _, f := range data.Files {
-			bytes += f.Bytes
-		}
-		if bytes > maxDatasetBytes {
-			return data, status.Errorf(codes.FailedPrecondition, "%s: its files are larger than %d GiB; %s", name, maxDatasetBytes>>30, copyAdvice)
-		}
-		return data, nil
+		return data, checkDatasetSize(name, data)
 	}
 	return data, status.Errorf(codes.NotFound, "run %d has no dataset %q", run.GetNumber(), name)
+}
+
+// checkDatasetSize rejects a dataset that is too large for the leader to decode.
+func checkDatasetSize(name string, data dataloader.Dataset) error {
+	bytes, records := int64(0), 0
+	for _, f := range data.Files {
+		bytes, records = bytes+f.Bytes, records+f.Records
+	}
+	switch {
+	case bytes > maxDatasetBytes:
+		return status.Errorf(codes.FailedPrecondition, "%s: its files are larger than %d GiB; %s", name, maxDatasetBytes>>30, copyAdvice)
+	case records > maxAssignedRecords && data.Selection.DependsOnAllRecords():
+		return status.Errorf(codes.FailedPrecondition, "%s: a stratified, grouped or cross-validation split has more than %d records; %s",
+			name, maxAssignedRecords, copyAdvice)
+	}
+	return nil
 }
 
 // byteCounter counts the bytes that are written to it.
