@@ -137,6 +137,9 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	if config.Data.Schema, w.Notes, err = continueSchema(w.base.Schema); err != nil {
 		return err
 	}
+	if w.base.Decision != nil {
+		w.notef("from: the earlier model's decision threshold is not kept, because training changes the probabilities; add a decision_threshold step")
+	}
 	prev, cur := w.base.History, w.History
 	w.keepsState = prev.Optimizer != "" && prev.Optimizer == cur.Optimizer && prev.RowOptimizer == cur.RowOptimizer
 	switch requested := config.OptimizerState; {
