@@ -94,7 +94,9 @@ def check_case(case):
     constant = [np.average(y, weights=w)] if task == "regression" else np.bincount(y, w) / w.sum()
     loss = case["Loss"]
     if loss["Metric"] == "pinball_loss":
-        constant = [min(np.unique(y), key=lambda c: metrics.mean_pinball_loss(y, np.full(len(y), c), sample_weight=w, alpha=loss["Quantile"]))]
+        constant = [
+            min(np.unique(y), key=lambda c: metrics.mean_pinball_loss(y, np.full(len(y), c), sample_weight=w, alpha=loss["Quantile"]))
+        ]
     check_metrics(report["metrics"], metrics_of(task, y, p, w, groups, loss))
     check_metrics(report["baseline"]["metrics"], metrics_of(task, y, np.tile(constant, (len(y), 1)), w, groups, loss))
     if task == "regression":
