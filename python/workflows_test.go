@@ -60,7 +60,7 @@ func TestWorkflowsBecomeYAML(t *testing.T) {
 // Errors in a workflow definition are reported before anything runs, at their line in the user's code.
 func TestDefinitionErrorsReportTheirLine(t *testing.T) {
 	for name, test := range map[string]struct{ body, want string }{
-		"wrong kind":          {"halve(weir.steps.split(data=raw, label='a').train, 1.0)", "halve: argument table expects table, got split.train of type dataset"},
+		"wrong kind":          {"halve(raw, weir.steps.split(data=raw, label='a').train)", "halve: argument border expects number, got split.train of type dataset"},
 		"missing argument":    {"halve(raw)", "missing a required argument: 'border'"},
 		"string for a number": {"clean(raw, share='a')", "clean: argument share expects number, got 'a'"},
 		"if on a reference":   {"if rate > 1: clean(raw)", "inputs.rate > 1: not known until the workflow runs; use 'with weir.when(…):'"},

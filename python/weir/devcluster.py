@@ -7,18 +7,17 @@ import contextlib
 import fcntl
 import json
 import os
-import shutil
 import subprocess
 import sys
 import threading
 import time
 from collections import deque
 from functools import cache
-from importlib import metadata
 from pathlib import Path
 from urllib.parse import quote
 
 from weir import context, frames, source
+from weir.binary import find_binary
 from weir.cluster import Cluster
 from weir.errors import Unreachable
 
@@ -165,20 +164,6 @@ def dev(directory: str | os.PathLike[str] | None = None, *, quiet: bool = False)
 def cluster() -> Cluster:
     """Return the private cluster on which local runs execute built-in operators. It is never the default."""
     return DevCluster()
-
-
-def find_binary() -> str:
-    """Return the binary that was installed with this package, or else the one on PATH."""
-    candidates = [Path(__file__).parents[1] / "bin" / "weir"]  # pip install --target
-    with contextlib.suppress(metadata.PackageNotFoundError):
-        candidates += [Path(file.locate()) for file in metadata.files("weir-ml") or [] if file.parts[-2:] == ("bin", "weir")]
-    program = next((str(path.resolve()) for path in candidates if path.is_file()), None) or shutil.which("weir")
-    if program is None:
-        raise Unreachable(
-            "weir: the binary is needed for a local cluster, but it is neither part of this installation nor on PATH; "
-            "install the wheel for this platform, or use a remote cluster"
-        )
-    return program
 
 
 def _set_variables(values: dict[str, str | None]) -> None:

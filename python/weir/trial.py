@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from weir import frames
+from weir.binary import find_binary
 from weir.errors import Invalid, Unreachable
 from weir.transport import API
 
@@ -38,10 +39,8 @@ def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[
 
     if table is None:
         return skipped("the dataset is not on this machine")
-    from weir import devcluster  # It imports weir.cluster, which imports this module.
-
     try:
-        binary = devcluster.find_binary()
+        binary = find_binary()
     except Unreachable:
         return skipped("the weir binary is not installed")
     path = Path(frames.as_file(table) if frames.is_frame(table) else table).absolute()
