@@ -21,8 +21,8 @@ import (
 )
 
 // TestChallengerReplacesLightGBMModel runs the example of docs/guides/rollouts.md, and acts as the application between
-// its commands. It shortens the attribution window. The statistics of a deployment take half a minute to arrive, so only
-// a soak run checks them.
+// its commands. It shortens the attribution window, and its champion has the classes in the opposite order of the
+// challenger's. The statistics of a deployment take half a minute to arrive, so only a soak run checks them.
 func TestChallengerReplacesLightGBMModel(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(absPath(t, "..", "..", "docs", "guides", "rollouts.md"))
@@ -31,7 +31,7 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## Example: replace a LightGBM model")
 	section, _, _ = strings.Cut(section, "\n## ")
-	steps, err := tutorial.Parse(strings.Replace(section, "window: 7d", "window: 1s", 1))
+	steps, err := tutorial.Parse(strings.NewReplacer("window: 7d", "window: 1s", "left,stayed", "stayed,left").Replace(section))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,10 +54,10 @@ def result_of(job: submitit.Job[Any]) -> Any:
 
 def check_resumed(job: submitit.Job[Any], cause: str) -> None:
     assert result_of(job) == 7
+    wait_for(lambda: job.get_info(mode="force").get("State") == "COMPLETED")  # The logs may lag behind the result until then.
     stdout, stderr = job.stdout() or "", job.stderr() or ""
     assert "starts at 0" in stdout and "starts at 7" in stdout and f"Requeued job {job.job_id}" in stdout, stdout
     assert f"this job is {cause}" in stderr and "Traceback" not in stderr, stderr
-    wait_for(lambda: job.get_info(mode="force").get("State") == "COMPLETED")
 
 
 def set_limit(job: submitit.Job[Any], minutes: int) -> None:
