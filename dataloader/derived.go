@@ -1,8 +1,8 @@
 package dataloader
 
 import (
-"context"
-"io"
+	"context"
+	"io"
 )
 
 // WithFeatures returns a table with the same labels, weights and groups, whose only inputs are the given features. It
