@@ -173,7 +173,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 	} {
 		t.Run(pattern, func(t *testing.T) {
 			if i%2 == 1 && os.Getenv("WEIR_SOAK") == "" {
-				t.Skip("belongs to the long suites: set WEIR_SOAK=1")
+				t.Skip("all patterns together take minutes, so only every second one runs; set WEIR_SOAK=1")
 			}
 			const tolerance = 1e-5 // float32 rounding over some 30 steps
 			singleDiff := f.local(t, "weir", pattern, 1).maxDiff(f.local(t, "torch", pattern, 1))

@@ -250,7 +250,7 @@ func TestTreesSurviveKills(t *testing.T) {
 // The table is large enough for workers to store their scores.
 func TestLargeTreesSurviveKills(t *testing.T) {
 	if os.Getenv("WEIR_SOAK") == "" {
-		t.Skip("set WEIR_SOAK=1")
+		t.Skip("takes two minutes; set WEIR_SOAK=1")
 	}
 	inputs := treesInputs(t, 250_000)
 	for seed, gang := range treesGangs {

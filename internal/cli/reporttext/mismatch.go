@@ -35,7 +35,7 @@ func Mismatch(nameA, nameB string, a, b *evaluation.Report) string {
 	}
 	compare("weight", "--weight", a.Data.Weight, b.Data.Weight)
 	compare("group", "--group", a.Data.Group, b.Data.Group)
-	// The digest also covers the weight and the group, so it tells about the records only if those agree.
+	// The digest also covers the weight and the group, so it identifies the records only if those agree.
 	if a.Data.Records != b.Data.Records || differences == nil && a.Data.Digest != b.Data.Digest {
 		differences = append(differences, "records")
 	}

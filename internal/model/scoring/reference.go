@@ -58,7 +58,7 @@ func UseReference(ctx context.Context, found *runtime.Found, source dataloader.S
 	return nil
 }
 
-// ClassOrderAdvice tells the owner of an imported classifier how to check the order of its classes.
+// ClassOrderAdvice returns a hint on how to check the class order of an imported classifier.
 func ClassOrderAdvice(m Model) string {
 	if r, ok := m.(*reordered); ok {
 		m = r.Model

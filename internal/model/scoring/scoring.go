@@ -1,5 +1,5 @@
-// Package scoring is the one interface through which offline steps use a model, whoever trained it: named columns go
-// in, and class probabilities or a number come out. The results equal those of serving.
+// Package scoring is the interface through which offline steps use native and imported models. It maps named columns to
+// class probabilities or a number. The results equal those of serving.
 //
 // Start with Model. Native and Imported implement it, and a BatchBuilder fills a Batch from the records of a table.
 package scoring

@@ -56,7 +56,7 @@ func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*wei
 		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s", run.Number, stepName, strings.Join(available, ", "))
 	}
 	if children := runview.ChildrenHint(run); children != "" {
-		return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report of its own; %s", run.Number, children)
+		return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; %s", run.Number, children)
 	}
 	return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; an evaluate step writes one when it succeeds, in runs of edition 3 or later", run.Number)
 }
