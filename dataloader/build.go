@@ -1,7 +1,6 @@
 package dataloader
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/dictionary"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -36,8 +35,8 @@ type builder struct {
 	categories column[uint32]  // indexes into keys
 	bagOffsets column[uint32]  // see Table.bagOffsets
 	bagEnd     uint32          // last value of bags
-	keys       []uint64
-	keyIndex   sparse.Index // maps a key to its index in keys
+	keys       column[uint64]  // distinct, ascending
+	dictionary dictionary.Builder
 	raw        column[uint8]
 	rawOffsets column[uint64] // see Table.rawOffsets
 	rawEnd     uint64         // last value of rawOffsets
@@ -187,44 +186,25 @@ func (b *builder) addBags(counts []uint32) error {
 	return nil
 }
 
-// addKeys appends the index of each key. A new key gets the next free index.
+// addKeys appends the provisional index of each key.
 func (b *builder) addKeys(keys []uint64) error {
 	indexes, err := b.categories.extend(len(keys))
 	if err != nil {
 		return err
 	}
-	b.keyIndex.FindAll(indexes, keys)
-	for i, index := range indexes {
-		if index != sparse.NoSlot {
-			continue
-		}
-		index, isNew := b.keyIndex.Insert(keys[i])
-		if isNew {
-			b.keys = append(b.keys, keys[i])
-		}
-		indexes[i] = uint32(index)
-	}
-	return nil
+	return b.dictionary.Add(indexes, keys)
 }
 
-// sortKeys sorts the keys and remaps their indexes, so that sorting by index also sorts by key.
+// sortKeys stores the distinct keys and makes their indexes final, so that sorting by index also sorts by key.
 func (b *builder) sortKeys() error {
-	b.keyIndex = sparse.Index{}
-	order := make([]uint32, len(b.keys))
-	for i := range order {
-		order[i] = uint32(i)
+	if err := b.categories.flush(); err != nil {
+		return err
 	}
-	slices.SortFunc(order, func(x, y uint32) int { return cmp.Compare(b.keys[x], b.keys[y]) })
-	sorted, remap := make([]uint64, len(order)), make([]uint32, len(order))
-	for to, from := range order {
-		sorted[to], remap[from] = b.keys[from], uint32(to)
+	b.keys.file, b.keys.offset = b.categories.file, align(b.categories.offset+b.categories.written)
+	if err := b.dictionary.Sort(b.keys.add); err != nil {
+		return err
 	}
-	b.keys = sorted
-	return b.categories.rewrite(func(values []uint32) {
-		for i, index := range values {
-			values[i] = remap[index]
-		}
-	})
+	return errors.Join(b.keys.flush(), b.categories.rewrite(b.dictionary.Translate))
 }
 
 // reserve preallocates memory for all records.

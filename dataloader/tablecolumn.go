@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -12,6 +13,12 @@ import (
 type TableFile interface {
 	io.ReaderAt
 	io.WriterAt
+}
+
+// ScratchFile is a TableFile that provides a temporary file too. It must not close that before Write returns.
+type ScratchFile interface {
+	TableFile
+	Scratch() (TableFile, error)
 }
 
 // column accumulates the values of one column of a table, either in memory or, through a buffer, in its section of a
@@ -63,10 +70,9 @@ func (c *column[T]) flush() error {
 }
 
 // rewrite calls f on all values, one buffer at a time, and stores its modifications.
-func (c *column[T]) rewrite(f func(values []T)) error {
+func (c *column[T]) rewrite(f func(values []T) error) error {
 	if c.file == nil {
-		f(c.values)
-		return nil
+		return f(c.values)
 	}
 	if err := c.flush(); err != nil {
 		return err
@@ -79,8 +85,7 @@ func (c *column[T]) rewrite(f func(values []T)) error {
 		if _, err := c.file.ReadAt(bytesOf(c.values), c.offset+c.written); err != nil {
 			return err
 		}
-		f(c.values)
-		if err := c.flush(); err != nil {
+		if err := errors.Join(f(c.values), c.flush()); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"hash/crc32"
 
+	"github.com/weir-ml/weir/dataloader/internal/dictionary"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -96,8 +97,8 @@ func (d Dataset) Name() string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Write decodes a dataset like Open, but writes the table to a new file for Map. It keeps no records in memory, only
-// the distinct keys, at up to 100 bytes each.
+// Write decodes a dataset like Open, but writes the table to a new file for Map. It keeps no records in memory. It
+// keeps the distinct keys, at up to 100 bytes each, unless file is a ScratchFile.
 func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b, err := newBuilder(d)
 	if err != nil {
@@ -122,10 +123,13 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	b.groups.file, b.groups.offset = file, offsets[groupsSection]
 	b.bagOffsets.file, b.bagOffsets.offset = file, offsets[bagsSection]
 	b.categories.file, b.categories.offset = file, offsets[categoriesSection]
+	if file, ok := file.(ScratchFile); ok {
+		b.dictionary.NewScratch = func() (dictionary.Scratch, error) { return file.Scratch() }
+	}
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
-	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(len(b.keys))
+	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(b.keys.written/8)
 	h.Raw = uint64(len(d.Schema.Raw))
 	offsets, _ = h.sections()
 	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[rawOffsetsSection]
@@ -135,12 +139,11 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	}
 	h.RawBytes = b.rawEnd
 	offsets, _ = h.sections()
-	keys := column[uint64]{values: b.keys, file: file, offset: offsets[keysSection]}
 	if err := errors.Join(b.features.flush(), b.labels.flush(), b.targets.flush(), b.weights.flush(), b.groups.flush(),
-		b.bagOffsets.flush(), keys.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
+		b.bagOffsets.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
 		return err
 	}
-	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, keys.sum, b.rawOffsets.sum, b.raw.sum}
+	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, b.keys.sum, b.rawOffsets.sum, b.raw.sum}
 	if d.Schema.IsNumber() {
 		h.IsNumber, h.Sums[labelsSection] = 1, b.targets.sum
 	}

@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -144,7 +145,9 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 	if err := file.Truncate(0); err != nil { // A previous builder may have died.
 		return 0, &Error{err}
 	}
-	if err := dataloader.Write(ctx, open, d, file); err != nil {
+	target := &tableFile{File: file}
+	defer target.closeScratch()
+	if err := dataloader.Write(ctx, open, d, target); err != nil {
 		return 0, err
 	}
 	info, err := file.Stat()
@@ -161,10 +164,30 @@ func (f *Folder) write(ctx context.Context, open dataloader.Opener, d dataloader
 	return info.Size(), err
 }
 
-// classifyError wraps an I/O error on the cache file in an *Error, to distinguish it from an error in the data.
+// tableFile is an unfinished table. It implements dataloader.ScratchFile.
+type tableFile struct {
+	*os.File
+	scratch *os.File
+}
+
+// Scratch creates an unlinked file beside the table, so it disappears with the process.
+func (t *tableFile) Scratch() (_ dataloader.TableFile, err error) {
+	if t.scratch, err = os.OpenFile(t.Name()+".keys", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		return nil, err
+	}
+	return t.scratch, os.Remove(t.scratch.Name())
+}
+
+func (t *tableFile) closeScratch() {
+	if t.scratch != nil {
+		_ = t.scratch.Close() // The content is no longer needed.
+	}
+}
+
+// classifyError wraps an I/O error on the cache's files in an *Error, to distinguish it from an error in the data.
 func (f *Folder) classifyError(ctx context.Context, file *os.File, err error) error {
 	var pathErr *fs.PathError
-	if ctx.Err() == nil && errors.As(err, &pathErr) && pathErr.Path == file.Name() {
+	if ctx.Err() == nil && errors.As(err, &pathErr) && strings.HasPrefix(pathErr.Path, file.Name()) {
 		return &Error{err}
 	}
 	return err

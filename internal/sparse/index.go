@@ -95,6 +95,12 @@ func (x *Index) Insert(key uint64) (slot int, inserted bool) {
 	return x.length - 1, true
 }
 
+// Clear removes all keys, and keeps the memory.
+func (x *Index) Clear() {
+	clear(x.entries)
+	x.length = 0
+}
+
 // IndexBytes returns the memory used by an index with capacity for the given number of keys.
 func IndexBytes(keys int) int64 { return entryBytes * int64(sizeFor(keys)) }
 
