@@ -16,7 +16,10 @@ type prefetcher struct {
 	// needed is the union of the rows that this worker's replicas read in the last prepared step, sorted by key.
 	needed [1]paramserver.Rows
 
-	// Scratch space over all keys of the dataset. An id is an index into keys.
+	// narrowed is non-nil if the dataset has too many keys for scratch space over all of them.
+	narrowed *stepKeys
+
+	// Scratch space over all keys of the dataset or, with narrowed, of the step. An id is an index into keys.
 	keys     []uint64 // ascending
 	position []uint32 // by id: 1-based position in the list being built, or 0
 	marks    []uint64 // bit set of ids
@@ -40,6 +43,9 @@ type loadedBatch struct {
 }
 
 func newPrefetcher(keys []uint64, dimension int) *prefetcher {
+	if len(keys) > maxIndexedKeys {
+		return &prefetcher{dimension: dimension, narrowed: &stepKeys{dataset: keys}}
+	}
 	return &prefetcher{dimension: dimension, keys: keys, position: make([]uint32, len(keys)), marks: make([]uint64, (len(keys)+63)/64)}
 }
 
@@ -93,10 +99,24 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 			r.records = s.objective.recordsOf(r, t)
 		}
 		r.next.batch = s.objective.model.Shorten(s.objective.table.View(r.records, &r.next.buffer), &r.next.truncated)
-		a.indexRows(&r.next)
 	}
-	a.mergeRows(s.replicas)
+	a.index(s.replicas)
 	return a.needed[:]
+}
+
+// index numbers the rows of the replicas' next batches. It leaves the dataset's indices of their union in p.all.
+func (p *prefetcher) index(replicas []*replica) {
+	if p.narrowed != nil {
+		p.keys = p.narrowed.renumber(replicas)
+		// All of both buffers is zero between steps.
+		p.position, p.marks = sparse.Resize(p.position, len(p.keys)), sparse.Resize(p.marks, (len(p.keys)+63)/64)
+	}
+	for _, r := range replicas {
+		p.indexRows(&r.next)
+	}
+	if p.mergeRows(replicas); p.narrowed != nil {
+		copy(p.all, p.narrowed.ids)
+	}
 }
 
 // indexRows numbers the distinct rows of a batch, and replaces its categories with those numbers.

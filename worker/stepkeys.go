@@ -1,0 +1,50 @@
+package worker
+
+import (
+	"slices"
+
+	"github.com/weir-ml/weir/internal/sparse"
+)
+
+// maxIndexedKeys is the number of keys up to which a prefetcher has scratch space for every key of the dataset. That is
+// faster than sorting, but its memory and its time per step grow with the keys.
+const maxIndexedKeys = 1 << 22
+
+// stepKeys narrows the keys of a dataset to those of one training step.
+type stepKeys struct {
+	dataset []uint64 // ascending
+	ids     []uint32 // indices into dataset that the step uses, ascending
+	keys    []uint64 // their keys
+
+	uses       []uint64 // id<<32 | position in categories
+	categories []uint32 // of all replicas
+}
+
+// renumber returns the keys that the next batches of the replicas use, in ascending order, and replaces the batches'
+// categories by indices into them.
+func (s *stepKeys) renumber(replicas []*replica) []uint64 {
+	s.uses = s.uses[:0]
+	for _, r := range replicas {
+		for _, id := range r.next.batch.Categories {
+			s.uses = append(s.uses, uint64(id)<<32|uint64(len(s.uses)))
+		}
+	}
+	slices.Sort(s.uses)
+	s.ids, s.categories = s.ids[:0], sparse.Resize(s.categories, len(s.uses))
+	for _, use := range s.uses {
+		if id := uint32(use >> 32); len(s.ids) == 0 || id != s.ids[len(s.ids)-1] {
+			s.ids = append(s.ids, id)
+		}
+		s.categories[uint32(use)] = uint32(len(s.ids) - 1)
+	}
+	rest := s.categories
+	for _, r := range replicas {
+		n := len(r.next.batch.Categories)
+		r.next.batch.Categories, rest = rest[:n], rest[n:]
+	}
+	s.keys = sparse.Resize(s.keys, len(s.ids))
+	for i, id := range s.ids {
+		s.keys[i] = s.dataset[id]
+	}
+	return s.keys
+}
