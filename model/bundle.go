@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/rowfile"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
 )
@@ -42,10 +43,14 @@ const (
 	formatEditions = 2
 	formatBase     = 4
 	formatTrees    = 7
+	formatRanking  = 8
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if b.RowFiles != nil {
+		return formatRanking
+	}
 	if b.Spec.Trees != nil || b.Decision != nil {
 		return formatTrees
 	}
@@ -81,8 +86,12 @@ type Bundle struct {
 	Forest *ForestSummary `json:"forest,omitempty"`
 	// Parameters is the flat vector.
 	Parameters []float32 `json:"-"`
-	// Rows is the embedding table, or nil for a model without categories.
+	// Rows is the embedding table if it is in memory. It is nil for a model without categories.
 	Rows *Rows `json:"-"`
+	// RowFiles lists the files of a table that is too large for WeightsFile.
+	RowFiles *rowfile.Table `json:"row_files,omitempty"`
+	// RowReader replaces Rows for a table that is not in memory. The code that loads the bundle sets it; see Table.
+	RowReader RowReader `json:"-"`
 	// Graph and Code are the contents of NetworkFile and CodeFile. A built-in model has neither; a program has one of
 	// them.
 	Graph []byte `json:"-"`
@@ -119,7 +128,7 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 			Name: t.Name, DType: safetensors.Float32, Shape: t.Shape, Data: values[4*t.Offset:][:4*t.Size],
 		}
 	}
-	if b.Rows != nil {
+	if b.Rows != nil && b.RowFiles == nil {
 		table, err := b.Rows.tensors()
 		if err != nil {
 			return nil, nil, err
@@ -156,8 +165,8 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase && b.Format != formatTrees {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatTrees)
+	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase && b.Format != formatTrees && b.Format != formatRanking {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatRanking)
 	}
 	if err := b.checkDecision(); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
@@ -175,13 +184,19 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	if m.hasTrees {
 		return b.takeTreeTensors(m, tensors)
 	}
-	if b.Rows, tensors, err = m.extractRows(tensors); err != nil {
-		return fmt.Errorf("model: %s: %w", WeightsFile, err)
+	if b.RowFiles == nil {
+		if b.Rows, tensors, err = m.extractRows(tensors); err != nil {
+			return fmt.Errorf("model: %s: %w", WeightsFile, err)
+		}
+	}
+	table, err := b.tableDigest(m)
+	if err != nil {
+		return fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
 	if b.Parameters, err = m.assemble(tensors); err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
 	}
-	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.ParametersDigest() {
+	if digest := m.Digest(b.Parameters, table...); digest != b.ParametersDigest() {
 		return fmt.Errorf("model: digest mismatch: %s has digest %s, but %s specifies %s", WeightsFile, digest, DescriptionFile, b.ParametersDigest())
 	}
 	return nil

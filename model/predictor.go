@@ -73,6 +73,8 @@ type scratch struct {
 	unknown   []int    // indices of the keys that have no row
 	fields    []string
 	batch     Batch
+
+	addUnknown func(index int) // appends to unknown; created once, because it escapes to the heap
 }
 
 // NewPredictor returns a Predictor for a bundle and its model.
@@ -96,6 +98,7 @@ func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 func (p *Predictor) newScratch() any {
 	s := &scratch{workspace: NewWorkspace()}
 	s.workspace.Use(p.Bundle.Network)
+	s.addUnknown = func(index int) { s.unknown = append(s.unknown, index) }
 	if len(p.Columns) > 0 {
 		// Binding cannot fail, because p.Columns comes from the same categories.
 		s.keys, _ = BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
@@ -141,7 +144,7 @@ var (
 
 // Predict writes each record's class probabilities or predicted number to out. If unknown is non-nil, it is called for
 // each block of records, with the number of values per record and category, and the ascending indices of the values
-// that the model never saw. The error is a *RecordError, or comes from ctx or the Network.
+// that the model never saw. The error is a *RecordError, or comes from ctx, the RowReader or the Network.
 func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unknown func(counts []uint32, indices []int)) error {
 	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
@@ -158,7 +161,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 		}
 		end = min(first+rows, r.Count)
 		if c.keys != nil {
-			if end, err = p.lookupRows(c, r, first, end); err != nil {
+			if end, err = p.lookupRows(ctx, c, r, first, end); err != nil {
 				return err
 			}
 			if unknown != nil {
@@ -185,7 +188,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 
 // lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
 // before end if there are too many rows.
-func (p *Predictor) lookupRows(c *scratch, r Records, first, end int) (int, error) {
+func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first, end int) (int, error) {
 	c.rowKeys, c.counts = c.rowKeys[:0], c.counts[:0]
 	for i := first; i < end; i++ {
 		for j, column := range r.Columns[:len(p.Columns)] {
@@ -204,7 +207,9 @@ func (p *Predictor) lookupRows(c *scratch, r Records, first, end int) (int, erro
 	dimension := p.Model.Tables()[0].Dimension
 	c.batch.Table = sparse.Resize(c.batch.Table, len(c.rowKeys)*dimension)
 	c.unknown = c.unknown[:0]
-	p.Bundle.Rows.Read(c.batch.Table, c.rowKeys, func(index int) { c.unknown = append(c.unknown, index) })
+	if err := p.Bundle.Table().ReadRows(ctx, c.batch.Table, c.rowKeys, c.addUnknown); err != nil {
+		return first, err
+	}
 	c.batch.Categories = c.batch.Categories[:0]
 	for i := range c.rowKeys {
 		c.batch.Categories = append(c.batch.Categories, uint32(i))

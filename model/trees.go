@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -236,7 +237,7 @@ func (p *Predictor) Contributions(r Records, record int) ([]float64, error) {
 	c := p.scratch.Get().(*scratch)
 	defer p.scratch.Put(c)
 	if c.keys != nil {
-		if _, err := p.lookupRows(c, r, record, record+1); err != nil {
+		if _, err := p.lookupRows(context.Background(), c, r, record, record+1); err != nil {
 			return nil, err
 		}
 	}

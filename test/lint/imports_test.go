@@ -27,7 +27,7 @@ var areas = []area{
 		internal/plugin internal/security/... internal/series/... internal/telemetry internal/transport/...`, ""},
 
 	// The domain.
-	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb", "platform"},
+	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb internal/rowfile", "platform"},
 	{"data", "dataloader/...", "platform model"},
 	{"checkpoint", "checkpoint", "platform"},
 	{"training", "training/...", "platform model data"},
