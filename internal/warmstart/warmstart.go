@@ -16,7 +16,9 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/rowfile"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -200,6 +202,7 @@ type Start struct {
 	mapping  *model.Heir
 	manifest *checkpoint.Manifest // nil if the values come from exported files
 	rows     *model.Rows          // embedding rows from the exported files
+	rowFiles *rowfile.Table       // replaces rows for a large table
 	// Slots holds the flat parameter vector, followed by the optimizer state vectors if they are inherited.
 	Slots [][]float32
 	// Missed is the inherited count of skipped updates per tensor; see optim.Tensors. Asynchronous jobs count in a
@@ -232,7 +235,7 @@ func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *mode
 		if err != nil {
 			return nil, fmt.Errorf("from: %w", err)
 		}
-		old, s.rows = bundle.Parameters, bundle.Rows
+		old, s.rows, s.rowFiles = bundle.Parameters, bundle.Rows, bundle.RowFiles
 	}
 	s.mapping.Parameters(initial, old)
 	s.Slots = [][]float32{initial}
@@ -369,12 +372,7 @@ func (s *Start) copyRowState(dst, src []float32, dimension, oldDimension int) {
 func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dimension int) checkpoint.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		if s.manifest == nil {
-			keys, values := s.rows.All()
-			rows := sparse.Rows{Keys: keys, Counts: make([]uint64, len(keys)), Used: make([]uint64, len(keys)), Width: dimension, Values: values}
-			for i := range rows.Counts {
-				rows.Counts[i], rows.Used[i] = 1, s.History.Steps
-			}
-			yield(&rows, nil)
+			s.exportedRows(ctx, partition, partitions, dimension)(yield)
 			return
 		}
 		parts := len(s.manifest.Parts)
@@ -383,6 +381,29 @@ func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dime
 				if !yield(rows, err) {
 					return
 				}
+			}
+		}
+	}
+}
+
+// exportedRows is baseRows for exported files. They have no counts and ages, so each row counts as just seen once.
+func (s *Start) exportedRows(ctx context.Context, partition, partitions, dimension int) checkpoint.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		emit := func(keys []uint64, values []float32) bool {
+			counts, used := slices.Repeat([]uint64{1}, len(keys)), slices.Repeat([]uint64{s.History.Steps}, len(keys))
+			return yield(&sparse.Rows{Keys: keys, Counts: counts, Used: used, Width: dimension, Values: values}, nil)
+		}
+		if s.rowFiles == nil {
+			emit(s.rows.All())
+			return
+		}
+		for rows, err := range reader.StreamRowFiles(ctx, s.store, s.exportDir, s.rowFiles, partition, partitions) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !emit(rows.Keys, rows.Values) {
+				return
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/rowfile"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -67,9 +68,16 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 			return nil, fmt.Errorf("store the model's frozen weights: %w", err)
 		}
 	}
-	prefix, err := writeBundle(ctx, step.Store, modelDir(config.Name, trained), model.Bundle{
+	dir := modelDir(config.Name, trained)
+	if table, ok := b.RowReader.(*rowfile.Copy); ok {
+		dir += "-rows" // An earlier edition may have exported the same model as one file.
+		if b.RowFiles, err = writeRowFiles(ctx, step.Store, dir, table); err != nil {
+			return nil, err
+		}
+	}
+	prefix, err := writeBundle(ctx, step.Store, dir, model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
-		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, RowFiles: b.RowFiles, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 	})
 	if err != nil {
 		return nil, err
@@ -132,7 +140,11 @@ func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bund
 			return dir, err
 		}
 		sum := sha256.Sum256(append([]byte(dir), description...))
-		dir += "-" + hex.EncodeToString(sum[:4])
+		sibling := dir + "-" + hex.EncodeToString(sum[:4])
+		if err := copyRowFiles(ctx, store, dir, sibling, b.RowFiles); err != nil {
+			return "", err
+		}
+		dir = sibling
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// readTrained loads a trained model with its parameters, embedding rows and ONNX graph, and verifies its digest.
+// readTrained loads a trained model with its parameters, embedding rows and ONNX graph, and verifies its digest. A large
+// table is read and verified at its first lookup, so use Bundle.Table instead of Bundle.Rows.
 func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle, *model.Model, error) {
 	if t.Prefix != "" {
 		return readExported(ctx, step, t)
@@ -31,7 +32,11 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 		return nil, nil, CheckpointError(err)
 	}
 	bundle := &model.Bundle{Digest: t.Digest, Decision: t.Decision, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
-	if err := reader.Read(ctx, step.Store, manifest, bundle, m); err != nil {
+	read := reader.Read
+	if streamsTables(step) && reader.HasLargeTable(manifest, bundle, m) {
+		read = reader.ReadLarge
+	}
+	if err := read(ctx, step.Store, manifest, bundle, m); err != nil {
 		return nil, nil, CheckpointError(err)
 	}
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, "", bundle, m))
@@ -59,6 +64,9 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	}
 	if bundle.ParametersDigest() != t.ParametersDigest() {
 		return nil, nil, Permanent(fmt.Errorf("%s: model digest mismatch: expected %.12s… (from the export), got %.12s…", t.Prefix, t.Digest, bundle.Digest))
+	}
+	if bundle.RowFiles != nil {
+		bundle.RowReader = reader.CopyRowFiles(step.Store, t.Prefix, bundle.RowFiles)
 	}
 	bundle.Digest, bundle.Decision = t.Digest, t.Decision // A step may have chosen another threshold since the export.
 	return bundle, m, CheckpointError(reader.Network(ctx, step.Store, t.Prefix, bundle, m))

@@ -56,6 +56,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if err != nil {
 		return nil, err
 	}
+	scoring.Expect(ctx, m, source, p.open)
 	if err := p.run(ctx, output); err != nil {
 		return nil, err
 	}

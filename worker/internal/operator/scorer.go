@@ -57,10 +57,17 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 		return nil, data, nil, Permanent(err)
 	}
 	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data)}
-	if b.Rows != nil {
-		s.Rows = make([]float32, len(table.Keys())*m.Tables()[0].Dimension)
-		s.Unknown = make([]bool, len(table.Keys()))
-		b.Rows.Read(s.Rows, table.Keys(), func(index int) { s.Unknown[index] = true })
+	if b.Rows != nil || b.RowReader != nil {
+		var releaseRows func()
+		if s.Rows, s.Unknown, releaseRows, err = readRows(ctx, b.Table(), table.Keys(), m.Tables()[0].Dimension); err != nil {
+			release()
+			return nil, data, nil, err
+		}
+		releaseModel := release
+		release = func() {
+			releaseRows()
+			releaseModel()
+		}
 	}
 	return s, data, release, nil
 }
