@@ -1,0 +1,131 @@
+package operator_test
+
+import (
+	"math"
+	"math/rand/v2"
+	"os"
+	"path"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/worker/internal/operator"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// largeModel writes the checkpoint of a model whose table is just large enough for row files. It has a row for all but
+// one key of data.
+func largeModel(t *testing.T, store blob.Store, data dataloader.Dataset) model.Trained {
+	t.Helper()
+	trained := model.Trained{Version: 1, Spec: model.Spec{Factors: 255}, Schema: data.Schema}
+	m, err := model.New(trained.Spec, trained.Schema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	table, err := dataloader.Open(t.Context(), openFile, data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, rows := rand.New(rand.NewPCG(1, 2)), sparse.Rows{Keys: slices.Clone(table.Keys()[1:]), Width: m.Tables()[0].Dimension}
+	used := len(rows.Keys)
+	for !rowfile.IsLarge(int64(len(rows.Keys)), rows.Width) {
+		rows.Keys = append(rows.Keys, r.Uint64())
+	}
+	n := len(rows.Keys)
+	rows.Counts, rows.Used, rows.Values = make([]uint64, n), make([]uint64, n), make([]float32, n*rows.Width)
+	for i := range used * rows.Width {
+		rows.Values[i] = float32(r.IntN(128)-64) / 256
+	}
+	var digest sparse.Digest
+	var h sparse.Hasher
+	for i, key := range rows.Keys {
+		h.Add(&digest, key, rows.Row(i))
+	}
+	parameters := make([]float32, m.NumParameters())
+	trained.Digest = m.Digest(parameters, digest)
+	state := checkpoint.State{Training: "r/train", Version: 1, Slots: [][]float32{parameters}, Tables: []sparse.Rows{rows}}
+	part, err := checkpoint.WritePart(t.Context(), store, state, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	trained.Checkpoint, err = checkpoint.Commit(t.Context(), store, checkpoint.Manifest{
+		Training: state.Training, Version: 1, ModelDigest: trained.Digest, Created: time.Unix(0, 0), Parts: []checkpoint.Part{part},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return trained
+}
+
+func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	file := filepath.Join(t.TempDir(), "clicks.csv")
+	if err := os.WriteFile(file, []byte("user,item,click\n"+strings.Repeat("a,x,1\nb,x,0\nb,y,1\nc,z,0\n", 10)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	split, err := operator.Split(t.Context(), newStep(t, store, workflow.SplitConfig{Data: file, Label: "click", Categories: []string{"user", "item"}, Holdout: 0.5}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := split["test"].(dataloader.Dataset)
+	trained := largeModel(t, store, data)
+	exportIn := func(e edition.Edition, m model.Trained) (model.Trained, error) {
+		step := newStep(t, store, workflow.ExportConfig{Model: m, Name: "large"})
+		step.Spec.Operator, step.Spec.Edition = "export", uint32(e)
+		outputs, err := operator.Export(t.Context(), step)
+		exported, _ := outputs["model"].(model.Exported)
+		m.Prefix = exported.Prefix
+		return m, err
+	}
+	evaluate := func(m model.Trained) (map[string]any, error) {
+		return operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Model: m, Data: data}))
+	}
+
+	oneFile, err := exportIn(edition.RowFiles-1, trained)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inFiles, err := exportIn(edition.RowFiles, trained)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for prefix, wantsFiles := range map[string]bool{oneFile.Prefix: false, inFiles.Prefix: true} {
+		if files, err := store.List(t.Context(), prefix+"/rows-"); err != nil || len(files) > 0 != wantsFiles {
+			t.Fatalf("%s has %d row files (%v)", prefix, len(files), err)
+		}
+	}
+	want, err := evaluate(oneFile)
+	if share, _ := want["unknown_share"].(float64); err != nil || share == 0 || want["log_loss"] == math.Ln2 {
+		t.Fatalf("the reference must use known and unknown keys: %v, %v", want, err)
+	}
+	for name, m := range map[string]model.Trained{"checkpoint": trained, "row files": inFiles} {
+		if got, err := evaluate(m); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %v (%v), want %v", name, got, err, want)
+		}
+	}
+
+	if err := store.Delete(t.Context(), path.Join(inFiles.Prefix, rowfile.Name(0))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := evaluate(inFiles); !operator.IsPermanent(err) {
+		t.Errorf("evaluating without a row file: got %v, want a permanent error", err)
+	}
+	trained.Digest = strings.Repeat("0", len(trained.Digest))
+	if _, err := exportIn(edition.RowFiles, trained); !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") {
+		t.Errorf("exporting rows of another digest: got %v", err)
+	}
+}
