@@ -48,7 +48,7 @@ const (
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
-	if b.RowFiles != nil {
+	if b.Spec.Catalog != nil || b.RowFiles != nil {
 		return formatRanking
 	}
 	if b.Spec.Trees != nil || b.Decision != nil {
@@ -92,6 +92,8 @@ type Bundle struct {
 	RowFiles *rowfile.Table `json:"row_files,omitempty"`
 	// RowReader replaces Rows for a table that is not in memory. The code that loads the bundle sets it; see Table.
 	RowReader RowReader `json:"-"`
+	// Catalog is the content of CatalogFile and VectorsFile, if Spec.Catalog is set.
+	Catalog *Catalog `json:"-"`
 	// Graph and Code are the contents of NetworkFile and CodeFile. A built-in model has neither; a program has one of
 	// them.
 	Graph []byte `json:"-"`

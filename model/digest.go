@@ -20,7 +20,8 @@ import (
 //
 // The embedding table follows, if there is one: its name and type as above, the row dimension as uint64, and the
 // order-independent digest of its rows (sparse.Digest). A model with a Base ends with the name of BaseFile and the
-// base's digest, each preceded by its length. Processing.Digest, if there is one, follows in the same form.
+// base's digest, each preceded by its length. Processing.Digest, if there is one, follows in the same form,
+// and so do the name and digest of CatalogFile.
 func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 	m.checkLength("params", len(params), m.size)
 	h := sha256.New()
@@ -37,6 +38,9 @@ func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
 		h.Write(tables[i].Append(head))
 	}
 	m.base.hashTo(h)
+	if m.towers != nil {
+		h.Write(appendString(appendString(buffer[:0], CatalogFile), m.towers.catalog))
+	}
 	if m.processing != nil {
 		h.Write(appendString(buffer[:0], m.processing.Digest))
 	}

@@ -38,6 +38,11 @@ func NewWorkspace() *Workspace { return &Workspace{} }
 // empty batch has zero loss and gradient. params and grad have NumParameters values and must not overlap.
 // ws.TableGradient returns the gradient of the batch's table.
 func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float32) (loss float64) {
+	return m.Backpropagate(ws, params, b, grad, func(outputs []float32) float64 { return m.evalLoss(m.loss, ws, b, outputs, outputs) })
+}
+
+// Backpropagate is Gradient for another loss. eval returns it, and overwrites the outputs with their gradient.
+func (m *Model) Backpropagate(ws *Workspace, params []float32, b Batch, grad []float32, eval func(outputs []float32) float64) (loss float64) {
 	m.checkLength("grad", len(grad), m.size)
 	if b.Rows == 0 {
 		clear(grad)
@@ -47,7 +52,7 @@ func (m *Model) Gradient(ws *Workspace, params []float32, b Batch, grad []float3
 	gathered := m.gather(ws, b)
 	clear(resize(&ws.table, len(gathered.Table)))
 	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
-	loss = m.evalLoss(m.loss, ws, b, delta, delta)
+	loss = eval(delta)
 	m.clearSums(grad)
 	ws.overwrite = true
 	if m.categories > 0 {

@@ -12,6 +12,7 @@
 package model
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"sort"
@@ -52,6 +53,8 @@ type Model struct {
 
 	embeddings []boundEmbedding // nil unless the model is a program
 	base       Base             // frozen tensors of a program
+	towers     *Towers          // nil unless the model has a catalog
+	isTower    bool             // the outputs are a vector
 	rowWidth   int              // largest dimension of the embeddings
 	processing *Processing      // nil unless the model is a module with the method prepare or finish
 }
@@ -76,6 +79,12 @@ type initializer struct {
 func New(spec Spec, schema Schema) (*Model, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
+	}
+	if spec.Catalog != nil {
+		return newTwoTower(spec, schema)
+	}
+	if schema.PositivesOnly() {
+		return nil, errors.New("model: the data has no label; set 'label' in the split step, or 'catalog' in the train step")
 	}
 	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A custom loop loads its own data, so it has no schema.
 		if err := schema.validate(spec.lossFor(schema)); err != nil {
@@ -103,6 +112,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		return m, nil
 	}
 	m.setOutputs(spec.Program != nil)
+	if spec.vector > 0 {
+		m.outputs, m.isTower = spec.vector, true
+	}
 	if spec.Program != nil {
 		if err := m.addProgram(spec.Program, schema); err != nil {
 			return nil, err
@@ -244,6 +256,9 @@ func (m *Model) NumClasses() int { return m.classes }
 
 // NumOutputs returns the number of values that Predict writes per record.
 func (m *Model) NumOutputs() int {
+	if m.isTower {
+		return m.outputs
+	}
 	if m.loss.label == numericLabel {
 		return 1
 	}

@@ -33,6 +33,8 @@ type Predictor struct {
 	Raw []string
 	// Markers are the strings that denote a missing value.
 	Markers Markers
+	// Query computes the query vectors of a model with a catalog. It is nil for other models.
+	Query   *Predictor
 	scratch sync.Pool // of *scratch
 }
 
@@ -91,6 +93,9 @@ func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 		Raw: bundle.Schema.RawNames(),
 	}
 	p.scratch.New = p.newScratch
+	if m.towers != nil {
+		return p, p.useCatalog()
+	}
 	return p, nil
 }
 
@@ -146,6 +151,9 @@ var (
 // each block of records, with the number of values per record and category, and the ascending indices of the values
 // that the model never saw. The error is a *RecordError, or comes from ctx, the RowReader or the Network.
 func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unknown func(counts []uint32, indices []int)) error {
+	if p.Query != nil {
+		return p.scorePairs(ctx, r, out, unknown)
+	}
 	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
 	defer p.scratch.Put(c)

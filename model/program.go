@@ -50,6 +50,10 @@ type Layout struct {
 	// Network is the digest of the model's ONNX graph. If it is empty, NoNetwork has the reason.
 	Network   string `json:"network,omitempty"`
 	NoNetwork string `json:"no_network,omitempty"`
+	// Vector is the number of outputs of each tower of a model with a catalog. Network is then the graph of the query
+	// tower, and ItemNetwork that of the item tower.
+	Vector      int    `json:"vector,omitempty"`
+	ItemNetwork string `json:"item_network,omitempty"`
 	// Numerics is the program's numerics class, such as "torch 2.13.0 cpu avx2 threads 1". If Repeatable is set,
 	// programs of one class produce bit-for-bit identical results.
 	Numerics   string `json:"numerics,omitempty"`
@@ -247,7 +251,7 @@ func (m *Model) TrainedEnds() (ends []int) {
 }
 
 // isProgram reports whether a program computes the model.
-func (m *Model) isProgram() bool { return len(m.layers) == 0 && !m.hasTrees }
+func (m *Model) isProgram() bool { return m.embeddings != nil }
 
 // layout returns the Layout of a program's tensors.
 func (m *Model) layout() *Layout {

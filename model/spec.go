@@ -48,6 +48,9 @@ type Spec struct {
 	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson" and
 	// "quantile". The schema of such a model is Unscaled.
 	Trees *Trees `json:"trees,omitempty"`
+	// Catalog, if non-nil, makes the model a retrieval model with two towers. Factors is then the size of their vectors.
+	Catalog *CatalogSpec `json:"catalog,omitempty"`
+	vector  int          // number of outputs, if the model is a tower
 	// Program, if non-nil, replaces the layers. Its settings are inlined in JSON.
 	*Program
 }
@@ -117,6 +120,12 @@ var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs'
 // Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
 // data.
 func (s Spec) Validate() error {
+	if s.Catalog != nil {
+		return s.validateCatalog()
+	}
+	if s.Loss == SoftmaxLoss {
+		return errors.New("model: loss \"softmax\" requires 'catalog'; for a label with classes, use cross_entropy")
+	}
 	if s.Trees != nil {
 		return s.validateTrees()
 	}
@@ -203,6 +212,10 @@ type Schema struct {
 
 // IsNumber reports whether the label is numeric, which means regression rather than classification.
 func (s Schema) IsNumber() bool { return s.Target != nil }
+
+// PositivesOnly reports whether the data has no label, because every record is a positive example for a model with a
+// catalog. All targets are then 1.
+func (s Schema) PositivesOnly() bool { return s.Label == "" && s.IsNumber() }
 
 // validate checks the invariants that New relies on, since a schema may come from a file.
 func (s Schema) validate(loss *Loss) error {

@@ -32,7 +32,7 @@ func (m *Model) dimension() int {
 	if m.hasTrees {
 		return 1
 	}
-	if m.embeddings != nil {
+	if m.embeddings != nil || m.towers != nil {
 		return m.rowWidth
 	}
 	return m.outputs + m.factors
@@ -42,7 +42,7 @@ func (m *Model) dimension() int {
 // on the seed and the key.
 func (m *Model) InitializeRow(dst []float32, key, seed uint64) {
 	factors := dst
-	if m.embeddings == nil {
+	if m.embeddings == nil && m.towers == nil {
 		clear(dst[:m.outputs])
 		factors = dst[m.outputs:]
 	}

@@ -331,6 +331,9 @@ type Heir struct {
 // Schema.Continue.
 func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, error) {
 	h := &Heir{model: m, source: earlier}
+	if m.towers != nil || earlier.towers != nil {
+		return h, h.checkTowers()
+	}
 	if m.isProgram() || earlier.isProgram() {
 		return h, h.checkProgram(schema.Classes[min(len(from.Classes), len(schema.Classes)):])
 	}
@@ -448,7 +451,7 @@ func (h *Heir) Parameters(dst, earlier []float32) {
 func (h *Heir) Slot(dst, earlier []float32) {
 	h.model.checkLength("dst", len(dst), h.model.size)
 	h.source.checkLength("earlier", len(earlier), h.source.size)
-	if h.model.isProgram() {
+	if h.model.isProgram() || h.model.towers != nil {
 		copy(dst, earlier)
 		return
 	}
@@ -496,7 +499,7 @@ func remapMatrix(dst, src []float32, width, oldWidth int, rows, columns []int) {
 // state.
 func (h *Heir) Row(dst, earlier []float32) {
 	clear(dst)
-	if h.model.isProgram() {
+	if h.model.isProgram() || h.model.towers != nil {
 		copy(dst, earlier)
 		return
 	}
