@@ -54,6 +54,8 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         if problem := base.difference(frozen, base.frozen_tensors(module)):
             raise ValueError(f"{kind.__name__}: does not match the trained model; frozen tensor {problem}")
         tensors |= frozen
+    if row_files := model.get("row_files"):
+        tensors |= _read_row_files(folder, row_files["files"])
     keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)
     if keys is not None and values is not None:
         for embedding in embeddings(module).values():
@@ -104,3 +106,19 @@ def _read_model_json(folder: str | os.PathLike[str]) -> dict[str, Any]:
         raise FileNotFoundError(f"{folder}: no model files found; download them with 'weir model pull NAME'")
     model: dict[str, Any] = json.loads(path.read_text("utf-8"))
     return model
+
+
+def _read_row_files(folder: str | os.PathLike[str], files: list[dict[str, Any]]) -> dict[str, torch.Tensor]:
+    """Return the keys and the float32 rows of an embedding table that is stored in row files."""
+    from weir.training import base
+
+    keys, rows = [], []
+    for index, file in enumerate(files):
+        name = f"rows-{index:05d}.safetensors"
+        content = bytearray((Path(folder) / name).read_bytes())
+        if hashlib.sha256(content).hexdigest() != file["sha256"]:
+            raise ValueError(f"{folder}: {name} does not belong to this model; download it again with 'weir model pull'")
+        tensors = base.views(content)
+        keys.append(tensors["categories/keys"].clone())
+        rows.append(tensors["categories/rows"].float())
+    return {"categories/keys": torch.cat(keys), "categories/rows": torch.cat(rows)}
