@@ -60,6 +60,12 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, 0, err
 	}
+	if bundle.RowFiles != nil { // An empty lookup copies the table to disk, so that no request waits for that.
+		bundle.RowReader = reader.CopyRowFiles(c.store, version.GetPrefix(), bundle.RowFiles)
+		if err := bundle.RowReader.ReadRows(ctx, nil, nil, nil); err != nil {
+			return nil, 0, err
+		}
+	}
 	l, err := c.newNative(ctx, version.GetPrefix(), bundle, m)
 	return l, neededBytes, err
 }
