@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/serve/shard"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -23,6 +24,8 @@ import (
 type modelCache struct {
 	store    blob.Store
 	runtimes runtime.Config
+	peers    *shard.Peers
+	rowFiles *shard.FileCache
 	// reservedBytes is the part of limit that is set aside for requests.
 	reservedBytes int64
 	tasks         sync.WaitGroup // loads in progress, and evicted models that are closing
@@ -40,10 +43,13 @@ type modelCache struct {
 }
 
 // cacheKey identifies a version by its content, independently of its name.
-type cacheKey struct{ prefix, digest, point string }
+type cacheKey struct {
+	prefix, digest, point string
+	shards                uint32
+}
 
 func keyOf(v *weirv1.ServedVersion) cacheKey {
-	return cacheKey{v.GetPrefix(), v.GetDigest(), v.GetPoint()}
+	return cacheKey{v.GetPrefix(), v.GetDigest(), v.GetPoint(), v.GetShards()}
 }
 
 // cacheEntry is a version that is loaded or being loaded.
@@ -251,6 +257,8 @@ func (c *modelCache) load(ctx context.Context, version *weirv1.ServedVersion, v 
 		time.AfterFunc(failureTTL, func() { c.forget(v) })
 	} else if loaded.table != nil {
 		c.tables[loaded.trainingJob] = loaded.table
+	} else if loaded.rows != nil {
+		c.moveSharedBytes(loaded.rows, -1)
 	}
 	close(v.done)
 	c.adjust(v, -1, 0)
@@ -269,6 +277,9 @@ func (c *modelCache) remove(v *cacheEntry) {
 	delete(c.entries, v.key)
 	if v.loadedModel != nil && c.tables[v.trainingJob] == v.table {
 		delete(c.tables, v.trainingJob)
+	}
+	if v.loadedModel != nil && v.rows != nil {
+		c.moveSharedBytes(v.rows, 1)
 	}
 	if v.loadedModel != nil && !c.closed {
 		c.tasks.Go(v.close) // Stopping a model's external process can be slow.

@@ -9,6 +9,8 @@ import (
 type memoryError struct {
 	// bytes is what the version needs, and capacity is the limit for all models.
 	bytes, capacity int64
+	// tableBytes is the size of the whole embedding table if it is large, and fixedBytes the rest of the model.
+	tableBytes, fixedBytes int64
 }
 
 func (e *memoryError) Error() string {
@@ -27,7 +29,7 @@ func (c *modelCache) reserveMemory(v *cacheEntry, neededBytes int64) error {
 	defer c.mu.Unlock()
 	capacity := c.limit - c.reservedBytes
 	if neededBytes > capacity || !c.evict(neededBytes, capacity-c.models, v.isRequested) {
-		return &memoryError{neededBytes, capacity}
+		return &memoryError{bytes: neededBytes, capacity: capacity}
 	}
 	c.models += neededBytes
 	v.bytes = neededBytes

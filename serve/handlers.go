@@ -14,6 +14,9 @@ import (
 
 // handle dispatches a request by its path.
 func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	if r.Protocol == protocol.Lookup {
+		return p.lookup(ctx, r)
+	}
 	if r.Deployment == "" {
 		return p.handleServer(r)
 	}

@@ -50,7 +50,18 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		return nil, 0, err
 	}
 	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + program.InferenceBytes(bundle.Spec.Program)
-	if err := reserve(neededBytes); err != nil {
+	part, err := c.partOf(version, m)
+	if err != nil {
+		return nil, 0, err
+	}
+	if files := bundle.RowFiles; files != nil {
+		fixedBytes := neededBytes
+		neededBytes += part.FileBytes(files)
+		err = withTableSize(reserve(neededBytes), files.Bytes(), fixedBytes)
+	} else {
+		err = reserve(neededBytes)
+	}
+	if err != nil {
 		return nil, 0, err
 	}
 	weights, err := c.store.Get(ctx, file, size)
@@ -65,6 +76,10 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		if err := bundle.RowReader.ReadRows(ctx, nil, nil, nil); err != nil {
 			return nil, 0, err
 		}
+	}
+	if bundle.RowFiles != nil || part.Count > 1 {
+		l, err := c.newExported(ctx, version, part, bundle, m)
+		return l, neededBytes, err
 	}
 	l, err := c.newNative(ctx, version.GetPrefix(), bundle, m)
 	return l, neededBytes, err
@@ -89,6 +104,13 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("checkpoint %s: model digest mismatch: got %s, expected %s", point, bundle.Digest, digest)
+	}
+	part, err := c.partOf(version, m)
+	if err != nil {
+		return nil, 0, err
+	}
+	if part.Count > 1 || reader.HasLargeTable(manifest, bundle, m) {
+		return c.readChunked(ctx, version, part, reader.Checkpoint{Manifest: manifest, Bundle: bundle, Model: m}, reserve)
 	}
 	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + program.InferenceBytes(bundle.Spec.Program)
 	if err := reserve(neededBytes); err != nil {

@@ -34,6 +34,8 @@ type loadedModel struct {
 	// ones. It may be nil.
 	table       *reader.Table
 	trainingJob string
+	// rows is set if the embedding table is large or sharded.
+	rows *servedRows
 	// schema describes the training data. It is nil for an imported model without an importedTable.
 	schema *model.Schema
 	// importedTable and importedOutputs convert the tensors of an imported model for monitoring. Either may be nil.
@@ -52,6 +54,14 @@ type loadedModel struct {
 	// Guarded by batcher.mu: the cost estimate of each flow, and the number of running batches.
 	cost        [numFlows]costEstimate
 	activeSlots int
+}
+
+// close releases the model. No prediction or lookup may be in progress.
+func (l *loadedModel) close() {
+	l.engine.close()
+	if l.rows != nil && l.rows.release != nil {
+		l.rows.release()
+	}
 }
 
 // isImported reports whether the model takes and returns tensors.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/shard"
 	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -39,6 +40,7 @@ type Process struct {
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
 	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
+	p.cache.peers, p.cache.rowFiles = shard.NewPeers(cfg.Dial), shard.NewFileCache(cfg.Cache, cfg.Store)
 	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
 	p.index.deployments = make(map[string]*servedVersions)
 	p.index.setNotReadyReason("no model is loaded yet")
@@ -50,7 +52,10 @@ func New(cfg Config) *Process {
 }
 
 // Close cancels loads in progress and releases all models.
-func (p *Process) Close() { p.cache.close() }
+func (p *Process) Close() {
+	p.cache.close()
+	p.cache.peers.Close()
+}
 
 // maintain periodically updates the metric series and evicts idle versions, until ctx is done.
 func (p *Process) maintain(ctx context.Context) {
@@ -86,7 +91,7 @@ func (p *Process) ready() error {
 
 // open returns the requested version, loading it if necessary. The caller must pass the result to close.
 func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
-	v, err := p.cache.acquire(ctx, r.Version, true)
+	v, err := p.acquire(ctx, r.Version)
 	if err != nil {
 		return servable{}, wrapLoading(r.Version, err)
 	}

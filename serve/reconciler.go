@@ -89,6 +89,7 @@ func (r *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) e
 				return errStopped
 			case *weirv1.TaskOrder_Spec:
 				r.process.rules.Store(auth.New(order.Spec.GetDoors()))
+				r.process.cache.peers.SetSecrets(order.Spec.GetDoors().GetSecrets())
 			case *weirv1.TaskOrder_Deployment:
 				r.isLegacy = true
 				r.applyLegacy(order.Deployment)
@@ -115,6 +116,7 @@ func (r *reconciler) applyHeld(held *weirv1.HeldModels) {
 	if memory := held.GetMemoryBytes(); memory > 0 {
 		r.process.cache.resize(int64(memory))
 	}
+	r.process.cache.peers.Update(held.GetTaskId(), held.GetPeers())
 	r.process.metrics.configs.update(held)
 	listed := make(map[string]bool)
 	for _, m := range held.GetModels() {

@@ -44,6 +44,10 @@ type Config struct {
 	Closed bool
 	// Folder is the directory for the files of imported models. If it is empty, a temporary directory is used.
 	Folder string
+	// Cache is the node's directory for copies of row files. If it is empty, each process makes temporary ones.
+	Cache string
+	// Dial connects to the other shards of a deployment. The default is transport.Dial.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// MaxBodyBytes bounds a request after decompression. Default 16 MiB.
 	MaxBodyBytes int64
 	// MemoryBytes limits the memory of models and requests together. The default is 90% of GOMEMLIMIT, or 4 GiB if that

@@ -72,11 +72,11 @@ func (r *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 }
 
 func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
-	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version)}
+	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version), Shards: w.version.GetShards()}
 	memErr := (*memoryError)(nil)
 	switch {
 	case errors.As(w.err, &memErr):
-		status.MemoryBytes = uint64(memErr.bytes)
+		status.MemoryBytes, status.TableBytes, status.FixedBytes = uint64(memErr.bytes), uint64(memErr.tableBytes), uint64(memErr.fixedBytes)
 	case w.entry != nil:
 		status.MemoryBytes = uint64(r.process.cache.bytesOf(w.entry))
 	}

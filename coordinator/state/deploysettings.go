@@ -69,6 +69,9 @@ func (m *Machine) followerSettings(config *workflow.DeployConfig) {
 		config.Keep = workflow.UnnamedSettings("{}")
 		m.KeepSettings(config)
 	}
+	if o := m.deploymentRecord(cmp.Or(config.Name, config.Model.Name)); o != nil && o.deployment.Shards > 0 {
+		config.Shards = max(config.Shards, int(o.deployment.Shards)) // The table may have outgrown the setting.
+	}
 }
 
 // keepSettings fills in the settings that a deploy does not specify.
@@ -111,6 +114,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	changes := changedSettings(oldSettings, settingsOf(d))
 	if !replaces && req.config.Tried() && req.changesProcesses(d) {
 		changes = append(changes, "isolated, memory, resources and where are not applied, because a rollout uses the current processes")
+	}
+	if !replaces && req.config.Tried() && req.config.Shards > 0 && req.config.Shards != int(max(d.Shards, 1)) {
+		changes = append(changes, "shards is not applied, because a rollout uses the current processes")
 	}
 	c.recordSettings(d, req.note(noteSettings, ""), changes)
 	return nil
@@ -181,6 +187,7 @@ func settingsOf(d *weirv1.Deployment) []setting {
 	}
 	return []setting{
 		{"replicas", replicaSetting(d.Replicas, d.LeastReplicas, d.MostReplicas).String()},
+		{"shards", strconv.Itoa(int(max(d.Shards, 1)))},
 		{"log", strconv.FormatFloat(d.Settings.GetLog(), 'g', -1, 64)},
 		{"keep", "[" + strings.Join(d.Settings.GetKeepColumns(), ", ") + "]"},
 		{"metrics", "{" + strings.Join(metrics, ", ") + "}"},

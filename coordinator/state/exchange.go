@@ -39,6 +39,9 @@ func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error
 	if next.MostReplicas > 0 {
 		next.Replicas = min(max(d.Replicas, next.LeastReplicas), next.MostReplicas)
 	}
+	if err := settleShards(d, next); err != nil {
+		return err
+	}
 	next.StartedAt = c.timestamp()
 	c.choosePool(d, next)
 	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
@@ -91,9 +94,9 @@ func requiredLoads(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
 		return 0
 	}
 	if d.Version != 0 {
-		return max(next.Replicas, 1)
+		return processesFor(max(next.Replicas, 1), next.Shards)
 	}
-	return next.Replicas
+	return processesFor(next.Replicas, next.Shards)
 }
 
 // waitingStep returns the running step that waits for an exchange, or nil.
@@ -114,7 +117,7 @@ func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
-	d.Layout = proto.CloneOf(next.Version.Layout)
+	d.Layout, d.Shards = proto.CloneOf(next.Version.Layout), next.Shards
 	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
 	if next.Isolated {
 		d.Pool, d.Resources, d.Where = "", ownResources(d, next), ownSelector(d, next)

@@ -42,7 +42,7 @@ func neededOfPool(d *weirv1.Deployment) uint32 {
 func desiredProcesses(d *weirv1.Deployment) uint32 {
 	desired := uint32(0)
 	if isPool(d) || d.Pool == "" {
-		desired = d.Replicas
+		desired = processesFor(d.Replicas, d.Shards)
 	}
 	if d.Next.GetIsolated() {
 		desired = max(desired, requiredLoads(d, d.Next))
@@ -85,7 +85,7 @@ func ownSelector(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
 // keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
 // nodes, or needs a runtime. Without a gateway nothing is shared, because clients can only call processes directly.
 func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
-	next.Isolated = next.Isolated || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != "" || d.Pool == "" && d.Version != 0 || !c.hasGateway()
+	next.Isolated = next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != "" || d.Pool == "" && d.Version != 0 || !c.hasGateway()
 	if !next.Isolated && d.Pool == "" {
 		d.Pool = route.Shared
 	}
@@ -110,6 +110,9 @@ func (c change) resize(size *weirv1.PoolSize) error {
 	}
 	if size.Processes > maxReplicas {
 		return fmt.Errorf("%w: invalid size for pool %s: %d processes", ErrInvalid, size.Pool, size.Processes)
+	}
+	if size.Shards > 0 && c.Has(RuleShards) {
+		return c.reshard(d, size.Shards, size.Resources)
 	}
 	if next := d.Next; !isPool(d) && d.Pool != "" {
 		if next == nil {
@@ -174,6 +177,9 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 		return edition.SharedServing
 	}
 	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
+	if isSharded(d) {
+		return max(e, edition.ShardedServing)
+	}
 	// Earlier releases would ignore a layout, and return wrong predictions.
 	if d.Layout != nil || d.Next.GetVersion().GetLayout() != nil || d.Trial.GetVersion().GetLayout() != nil {
 		return max(e, edition.ImportedModels)

@@ -74,8 +74,12 @@ func firstReplica(deployment *weirv1.Deployment) TaskID {
 func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Location, slot schedule.Task, index uint32) schedule.Gang {
 	id := firstReplica(deployment)
 	groupKey := id.Run + "/" + id.Step
+	spreadGroup := groupKey
+	if shards := desiredShards(deployment); shards > 0 { // It is the copies of one shard that must not fail together.
+		spreadGroup, taken = fmt.Sprintf("%s/shard %d", groupKey, index%shards), liveLocations(copiesOf(deployment.Tasks, index, shards))
+	}
 	return schedule.Gang{
-		Key: fmt.Sprintf("%s/%d", groupKey, index), SpreadGroup: groupKey, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
+		Key: fmt.Sprintf("%s/%d", groupKey, index), SpreadGroup: spreadGroup, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
 		Where: ownSelector(deployment, deployment.Next), Team: m.teamOfServer(deployment),
 	}
 }

@@ -131,6 +131,9 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			Version: version, Replicas: uint32(req.config.Replicas.Least), Resources: req.processes(), Isolated: req.config.Isolated,
 			Where: req.selector, RunId: req.run.GetId(), Step: req.step.GetName(),
 		}
+		if c.Has(RuleShards) {
+			next.Shards = uint32(req.config.Shards)
+		}
 		if r := req.config.Replicas; r.Most > r.Least {
 			next.LeastReplicas, next.MostReplicas = uint32(r.Least), uint32(r.Most)
 		}

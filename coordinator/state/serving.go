@@ -62,10 +62,12 @@ func (m *Machine) Served(name string) (Served, bool) {
 	if !d.Trial.GetReady() && d.Trial != nil {
 		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
 	}
+	applyShards(d.Shards, s.Route, &current)
 	if needed := requiredLoads(d, d.Next); needed > 0 {
 		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions
-		if d.Next.Isolated && d.Pool != "" {
+		next.Versions[0].Shards = d.Next.Shards
+		if d.Next.Isolated && d.Pool != "" || d.Next.Shards != d.Shards {
 			next.Pool = route.DedicatedPool(name)
 			s.Loads = append(s.Loads, next)
 		} else {
@@ -179,7 +181,7 @@ func (m *Machine) Pool(name string) *ServingPool {
 	if d == nil || !hasOwnProcesses(d) {
 		return nil
 	}
-	pool := &ServingPool{Pool: &weirv1.Pool{Name: name}, Desired: int(desiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, processResources(d))), ReadyVersions: make(map[string]uint64)}
+	pool := &ServingPool{Pool: &weirv1.Pool{Name: name, Sharded: isSharded(d)}, Desired: int(desiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, processResources(d))), ReadyVersions: make(map[string]uint64)}
 	for i, task := range d.Tasks {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue

@@ -8,6 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -21,6 +24,8 @@ const (
 	maxBackoff = 500 * time.Millisecond
 	// scaleUpTime is how long a deployment may take to add replicas.
 	scaleUpTime = 8 * time.Second
+	// shardWait is how long a request is held while a shard has no copy.
+	shardWait = 25 * time.Second
 )
 
 // dispatch sends a request to the destination's processes until one responds. Predictions are idempotent, so retrying
@@ -31,10 +36,14 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 	tracked := g.load.enter(d.Name)
 	defer tracked.leave()
 	backoff := minBackoff
-	scaleUpDeadline := time.Now().Add(scaleUpTime)
+	start := time.Now()
+	var unavailable *mux.Answer
 	for {
 		a := d.forward(ctx, r)
-		if a != nil && a.Untouched && a.Code == http.StatusTooManyRequests && d.mayScaleUp() && time.Now().Before(scaleUpDeadline) {
+		if a != nil && a.Untouched && a.Code == http.StatusServiceUnavailable && r.Version.GetShards() > 0 && time.Since(start) < shardWait {
+			a, unavailable = nil, a // A shard is being replaced (SH3).
+		}
+		if a != nil && a.Untouched && a.Code == http.StatusTooManyRequests && d.mayScaleUp() && time.Since(start) < scaleUpTime {
 			a = nil
 		}
 		if a != nil {
@@ -62,6 +71,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 		if err != nil {
 			return protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 		}
+		r.Version = reshard(r, d, next)
 		d = next
 		if r.Version == nil {
 			r.Version = d.Route.GetVersion()
@@ -70,10 +80,29 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return protocol.Errorf(protocol.CodeClientGone, "the client disconnected").Response()
 	}
+	if unavailable != nil {
+		return unavailable
+	}
 	if len(d.processes) == 0 {
 		return retryLater("%s has no replica yet; try again", d.Name)
 	}
 	return retryLater("%s: no replica responded in time; retry, or send fewer records per request", d.Name)
+}
+
+// reshard returns the version with which to retry a request after its destination has changed. If the number of shards
+// has changed, the processes that held the old version may be gone, so the request moves to the current one, unless
+// the client or a rollout has chosen its version.
+func reshard(r *mux.Request, old, next *destination) *weirv1.ServedVersion {
+	current := next.Route.GetVersion()
+	if r.Version == nil || current == nil || r.Version.Shards == current.Shards {
+		return r.Version
+	}
+	if old.Version == nil && r.Prediction == "" {
+		return current
+	}
+	version := proto.CloneOf(r.Version)
+	version.Shards = current.Shards
+	return version
 }
 
 // mayScaleUp reports whether more capacity may arrive soon: the deployment is below its maximum, or requested replicas

@@ -178,7 +178,7 @@ func (t *table) find(r *mux.Request) (*destination, error) {
 		return nil, err
 	}
 	d := &destination{Target: target, sharesName: key.model}
-	for _, p := range route.Ranked(target.Name, target.Pool.GetProcesses()) {
+	for _, p := range route.Order(target.Name, target.Pool) {
 		d.processes = append(d.processes, t.pools[p])
 		d.isLegacy = d.isLegacy || !p.GetFrames()
 	}

@@ -16,6 +16,8 @@ const (
 	HTTP Transport = iota
 	// GRPC bodies are Open Inference Protocol messages without the gRPC framing.
 	GRPC
+	// Lookup bodies are requests for embedding rows. Only other serving processes send them; see package shard.
+	Lookup
 )
 
 // Request is a prediction or metadata request, independent of the connection on which it arrived.

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
@@ -66,7 +67,13 @@ type Target struct {
 // Find resolves the name of a deployment or model. version is empty, a number, an alias, "sha256-" followed by the
 // parameter digest, or a checkpoint name in the format of model.Point. Any error is a *NotFound.
 func Find(table *weirv1.Routes, name, version string) (Target, error) {
-	return resolve(table, Target{Name: name, Route: Route(table, name)}, version)
+	target, err := resolve(table, Target{Name: name, Route: Route(table, name)}, version)
+	// Whichever version is requested, the deployment's processes are divided like its current one.
+	if shards := target.Route.GetVersion().GetShards(); target.Version != nil && target.Version.Shards != shards {
+		target.Version = proto.CloneOf(target.Version)
+		target.Version.Shards = shards
+	}
+	return target, err
 }
 
 // FindModel is like Find but ignores any deployment of that name, for a client that has no access to it. The target is

@@ -254,7 +254,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 			Listener: listener, Store: l.cluster.blobs, TaskID: spec.TaskId, Dial: p.host.Dial, Logger: logger,
 		}, session)
 	}
-	return serve.Run(ctx, serve.Config{Listener: listener, Store: l.cluster.blobs, Logger: logger}, session)
+	return serve.Run(ctx, serve.Config{Listener: listener, Store: l.cluster.blobs, Dial: p.host.Dial, Logger: logger}, session)
 }
 
 // runFakeCommand implements the commands that test workflows use:

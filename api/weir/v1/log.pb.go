@@ -2445,10 +2445,12 @@ func (x *Serving) GetError() string {
 
 // PoolSize sets the number of processes in a pool and the resources reserved for each.
 type PoolSize struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Processes     uint32                 `protobuf:"varint,2,opt,name=processes,proto3" json:"processes,omitempty"`
-	Resources     *Resources             `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Pool      string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Processes uint32                 `protobuf:"varint,2,opt,name=processes,proto3" json:"processes,omitempty"`
+	Resources *Resources             `protobuf:"bytes,3,opt,name=resources,proto3" json:"resources,omitempty"`
+	// If set, the pending version of the pool's deployment gets this many shards. Since log format 6.
+	Shards        uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2502,6 +2504,13 @@ func (x *PoolSize) GetResources() *Resources {
 		return x.Resources
 	}
 	return nil
+}
+
+func (x *PoolSize) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
 }
 
 type NodeLost struct {
@@ -4065,11 +4074,12 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"deployment\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"n\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\x87\x01\n" +
 	"\bPoolSize\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1c\n" +
 	"\tprocesses\x18\x02 \x01(\rR\tprocesses\x120\n" +
-	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"P\n" +
+	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x17\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\"P\n" +
 	"\bNodeLost\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +

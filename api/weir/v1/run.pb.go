@@ -3942,6 +3942,8 @@ type Deployment struct {
 	Point string `protobuf:"bytes,31,opt,name=point,proto3" json:"point,omitempty"`
 	// See ServedVersion.
 	Layout *Layout `protobuf:"bytes,32,opt,name=layout,proto3" json:"layout,omitempty"`
+	// Number of processes among which each replica divides the embedding table; 0 if it is not sharded. Since log format 6.
+	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
 	// Node selector for the deployment's dedicated processes.
 	Where []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
 	// Output only. The addresses require TLS and a token for requests from other machines.
@@ -4162,6 +4164,13 @@ func (x *Deployment) GetLayout() *Layout {
 		return x.Layout
 	}
 	return nil
+}
+
+func (x *Deployment) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
 }
 
 func (x *Deployment) GetWhere() []*Where {
@@ -4440,6 +4449,8 @@ type Exchange struct {
 	// The replacement is a rollback to the last entry of Deployment.earlier.
 	Back bool `protobuf:"varint,25,opt,name=back,proto3" json:"back,omitempty"`
 	// See Deployment.
+	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
+	// See Deployment.
 	Where         []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4550,6 +4561,13 @@ func (x *Exchange) GetBack() bool {
 		return x.Back
 	}
 	return false
+}
+
+func (x *Exchange) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
 }
 
 func (x *Exchange) GetWhere() []*Where {
@@ -5794,7 +5812,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05score\x184 \x01(\x01R\x05score\x12&\n" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\a\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x85\b\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -5825,7 +5843,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\taddresses\x18\x1d \x03(\tR\taddresses\x12\x16\n" +
 	"\x06reason\x18\x1e \x01(\tR\x06reason\x12\x14\n" +
 	"\x05point\x18\x1f \x01(\tR\x05point\x12'\n" +
-	"\x06layout\x18  \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12%\n" +
+	"\x06layout\x18  \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x8c\x02\n" +
@@ -5848,7 +5867,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x15\n" +
 	"\x06run_id\x18\a \x01(\tR\x05runId\x12\x10\n" +
 	"\x03run\x18\t \x01(\x04R\x03run\x12\x12\n" +
-	"\x04user\x18\b \x01(\tR\x04user\"\xab\x03\n" +
+	"\x04user\x18\b \x01(\tR\x04user\"\xc4\x03\n" +
 	"\bExchange\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12%\n" +
@@ -5862,7 +5881,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"started_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x12\x16\n" +
 	"\x06losses\x18\n" +
 	" \x01(\rR\x06losses\x12\x12\n" +
-	"\x04back\x18\x19 \x01(\bR\x04back\x12%\n" +
+	"\x04back\x18\x19 \x01(\bR\x04back\x12\x17\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\x9c\b\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +

@@ -488,7 +488,9 @@ type ServedVersion struct {
 	// with cluster-wide access.
 	CallerTeams []string `protobuf:"bytes,450,rep,name=caller_teams,json=callerTeams,proto3" json:"caller_teams,omitempty"`
 	// Set if the deployment's clients expect another order than the version's own. Since log format 6.
-	Layout        *Layout `protobuf:"bytes,7,opt,name=layout,proto3" json:"layout,omitempty"`
+	Layout *Layout `protobuf:"bytes,7,opt,name=layout,proto3" json:"layout,omitempty"`
+	// Number of shards into which the embedding table is divided; 0 if each process holds all of it.
+	Shards        uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -577,6 +579,13 @@ func (x *ServedVersion) GetLayout() *Layout {
 		return x.Layout
 	}
 	return nil
+}
+
+func (x *ServedVersion) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
 }
 
 // Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to
@@ -878,8 +887,10 @@ func (x *Trial) GetUntilDecided() bool {
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "shared", or "deployment/<name>" for a dedicated pool.
-	Name          string            `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Processes     []*ServingProcess `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
+	Name      string            `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Processes []*ServingProcess `protobuf:"bytes,2,rep,name=processes,proto3" json:"processes,omitempty"`
+	// The pool serves a sharded version, so the slot of a process determines what it holds.
+	Sharded       bool `protobuf:"varint,700,opt,name=sharded,proto3" json:"sharded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -926,6 +937,13 @@ func (x *Pool) GetProcesses() []*ServingProcess {
 		return x.Processes
 	}
 	return nil
+}
+
+func (x *Pool) GetSharded() bool {
+	if x != nil {
+		return x.Sharded
+	}
+	return false
 }
 
 type ServingProcess struct {
@@ -1017,7 +1035,10 @@ type HeldModels struct {
 	OnlyChanges bool     `protobuf:"varint,2,opt,name=only_changes,json=onlyChanges,proto3" json:"only_changes,omitempty"`
 	Gone        []string `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`
 	// Memory limit for all models of the process; 0 if unspecified.
-	MemoryBytes   uint64 `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	MemoryBytes uint64 `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// For a sharded pool: its processes, and the task id of the recipient among them.
+	Peers         []*ServingProcess `protobuf:"bytes,700,rep,name=peers,proto3" json:"peers,omitempty"`
+	TaskId        string            `protobuf:"bytes,701,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1078,6 +1099,20 @@ func (x *HeldModels) GetMemoryBytes() uint64 {
 		return x.MemoryBytes
 	}
 	return 0
+}
+
+func (x *HeldModels) GetPeers() []*ServingProcess {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *HeldModels) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
 }
 
 type HeldModel struct {
@@ -1207,7 +1242,13 @@ type HeldStatus struct {
 	// Why the version could not be loaded; empty if it is serving.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	// Measured memory usage, or the memory required if the version does not fit.
-	MemoryBytes   uint64 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	MemoryBytes uint64 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// See ServedVersion.
+	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
+	// If the version does not fit: the size of its whole embedding table, and the part of memory_bytes that more shards
+	// would not reduce. Both are 0 if the table is too small to be worth sharding.
+	TableBytes    uint64 `protobuf:"varint,701,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`
+	FixedBytes    uint64 `protobuf:"varint,702,opt,name=fixed_bytes,json=fixedBytes,proto3" json:"fixed_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1273,6 +1314,27 @@ func (x *HeldStatus) GetError() string {
 func (x *HeldStatus) GetMemoryBytes() uint64 {
 	if x != nil {
 		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *HeldStatus) GetShards() uint32 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *HeldStatus) GetTableBytes() uint64 {
+	if x != nil {
+		return x.TableBytes
+	}
+	return 0
+}
+
+func (x *HeldStatus) GetFixedBytes() uint64 {
+	if x != nil {
+		return x.FixedBytes
 	}
 	return 0
 }
@@ -1686,7 +1748,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\bprevious\x18\a \x01(\v2\x16.weir.v1.ServedVersionR\bprevious\x12#\n" +
 	"\rmost_replicas\x18\x1e \x01(\rR\fmostReplicas\x12!\n" +
 	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\x01\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x85\x02\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -1695,7 +1757,8 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\aruntime\x18\x05 \x01(\tR\aruntime\x12\x14\n" +
 	"\x05point\x18\x06 \x01(\tR\x05point\x12\"\n" +
 	"\fcaller_teams\x18\xc2\x03 \x03(\tR\vcallerTeams\x12'\n" +
-	"\x06layout\x18\a \x01(\v2\x0f.weir.v1.LayoutR\x06layout\"l\n" +
+	"\x06layout\x18\a \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\"l\n" +
 	"\x06Layout\x12\x16\n" +
 	"\x06inputs\x18\x01 \x03(\tR\x06inputs\x12\x18\n" +
 	"\anumbers\x18\x02 \x01(\rR\anumbers\x12\x16\n" +
@@ -1723,22 +1786,25 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\bshare_at\x18\x1a \x01(\v2\x1a.google.protobuf.TimestampR\ashareAt\x12\x18\n" +
 	"\awaiting\x18\x1b \x01(\tR\awaiting\x12\x16\n" +
 	"\x06change\x18\x1d \x01(\x04R\x06change\x12#\n" +
-	"\runtil_decided\x182 \x01(\bR\funtilDecided\"Q\n" +
+	"\runtil_decided\x182 \x01(\bR\funtilDecided\"l\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
-	"\tprocesses\x18\x02 \x03(\v2\x17.weir.v1.ServingProcessR\tprocesses\"\x92\x01\n" +
+	"\tprocesses\x18\x02 \x03(\v2\x17.weir.v1.ServingProcessR\tprocesses\x12\x19\n" +
+	"\asharded\x18\xbc\x05 \x01(\bR\asharded\"\x92\x01\n" +
 	"\x0eServingProcess\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x16\n" +
 	"\x06frames\x18\x04 \x01(\bR\x06frames\x12!\n" +
-	"\vcertificate\x18\xaa\x01 \x01(\fR\vcertificate\"\x92\x01\n" +
+	"\vcertificate\x18\xaa\x01 \x01(\fR\vcertificate\"\xdc\x01\n" +
 	"\n" +
 	"HeldModels\x12*\n" +
 	"\x06models\x18\x01 \x03(\v2\x12.weir.v1.HeldModelR\x06models\x12!\n" +
 	"\fonly_changes\x18\x02 \x01(\bR\vonlyChanges\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\tR\x04gone\x12!\n" +
-	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes\"\x8e\x01\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes\x12.\n" +
+	"\x05peers\x18\xbc\x05 \x03(\v2\x17.weir.v1.ServingProcessR\x05peers\x12\x18\n" +
+	"\atask_id\x18\xbd\x05 \x01(\tR\x06taskId\"\x8e\x01\n" +
 	"\tHeldModel\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
@@ -1750,7 +1816,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x06slices\x18\x02 \x03(\tR\x06slices\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf4\x01\n" +
 	"\n" +
 	"HeldStatus\x12\x1e\n" +
 	"\n" +
@@ -1759,7 +1825,12 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12!\n" +
-	"\fmemory_bytes\x18\x05 \x01(\x04R\vmemoryBytes\"l\n" +
+	"\fmemory_bytes\x18\x05 \x01(\x04R\vmemoryBytes\x12\x17\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12 \n" +
+	"\vtable_bytes\x18\xbd\x05 \x01(\x04R\n" +
+	"tableBytes\x12 \n" +
+	"\vfixed_bytes\x18\xbe\x05 \x01(\x04R\n" +
+	"fixedBytes\"l\n" +
 	"\vServingLoad\x12\"\n" +
 	"\fmilliseconds\x18\x01 \x01(\x04R\fmilliseconds\x129\n" +
 	"\vdeployments\x18\x02 \x03(\v2\x17.weir.v1.DeploymentLoadR\vdeployments\"\xb8\x01\n" +
@@ -1846,17 +1917,18 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	22, // 15: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
 	10, // 16: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
 	12, // 17: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
-	5,  // 18: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
-	13, // 19: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	21, // 20: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
-	16, // 21: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	17, // 22: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	18, // 23: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	10, // 18: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
+	5,  // 19: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
+	13, // 20: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
+	21, // 21: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	16, // 22: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	17, // 23: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	18, // 24: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }

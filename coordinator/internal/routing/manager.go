@@ -248,7 +248,7 @@ func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	current, problem := modelKey{d.Name, d.Version, d.Digest}, ""
+	current, problem := modelKey{d.Name, d.Version, d.Digest, d.Shards}, ""
 	for i, task := range d.Tasks {
 		proc := s.processes[task.Id]
 		if proc == nil || proc.loaded[current] == nil {
@@ -347,6 +347,7 @@ func (s *Manager) rebalance() {
 			live[process.TaskId] = true
 			if process.Frames {
 				s.process(process.TaskId).resize(modelMemory(pool.Resources))
+				s.process(process.TaskId).setPeers(process.TaskId, pool.Pool)
 			}
 		}
 	}
@@ -371,7 +372,7 @@ func (s *Manager) place(deployment string) {
 		if pool == nil {
 			continue
 		}
-		for _, process := range route.Holders(deployment, request.Processes, pool.Processes) {
+		for _, process := range route.HoldersIn(deployment, request.Processes, pool.Pool) {
 			if process.Frames {
 				desired[process.TaskId] = append(desired[process.TaskId], request.Versions...)
 			}

@@ -19,10 +19,7 @@ import (
 func (s *Manager) decide(ctx context.Context, needed int) error {
 	outcomes, sizes := s.outcomes(), s.sizes(needed)
 	for _, size := range sizes {
-		_, err := s.term.Execute(ctx, sizeEntry(size.PoolSize))
-		if err != nil && size.dedicated != nil { // The node lacks the memory.
-			_, err = s.term.Execute(ctx, sizeEntry(size.dedicated))
-		}
+		err := s.resize(ctx, size)
 		if err != nil {
 			if size.failure == nil {
 				return err
@@ -138,6 +135,8 @@ type poolSize struct {
 	dedicated *weirv1.PoolSize
 	// failure is the outcome to commit if the fallback is rejected too.
 	failure *weirv1.Serving
+	// need is set if the version has a large embedding table, which more shards would divide.
+	need *state.ShardNeed
 }
 
 // sizes returns the resizes that pools need.
@@ -194,6 +193,9 @@ func (s *Manager) grow(deployment string, request state.LoadRequest, pool *state
 				size.PoolSize, size.dedicated = size.dedicated, nil
 			}
 		}
+		if status.TableBytes > 0 {
+			size.need = shardNeed(deployment, version, status, proc.usedMemory(), request.Pool == route.Shared)
+		}
 		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
 			"%s; %s does not have enough free memory for a %d MiB process", status.Error, process.Node, memory>>20)}
 		return size, true
@@ -249,6 +251,9 @@ type process struct {
 	// measures holds the request metrics to compute, for the few deployments that have any.
 	measures map[string]*weirv1.Measures
 	memory   uint64 // memory limit for models
+	// peers are the processes of its pool, and taskID its own id. They are set only in a sharded pool.
+	peers  []*weirv1.ServingProcess
+	taskID string
 	// unsent holds the deployments whose changes have not been sent. If needsFullSync is set, all must be sent.
 	unsent        map[string]bool
 	needsFullSync bool
@@ -263,6 +268,7 @@ type modelKey struct {
 	deployment string
 	version    uint64
 	digest     string
+	shards     uint32
 }
 
 func newProcess() *process {
@@ -309,7 +315,7 @@ func (proc *process) orders() (orders []*weirv1.TaskOrder) {
 		names = slices.Sorted(maps.Keys(proc.desired))
 	}
 	for first := true; first || len(names) > 0; first = false {
-		order := &weirv1.HeldModels{OnlyChanges: !proc.needsFullSync || !first, MemoryBytes: proc.memory}
+		order := &weirv1.HeldModels{OnlyChanges: !proc.needsFullSync || !first, MemoryBytes: proc.memory, Peers: proc.peers, TaskId: proc.taskID}
 		for _, name := range names[:min(maxHeldModels, len(names))] {
 			if versions := proc.desired[name]; versions != nil {
 				order.Models = append(order.Models, &weirv1.HeldModel{Deployment: name, Versions: versions, Measures: proc.measures[name]})
@@ -329,7 +335,7 @@ func (proc *process) orders() (orders []*weirv1.TaskOrder) {
 func (proc *process) recordStatuses(statuses []*weirv1.HeldStatus) {
 	for _, status := range statuses {
 		for _, version := range proc.desired[status.GetDeployment()] {
-			if version.Version == status.Version && (version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
+			if version.Version == status.Version && version.Shards == status.Shards && (version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
 				proc.loaded[modelKeyOf(status.Deployment, version)] = status
 			}
 		}
@@ -343,15 +349,15 @@ func (proc *process) isLoading(deployment string, version *weirv1.ServedVersion)
 }
 
 func modelKeyOf(deployment string, v *weirv1.ServedVersion) modelKey {
-	return modelKey{deployment, v.GetVersion(), v.GetDigest()}
+	return modelKey{deployment, v.GetVersion(), v.GetDigest(), v.GetShards()}
 }
 
 // usedMemory returns the total size of the loaded models.
 func (proc *process) usedMemory() (bytes uint64) {
-	counted := make(map[string]bool) // One version may serve several deployments.
+	counted := make(map[modelKey]bool) // One version may serve several deployments.
 	for key, status := range proc.loaded {
-		if status.Error == "" && !counted[key.digest] {
-			counted[key.digest] = key.digest != ""
+		if content := (modelKey{digest: key.digest, shards: key.shards}); status.Error == "" && !counted[content] {
+			counted[content] = key.digest != ""
 			bytes += status.MemoryBytes
 		}
 	}

@@ -57,7 +57,7 @@ The agent starts this process and configures it through environment variables:
   WEIR_TASK_ID       ID of this task
   WEIR_TASK_TOKEN    token that authenticates only this task
   WEIR_STORAGE       URL of the blob store
-  WEIR_CACHE         directory for cached datasets and for embedding rows that spill to disk; empty for none
+  WEIR_CACHE         directory for cached datasets, and for embedding rows that are served or spill to disk; empty for none
   WEIR_CACHE_BYTES   maximum size of the cache; 0 for half of the free disk space
   WEIR_FOLDER        empty directory for the code of a worker's model (default: a temporary one)
   WEIR_PRIVATE       JSON array of directories that steps must not read as data
@@ -165,7 +165,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			runtime.GOMAXPROCS(slots + 2)
 			return serve.Run(ctx, serve.Config{
 				Places: slots, Listener: listener, Store: store, Logger: logger, Registry: registry, Version: cmdline.CurrentVersion().Version,
-				TLS: gatewayTLS, Closed: true,
+				TLS: gatewayTLS, Closed: true, Cache: os.Getenv("WEIR_CACHE"),
 			}, session)
 		}
 	})

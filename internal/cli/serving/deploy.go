@@ -86,8 +86,9 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 	flags.StringVarP(&opts.file, "file", "f", "", "YAML or JSON file with a list of deployments; - reads standard input")
 	flags.StringVar(&opts.name, "name", "", "deployment name (default: the model name)")
 	flags.StringVar(&opts.replicas, "replicas", "", "number of replicas, such as 2, or an autoscaling range, such as 1..8 (default: unchanged, initially 1)")
+	flags.IntVar(&opts.shards, "shards", 0, "number of processes among which each replica divides the embedding table (default: unchanged, initially 1)")
 	flags.BoolVar(&opts.isolated, "isolated", false, "run the deployment in dedicated serving processes")
-	flags.StringVar(&opts.memory, "memory", "", "memory per replica, such as 2GiB; implies dedicated serving processes")
+	flags.StringVar(&opts.memory, "memory", "", "memory per process, such as 2GiB; implies dedicated serving processes")
 	flags.Var(&opts.traffic, "traffic", "`fraction` of requests to send to the candidate, such as 0.1 or 10%")
 	flags.StringVar(&opts.canary, "canary", "", "start a canary rollout, which rolls back automatically on errors or high latency")
 	flags.StringVar(&opts.test, "test", "", "start an A/B test against the current version; the outcomes that clients report (feedback) determine the winner")
@@ -106,6 +107,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 type deployOptions struct {
 	file                           string
 	noWait                         bool
+	shards                         int
 	name, replicas, by, followRun  string
 	memory                         string
 	isolated, changeInputs, follow bool
@@ -117,7 +119,7 @@ type deployOptions struct {
 func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	settings := make(map[string]any)
 	for flag, value := range map[string]any{
-		"name": opts.name, "replicas": opts.replicas, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic, "by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun,
+		"name": opts.name, "replicas": opts.replicas, "shards": opts.shards, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic, "by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun,
 	} {
 		if cmd.Flags().Changed(flag) {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value

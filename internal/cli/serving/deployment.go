@@ -158,6 +158,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 		return err
 	}
 	fmt.Fprintf(w, "\nreplicas  %s\n", describeReplicas(d))
+	if d.GetShards() > 0 {
+		fmt.Fprintf(w, "shards    %d per replica\n", d.GetShards())
+	}
 	printProcesses(w, d)
 	if share := d.GetSettings().GetLog(); share > 0 {
 		fmt.Fprintf(w, "log       %s of requests\n", formatPercent(share))
@@ -202,6 +205,9 @@ func printProcesses(w io.Writer, d *weirv1.Deployment) {
 		state := "is loading the model"
 		if i < len(d.GetReadyVersions()) && d.GetReadyVersions()[i] == d.GetVersion() {
 			state = "is ready"
+		}
+		if shards := d.GetShards(); shards > 0 {
+			state += fmt.Sprintf(" (shard %d)", task.GetIndex()%shards)
 		}
 		fmt.Fprintf(w, "process   %d on %s %s\n", task.GetPid(), task.GetNode(), state)
 	}
@@ -328,7 +334,7 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 			candidate = fmt.Sprintf("version %d", trial.GetVersion().GetVersion())
 		}
 		l.Rows = append(l.Rows, []string{
-			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()), address,
+			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()*max(d.GetShards(), 1)), address,
 			output.Age(d.GetUpdatedAt(), time.Now()), candidate, d.GetRunId(),
 		})
 	}

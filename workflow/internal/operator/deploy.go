@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/route"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -20,6 +21,8 @@ type DeployConfig struct {
 	Name string `json:"name,omitempty"`
 	// Replicas is the number of serving processes that keep the model loaded.
 	Replicas Replicas `json:"replicas,omitzero"`
+	// Shards is the number of processes among which each replica divides the embedding table; 0 for unchanged.
+	Shards int `json:"shards,omitempty"`
 	// Isolated gives the deployment dedicated processes.
 	Isolated bool `json:"isolated,omitempty"`
 	// Traffic is the fraction of the requests that goes to the new version as a candidate; 0 replaces the current
@@ -101,6 +104,7 @@ var _ = register(Operator{
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Exported}, Doc: "Model version to serve. A trained model that is not registered yet is exported first, under the name of the deployment or of the workflow."},
 		Setting{Name: "name", Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the deployment. Default: the name of the model."},
 		Setting{Name: "replicas", Early: true, Type: Type{Kind: Span}, Doc: "Number of processes that keep the model loaded. A range such as 1..8 enables autoscaling. With 0 (scale to zero), the model is loaded when a request arrives. Default: unchanged, or 1 for a new deployment."},
+		Setting{Name: "shards", Since: edition.ShardedServing, Type: Type{Kind: Integer, Range: Between(1, route.MaxShards)}, Doc: "Number of processes among which each replica divides the embedding table. More than 1 gives the deployment replicas × shards dedicated processes. The number grows if no node has the memory for a shard. Default: unchanged, or 1 for a new deployment."},
 		Setting{Name: "isolated", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the deployment in dedicated processes. By default, models share processes unless the step sets 'resources'."},
 		Setting{Name: "memory", Since: edition.Rollouts, Early: true, Type: Type{Kind: Size, Range: AtLeast(16 << 20)}, Doc: "Memory for each process, such as 2GiB. Setting it gives the deployment dedicated processes. Default: as much as its models need."},
 		Setting{Name: "traffic", Since: edition.Rollouts, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the requests to send to the candidate until it is promoted or rolled back manually."},
@@ -184,6 +188,9 @@ func deployRule(config map[string]any, with *syntax.Node) (setting, problem stri
 		if name, _ := column.(string); strings.HasPrefix(name, "weir_") {
 			return "keep_columns", fmt.Sprintf("keep: %q starts with weir_, which is reserved for the log's own columns; rename the column", name)
 		}
+	}
+	if exported, ok := config["model"].(map[string]any); ok && exported["runtime"] != nil && config["shards"] != nil && fmt.Sprint(config["shards"]) != "1" {
+		return "shards", "shards: an imported model cannot be sharded; remove the setting"
 	}
 	return rolloutRule(config, with)
 }

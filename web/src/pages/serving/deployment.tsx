@@ -50,6 +50,7 @@ export function Deployment({ name }: { name: string }) {
         {(summary) => (
           <>
             <Rejections versions={summary.versions ?? []} />
+            {d?.shards ? <p className="faint">Each replica divides the embedding table among {d.shards} shards.</p> : null}
             <Rollout summary={summary} />
             {before && (
               <ActionButton

@@ -1,0 +1,172 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/shard"
+	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/protocol"
+)
+
+// servedRows is this process's part of an embedding table that is large or sharded.
+type servedRows struct {
+	local     model.RowReader
+	part      shard.Part
+	dimension int
+	// release unmaps the row files. It may be nil.
+	release func()
+	// sharedBytes is the memory that a checkpoint shares with its predecessor. Only the newer one is charged for it.
+	sharedBytes int64
+	predecessor cacheKey
+}
+
+// partOf returns the part of a version's table that this process holds.
+func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (shard.Part, error) {
+	if version.GetShards() < 2 || len(m.Tables()) == 0 {
+		return shard.Part{Count: 1}, nil
+	}
+	return c.peers.Part(int(version.Shards))
+}
+
+// withTableSize adds to a *memoryError what the leader needs to choose a number of shards.
+func withTableSize(err error, tableBytes, fixedBytes int64) error {
+	if memErr, ok := errors.AsType[*memoryError](err); ok {
+		memErr.tableBytes, memErr.fixedBytes = tableBytes, fixedBytes
+	}
+	return err
+}
+
+// newExported is newNative for an exported version whose table is large or sharded.
+func (c *modelCache) newExported(ctx context.Context, version *weirv1.ServedVersion, part shard.Part, b *model.Bundle, m *model.Model) (_ *loadedModel, err error) {
+	rows := &servedRows{part: part}
+	if b.RowFiles == nil {
+		rows.local = b.Rows // A small table is one file with the dense parameters, so every process has all of it.
+	} else if rows.local, rows.release, err = c.rowFiles.Open(ctx, version.GetPrefix(), b.RowFiles, part); err != nil {
+		return nil, err
+	}
+	l, err := c.newWithRows(ctx, version, version.GetPrefix(), rows, b, m)
+	if err != nil && rows.release != nil {
+		rows.release()
+	}
+	return l, err
+}
+
+// newWithRows is newNative for a model that reads its table from rows and from the other shards.
+func (c *modelCache) newWithRows(ctx context.Context, version *weirv1.ServedVersion, dir string, rows *servedRows, b *model.Bundle, m *model.Model) (*loadedModel, error) {
+	rows.dimension = m.Tables()[0].Dimension
+	b.Rows, b.RowReader = nil, rows.local
+	if rows.part.Count > 1 {
+		b.RowReader = &shard.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local, Dimension: rows.dimension}
+	}
+	l, err := c.newNative(ctx, dir, b, m)
+	if err == nil {
+		l.rows = rows
+	}
+	return l, err
+}
+
+// readChunked is readCheckpoint for a table that is large or sharded.
+func (c *modelCache) readChunked(
+	ctx context.Context, version *weirv1.ServedVersion, part shard.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
+) (*loadedModel, int64, error) {
+	b := point.Bundle
+	fixedBytes := entryOverheadBytes + 4*int64(point.Manifest.NumParameters()) + program.InferenceBytes(b.Spec.Program)
+	rows := &servedRows{part: part}
+	var earlier *reader.Chunked
+	if v := c.acquireLatest(b.Training, part); v != nil {
+		defer c.release(v)
+		earlier, rows.predecessor = v.rows.local.(*reader.Chunked), v.key
+	}
+	var bytes int64
+	table, err := point.ReadChunked(ctx, c.store, part, earlier, func(size reader.ChunkedSize) error {
+		bytes, rows.sharedBytes = fixedBytes+size.Part, min(size.Shared, size.Part)
+		return withTableSize(reserve(bytes-rows.sharedBytes), size.Whole, fixedBytes)
+	})
+	if err != nil {
+		return nil, 0, asNotFound(err)
+	}
+	rows.local = table
+	l, err := c.newWithRows(ctx, version, "", rows, b, point.Model)
+	if err != nil {
+		return nil, 0, err
+	}
+	l.workflow, l.trainingJob = b.Name, b.Training
+	return l, bytes, nil
+}
+
+// acquireLatest returns the newest loaded checkpoint of a training job that has this part in chunks, or nil. The caller
+// must release it.
+func (c *modelCache) acquireLatest(trainingJob string, part shard.Part) (latest *cacheEntry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var newest model.Point
+	for _, v := range c.entries {
+		if v.key.point == "" || !wait.IsClosed(v.done) || v.err != nil || v.rows == nil || v.trainingJob != trainingJob || v.rows.part != part {
+			continue
+		}
+		if point, _ := model.ParsePoint(v.key.point); latest == nil || point.Compare(newest) > 0 {
+			latest, newest = v, point
+		}
+	}
+	if latest != nil {
+		c.adjust(latest, 1, 0)
+	}
+	return latest
+}
+
+// moveSharedBytes relieves a checkpoint's predecessor of the memory that they share (sign -1), or charges it again (sign
+// 1). The caller holds mu.
+func (c *modelCache) moveSharedBytes(rows *servedRows, sign int64) {
+	v := c.entries[rows.predecessor]
+	if rows.sharedBytes == 0 || v == nil || !wait.IsClosed(v.done) {
+		return
+	}
+	delta := max(sign*rows.sharedBytes, -v.bytes)
+	v.bytes, c.models = v.bytes+delta, c.models+delta
+	if v.users == 0 {
+		c.idleBytes[v.listIndex()] += delta
+	}
+}
+
+// shardLoadWait is how long a request or a lookup waits for a shard to load. Another copy may be ready.
+const shardLoadWait = 50 * time.Millisecond
+
+// acquire returns a version for a request, loading it if necessary.
+func (p *Process) acquire(ctx context.Context, version *weirv1.ServedVersion) (*cacheEntry, error) {
+	if version.GetShards() == 0 {
+		return p.cache.acquire(ctx, version, true)
+	}
+	// A sharded version never evicts a pinned one, because all other shards depend on that.
+	if p.cache.find(version) != nil {
+		return p.cache.acquire(ctx, version, false)
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, shardLoadWait)
+	defer cancel()
+	v, err := p.cache.acquire(waitCtx, version, false)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return nil, errors.New("the shard is still loading")
+	}
+	return v, err
+}
+
+// lookup returns embedding rows to another process. It takes no slot of the batcher, whose slots may all be waiting for
+// lookups themselves.
+func (p *Process) lookup(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	v, err := p.acquire(ctx, r.Version)
+	if err != nil {
+		return nil, wrapLoading(r.Version, err)
+	}
+	defer p.cache.release(v)
+	if v.rows == nil {
+		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: version %d is not sharded", r.Version.GetVersion())
+	}
+	return shard.Respond(ctx, v.rows.local, v.rows.part, v.rows.dimension, r.Body)
+}
