@@ -98,7 +98,7 @@ func (b *builder) binder(bad *tabular.BadRecords) func(*tabular.Layout) error {
 		l.Classes, l.Quantities = schema.Classes, schema.Quantities
 		l.Weight, l.Group = schema.Weight, schema.Group
 		l.NumericLabels = slices.Contains(schema.Quantities, schema.Label)
-		return errors.Join(l.Bind(schema.Label, schema.IsNumber(), names), l.BindCategories(b.categoryDefs))
+		return errors.Join(l.Bind(schema.Label, schema.IsNumber(), names), l.BindLabels(schema.Tasks.Names()), l.BindCategories(b.categoryDefs))
 	}
 }
 
@@ -140,7 +140,15 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 	if err != nil {
 		return err
 	}
-	if schema.Target != nil { // A numeric label follows the features.
+	if schema.Tasks != nil {
+		targets, err := b.targets.extend(decoded.Rows * len(schema.Tasks))
+		if err == nil {
+			err = normalizeTasks(schema.Tasks, targets, decoded)
+		}
+		if err != nil {
+			return err
+		}
+	} else if schema.Target != nil { // A numeric label follows the features.
 		targets, err := b.targets.extend(decoded.Rows)
 		if err != nil {
 			return err
@@ -220,7 +228,7 @@ func (b *builder) reserve() {
 		b.groups.values = make([]uint64, 0, records)
 	}
 	if schema.IsNumber() {
-		b.targets.values = make([]float32, 0, records)
+		b.targets.values = make([]float32, 0, records*schema.NumTargets())
 	} else {
 		b.labels.values = make([]int32, 0, records)
 	}
@@ -269,7 +277,7 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 	}
 	head.Raw = (&Table{numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values}).appendRaw(nil, 0, n)
 	if d.Schema.IsNumber() {
-		head.Targets = slices.Clone(b.targets.values[:n])
+		head.Targets = slices.Clone(b.targets.values[:n*d.Schema.NumTargets()])
 	} else {
 		head.Labels = slices.Clone(b.labels.values[:n])
 	}

@@ -37,6 +37,9 @@ type Description struct {
 	Header []string
 	// Label is the column to predict. Every other column is a numeric feature, unless Ignore, Categories or Text names it.
 	Label string
+	// Labels replaces Label if there are several. Each may be missing, and is 0 or 1 unless it is in NumberLabels or
+	// Predict is "number".
+	Labels, NumberLabels []string
 	// Predict is the kind of label: "class" or "number". The default is a class, but then a label with many distinct
 	// numbers is an error.
 	Predict string
@@ -194,7 +197,8 @@ func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
 // such as "?" denote a missing label. If that turns out to be so and numericLabels is false, split returns
 // errNumericLabels and must be repeated.
 func split(ctx context.Context, open Opener, d Description, numericLabels bool) (Parts, error) {
-	if err := d.validate(); err != nil {
+	d, err := d.withTasks()
+	if err = cmp.Or(err, d.validate()); err != nil {
 		return Parts{}, err
 	}
 	categories, err := model.Schema{Edition: d.Edition, Zone: d.Zone}.ParseCategories(d.Categories)
@@ -327,11 +331,12 @@ type splitter struct {
 	columns           []moments // over the training set: each feature, then a numeric label
 	extents           []extent  // parallel to columns
 	classes           *classIndex
-	seen              []bool    // by class or spelling: whether a valid record has it
-	perClass          []int     // parallel to seen: records in the training set
-	classWeights      []float64 // parallel to seen: total weight in the training set
-	trainWeight       float64   // of the whole training set
-	classNames        []string  // set after all records have been read
+	seen              []bool        // by class or spelling: whether a valid record has it
+	perClass          []int         // parallel to seen: records in the training set
+	classWeights      []float64     // parallel to seen: total weight in the training set
+	trainWeight       float64       // of the whole training set
+	taskSums          []weightedSum // parallel to Labels, over the training set
+	classNames        []string      // set after all records have been read
 
 	file      *tabular.Layout             // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
@@ -406,13 +411,13 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if err := s.planImputation(l); err != nil {
 			return err
 		}
-		s.columns, s.isBound = make([]moments, len(s.features)+1), true
+		s.columns, s.isBound = make([]moments, len(s.features)+max(len(s.Labels), 1)), true
 		s.extents = newExtents(len(s.columns))
 	}
 	l.Threshold, l.Classify, l.Bad, l.Optional = s.Threshold, s.classify, s.badRecords, s.optional
 	l.Classes, l.NumericLabels = s.Classes, s.numericLabels
 	l.Weight, l.Group = s.Weight, s.Group
-	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindCategories(s.categories)); err != nil {
+	if err := errors.Join(l.Bind(s.Label, s.Predict == "number", s.features), l.BindLabels(s.Labels), l.BindCategories(s.categories)); err != nil {
 		return err
 	}
 	for _, name := range s.Text {
@@ -428,6 +433,9 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 
 // add updates the statistics with a block of records.
 func (s *splitter) add(b *tabular.Block) error {
+	if err := s.checkTasks(b); err != nil {
+		return err
+	}
 	first := uint64(s.records)
 	s.records += b.Rows
 	for _, class := range b.Classes {
@@ -445,6 +453,7 @@ func (s *splitter) add(b *tabular.Block) error {
 	}
 	s.training.filter(b, first)
 	s.sampleBaseline(b)
+	s.countTasks(b)
 	for _, class := range b.Classes {
 		s.perClass[class]++
 	}
@@ -495,7 +504,7 @@ func (s *splitter) check() error {
 
 func (s *splitter) hasConstantLabel() bool {
 	if s.Predict == "number" {
-		return s.trainRecords > 0 && s.columns[len(s.features)].sumSquares == 0
+		return s.Labels == nil && s.trainRecords > 0 && s.columns[len(s.features)].sumSquares == 0
 	}
 	return len(s.classNames) < 2
 }
@@ -512,6 +521,8 @@ func (s *splitter) schema() model.Schema {
 		s.addFeatures(&schema, column)
 	}
 	switch {
+	case s.Labels != nil:
+		s.addTasks(&schema)
 	case s.Predict == "number":
 		schema.Target = new(s.feature(s.Label, len(s.features)))
 	case s.Classes != nil:

@@ -48,6 +48,8 @@ func (s *splitter) reportOutliers() {
 		name := s.Label
 		if i < len(s.features) {
 			name = s.features[i]
+		} else if s.Labels != nil {
+			name = s.Labels[i-len(s.features)]
 		}
 		e, m := &s.extents[i], &s.columns[i]
 		stddev := math.Sqrt(m.sumSquares / float64(max(s.trainRecords-m.missing, 1)))

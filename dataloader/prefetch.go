@@ -47,7 +47,7 @@ func (p *prefetcher) prefetch(t *Table, chunk int) {
 	end := min(first+1<<p.shift, t.records)
 	fetchPart(p, t.features, first*t.width, end*t.width)
 	fetchPart(p, t.labels, first, min(end, len(t.labels)))
-	fetchPart(p, t.targets, first, min(end, len(t.targets)))
+	fetchPart(p, t.targets, first*t.numTargets, min(end*t.numTargets, len(t.targets)))
 	fetchPart(p, t.weights, first, min(end, len(t.weights)))
 	fetchPart(p, t.groups, first, min(end, len(t.groups)))
 	first, end = first*t.numCategories, end*t.numCategories

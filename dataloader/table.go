@@ -18,6 +18,8 @@ type Table struct {
 	weights  []float32 // nil without Schema.Weight
 	groups   []uint64  // nil without Schema.Group
 
+	numTargets int // per record, if the labels are numeric
+
 	numCategories int      // per record
 	categories    []uint32 // indexes into keys
 	bagOffsets    []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
@@ -46,7 +48,7 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	}
 	return &Table{
 		numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values, weights: b.weights.values, groups: b.groups.values,
-		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values,
+		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values, numTargets: d.Schema.NumTargets(),
 		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys.values,
 	}, nil
 }
@@ -81,7 +83,7 @@ func (t *Table) Batch(records []int, b *model.Batch) {
 		b.Categories = gather(b.Categories, t.categories, records, t.numCategories)
 	}
 	if t.targets != nil {
-		b.Labels, b.Targets = b.Labels[:0], gather(b.Targets, t.targets, records, 1)
+		b.Labels, b.Targets = b.Labels[:0], gather(b.Targets, t.targets, records, t.numTargets)
 	} else {
 		b.Labels, b.Targets = gather(b.Labels, t.labels, records, 1), b.Targets[:0]
 	}
@@ -176,7 +178,7 @@ func (t *Table) Block(first, end int) model.Batch {
 	}
 	b.Categories = t.categories[from:to]
 	if t.targets != nil {
-		b.Targets = t.targets[first:end]
+		b.Targets = t.targets[first*t.numTargets : end*t.numTargets]
 	} else {
 		b.Labels = t.labels[first:end]
 	}

@@ -17,7 +17,7 @@ import (
 // in Table. The file ends with Magic again. All numbers are little-endian.
 type tableHeader struct {
 	Magic      [8]byte
-	IsNumber   uint64 // 1 if the label is numeric, else 0
+	Targets    uint64 // numeric labels per record; 0 if the label is a class
 	Records    uint64
 	Features   uint64 // per record
 	Categories uint64 // per record
@@ -60,7 +60,7 @@ var errCorruptTable = errors.New("the table file is damaged")
 // sections returns the offset and size of each section. The extra offset is the end of the last section.
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
-		4 * int64(h.Records*h.Features), 4 * int64(h.Records), 4 * int64(h.Records*h.Weights), 8 * int64(h.Records*h.Groups),
+		4 * int64(h.Records*h.Features), 4 * int64(h.Records*max(h.Targets, 1)), 4 * int64(h.Records*h.Weights), 8 * int64(h.Records*h.Groups),
 		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 0, int64(h.RawBytes),
 	}
 	if h.Raw > 0 {
@@ -108,6 +108,9 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if hasLists(b.categoryDefs) {
 		h.Bags = h.Records*h.Categories + 1
 	}
+	if d.Schema.IsNumber() {
+		h.Targets = uint64(d.Schema.NumTargets())
+	}
 	if d.Schema.Weight != "" {
 		h.Weights = 1
 	}
@@ -145,7 +148,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	}
 	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, b.keys.sum, b.rawOffsets.sum, b.raw.sum}
 	if d.Schema.IsNumber() {
-		h.IsNumber, h.Sums[labelsSection] = 1, b.targets.sum
+		h.Sums[labelsSection] = b.targets.sum
 	}
 	content, err := binary.Append(nil, binary.LittleEndian, h)
 	if err != nil {
@@ -177,7 +180,7 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 			return h, errCorruptTable
 		}
 	}
-	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, 1) || h.Weights > 1 || h.Groups > 1 {
+	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, h.Targets, 1) || h.Weights > 1 || h.Groups > 1 {
 		return h, errCorruptTable
 	}
 	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
@@ -204,8 +207,8 @@ func Map(content []byte) (*Table, error) {
 		numCategories: int(h.Categories), categories: valuesIn[uint32](section(categoriesSection)), keys: valuesIn[uint64](section(keysSection)),
 		numRaw: int(h.Raw), rawOffsets: valuesIn[uint64](section(rawOffsetsSection)), raw: section(rawSection),
 	}
-	if h.IsNumber == 1 {
-		t.targets = valuesIn[float32](section(labelsSection))
+	if h.Targets > 0 {
+		t.targets, t.numTargets = valuesIn[float32](section(labelsSection)), int(h.Targets)
 	} else {
 		t.labels = valuesIn[int32](section(labelsSection))
 	}

@@ -37,6 +37,8 @@ type Evaluation struct {
 	values    int    // number of categorical values
 	unknown   int    // number of those without an embedding row
 
+	tasks []*Evaluation // one per label, if the model has several
+
 	invalid int // 1-based; see Invalid
 
 	worst       int // the record with the largest loss; see Dominant
@@ -86,6 +88,16 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	if err != nil {
 		return err
 	}
+	if e.model.tasks != nil {
+		e.addTasks(b, outputs)
+	} else {
+		e.addOutputs(b, outputs)
+	}
+	return nil
+}
+
+// addOutputs adds a batch with one label, given the outputs of the last layer, which it may overwrite.
+func (e *Evaluation) addOutputs(b Batch, outputs []float32) {
 	b.Groups = e.groupsOf(&b)
 	e.predict(b, outputs)
 	loss := e.metricLoss(b, outputs)
@@ -134,7 +146,6 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	if len(e.scores) > 1 {
 		e.addProbabilities(b, outputs)
 	}
-	return nil
 }
 
 // groupsOf returns the group of each record, or nil. As in the ranking loss, the model's group category takes precedence
@@ -248,6 +259,9 @@ func predictClass(outputs []float32) (class int, margin float32) {
 func (e *Evaluation) Metrics() map[string]float64 {
 	if e.weight == 0 {
 		return nil
+	}
+	if e.model.tasks != nil {
+		return e.taskMetrics()
 	}
 	metrics := make(map[string]float64)
 	if e.values > 0 {

@@ -10,6 +10,9 @@ func (m *Model) initOutputLayer(spec Spec, schema Schema) {
 	if len(spec.Layers) == 0 {
 		m.initializers = m.initializers[:len(m.initializers)-1]
 	}
+	if m.tasks != nil {
+		m.initializers = append(m.initializers, initializer{tensor: bias, values: m.tasks.Biases()})
+	}
 	if m.loss.metrics != probabilityMetrics || len(schema.ClassRecords) != m.classes {
 		return // The outputs are not probabilities, or the priors are unknown.
 	}

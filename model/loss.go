@@ -118,6 +118,9 @@ func (l *Loss) RanksOnly() bool { return l != nil && l.metrics == rankingMetrics
 
 // lossFor returns the loss of a valid spec, or else the default for the schema's label.
 func (s Spec) lossFor(schema Schema) *Loss {
+	if schema.Tasks != nil {
+		return taskLoss
+	}
 	if schema.IsNumber() {
 		return cmp.Or(LossNamed(s.Loss), squaredError)
 	}
@@ -171,6 +174,10 @@ func (m *Model) denormalize(y float32) float32 { return y/m.target.Scale + m.tar
 
 // evalLoss returns the loss of a batch, weighted by b.Weights, and writes its gradient to grad.
 func (m *Model) evalLoss(l *Loss, ws *Workspace, b Batch, outputs, grad []float32) float64 {
+	if l == taskLoss {
+		m.checkLength("targets", len(b.Targets), len(outputs))
+		return m.tasks.Loss(outputs, b.Targets, m.taskWeights, b.Weights, grad)
+	}
 	if l.label == numericLabel {
 		m.checkLength("targets", len(b.Targets), b.Rows)
 	} else {

@@ -51,12 +51,18 @@ type Model struct {
 	size           int
 	numAverages    int // see NumAverages
 
-	embeddings []boundEmbedding // nil unless the model is a program
-	base       Base             // frozen tensors of a program
-	towers     *Towers          // nil unless the model has a catalog
-	isTower    bool             // the outputs are a vector
-	rowWidth   int              // largest dimension of the embeddings
-	processing *Processing      // nil unless the model is a module with the method prepare or finish
+	tasks       Tasks     // nil unless there are several labels
+	taskWeights []float32 // parallel to tasks
+	whole       *Model    // the model of which this is a view; see ForTask
+	task        int       // the label of a view
+
+	embeddings  []boundEmbedding // nil unless the model is a program
+	base        Base             // frozen tensors of a program
+	towers      *Towers          // nil unless the model has a catalog
+	isTower     bool             // the outputs are a vector
+	readsGroups bool             // see Layout.Groups
+	rowWidth    int              // largest dimension of the embeddings
+	processing  *Processing      // nil unless the model is a module with the method prepare or finish
 }
 
 // Tensor is a named part of the flat vector of parameters.
@@ -101,6 +107,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		edition:  schema.Edition,
 		features: len(schema.Features), inputs: len(schema.Features), classes: len(schema.Classes), target: schema.Target,
 		categories: len(schema.Categories), factors: spec.Factors, loss: spec.lossFor(schema),
+	}
+	if err := m.setTasks(spec, schema); err != nil {
+		return nil, err
 	}
 	if err := m.setGroup(spec, schema); err != nil {
 		return nil, err
@@ -260,7 +269,7 @@ func (m *Model) NumOutputs() int {
 		return m.outputs
 	}
 	if m.loss.label == numericLabel {
-		return 1
+		return max(len(m.tasks), 1)
 	}
 	return m.classes
 }

@@ -37,6 +37,9 @@ func (ws *Workspace) Use(n Network) { ws.network = n }
 
 // infer returns the last layer's outputs in inference mode, in a buffer of ws.
 func (m *Model) infer(ws *Workspace, params []float32, b Batch) ([]float32, error) {
+	if m.whole != nil {
+		return m.inferTask(ws, params, b)
+	}
 	if ws.network == nil && len(m.layers) == 0 {
 		return nil, ErrNoNetwork
 	}

@@ -117,7 +117,7 @@ func (b Batch) part(m *Model, k, parts int) Batch {
 		b.Labels = b.Labels[first:end]
 	}
 	if len(b.Targets) > 0 {
-		b.Targets = b.Targets[first:end]
+		b.Targets = b.Targets[first*m.NumOutputs() : end*m.NumOutputs()]
 	}
 	if b.Weights != nil {
 		b.Weights = b.Weights[first:end]

@@ -20,6 +20,9 @@ type Signature struct {
 	Classes []string `json:"classes,omitempty"`
 	// Label is the column that an imported model predicts, if it was named at registration.
 	Label string `json:"label,omitempty"`
+	// Labels lists the labels of a model that Weir trained on several. Each is an output with one number per record: the
+	// probability of 1, or the predicted number.
+	Labels []string `json:"labels,omitempty"`
 	// Matrix is the name that an imported model's file gives to the tensor of the first Numbers inputs. Requests may use
 	// it in place of FeaturesInput.
 	Matrix string `json:"matrix,omitempty"`
@@ -84,6 +87,12 @@ func (s Schema) Signature() (*Signature, error) {
 	}
 	for _, c := range s.Raw {
 		signature.Inputs = append(signature.Inputs, Port{Name: c.Name, Datatype: DatatypeText, Kind: c.Kind})
+	}
+	if signature.Labels = s.Tasks.Names(); s.Tasks != nil {
+		for _, name := range signature.Labels {
+			signature.Outputs = append(signature.Outputs, Port{Name: name, Datatype: DatatypeFloat})
+		}
+		return signature, nil
 	}
 	if s.IsNumber() {
 		signature.Classes = nil

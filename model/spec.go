@@ -45,6 +45,8 @@ type Spec struct {
 	// Group is a category within which records are ranked; it requires two classes. The ranking loss compares only
 	// records of the same group, and the metric group_auc does so for any loss.
 	Group string `json:"group,omitempty"`
+	// LabelWeights multiplies the losses of some of several labels, by name. The default is 1.
+	LabelWeights map[string]float32 `json:"label_weights,omitempty"`
 	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson" and
 	// "quantile". The schema of such a model is Unscaled.
 	Trees *Trees `json:"trees,omitempty"`
@@ -206,6 +208,9 @@ type Schema struct {
 	Group  string `json:"group,omitempty"`
 	// Target is set for a numeric label. The model is trained on (label - Offset) * Scale.
 	Target *Feature `json:"target,omitempty"`
+	// Tasks lists the labels if there are several, and is nil otherwise. All are then stored as numbers, and Label and
+	// Target describe the first.
+	Tasks Tasks `json:"tasks,omitempty"`
 	// Baseline has the distributions of the training data, for drift detection. It is nil before edition 3.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
 }
@@ -249,7 +254,8 @@ type Batch struct {
 	Raw []string
 	// Labels has Rows indices into Schema.Classes. It is empty for regression.
 	Labels []int32
-	// Targets has Rows normalized labels. It is empty for classification.
+	// Targets has Rows normalized labels. It is empty for classification. With Schema.Tasks, it has one value per
+	// record and task, which is NaN if the label is missing.
 	Targets []float32
 	// Weights has Rows finite, non-negative factors for the records' losses. nil means that all are 1.
 	Weights []float32

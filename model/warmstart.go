@@ -92,7 +92,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		note("categories missing from the new data: %s; they are dropped from the model", strings.Join(removedCategories, ", "))
 	}
 	if s.IsNumber() {
-		next.Target = earlier.Target
+		next.Target, next.Tasks = earlier.Target, s.Tasks.Continue(earlier.Tasks)
 		return next, notes, nil
 	}
 	var added []string
@@ -218,6 +218,9 @@ func (s Schema) checkCompatible(earlier Schema) error {
 	case max(s.Edition, edition.First) != max(earlier.Edition, edition.First) && !s.canUpgrade(earlier):
 		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d, which parses values differently; train a new model from scratch",
 			max(earlier.Edition, edition.First), max(s.Edition, edition.First))
+	case s.Tasks.String() != earlier.Tasks.String():
+		return fmt.Errorf("the earlier model predicts %s, but the data has %s; set 'label' and 'predict' in the split step to match, in the same order",
+			earlier.describeLabels(), s.describeLabels())
 	case s.Label != earlier.Label:
 		return fmt.Errorf("the earlier model predicts %q, but the data's label is %q", earlier.Label, s.Label)
 	case !slices.Equal(s.Raw, earlier.Raw):

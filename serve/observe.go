@@ -75,6 +75,8 @@ func observe(j *job) (o observation) {
 	return o
 }
 
+var binaryClasses = []string{"0", "1"}
+
 // served returns what later feedback on a job is compared with.
 func served(j *job, o *observation) feedback.Served {
 	s := feedback.Served{
@@ -87,6 +89,16 @@ func served(j *job, o *observation) feedback.Served {
 			s.Labels = append(s.Labels, s.Classes[class])
 		}
 	case j.model.isRanking: // Only the order of its predictions has a meaning.
+	case j.model.schema.Tasks != nil: // A 'label' in feedback is that of the first task.
+		tasks := j.model.schema.Tasks
+		for i := 0; i < len(o.values); i += len(tasks) {
+			if tasks[0].Number {
+				s.Numbers = append(s.Numbers, float64(o.values[i]))
+			} else {
+				s.Classes = binaryClasses
+				s.Labels = append(s.Labels, binaryClasses[model.Class([]float32{0.5, o.values[i]})])
+			}
+		}
 	case len(s.Classes) > 0:
 		s.Labels = j.model.protocol.Labels(o.values)
 	default:

@@ -314,7 +314,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	m, input := pool.objective.model, r.current.batch
 	b := program.Batch{
 		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
-		Weights: input.Weights, Draws: pool.objective.randomKey(r, t),
+		Weights: input.Weights, Groups: input.Groups, Draws: pool.objective.randomKey(r, t),
 	}
 	if len(m.Embeddings()) > 0 {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)

@@ -53,7 +53,8 @@ func (t *trainer) openValidator(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
 	}
-	v := &validator{metric: cmp.Or(t.config.Score, t.model.MainMetric()), release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
+	metric := cmp.Or(t.config.Score, t.model.MainMetric())
+	v := &validator{metric: t.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)}, release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
 		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
@@ -68,7 +69,7 @@ func (t *trainer) openValidator(ctx context.Context) error {
 
 // resume replays the stored scores of the versions before the given one.
 func (v *validator) resume(o *objective, version uint64, patience int, series *series.Series) {
-	v.bestTracker = bestTracker{higherIsBetter: !model.LowerIsBetter(v.metric), patience: patience}
+	v.bestTracker = bestTracker{higherIsBetter: v.higherIsBetter, patience: patience}
 	for step, score := range series.Values(scorePrefix + v.metric) {
 		if o.versionOf(step) < version {
 			v.observe(o.versionOf(step), score)

@@ -128,6 +128,9 @@ func schemaOf(t Type) jsonSchema {
 		addRange(fraction, t.Range)
 		value = jsonSchema{"anyOf": []any{fraction, jsonSchema{"type": "boolean"}}}
 	case Text:
+		if t.Or != nil {
+			return jsonSchema{"anyOf": []any{schemaOfText(t), schemaOf(*t.Or)}}
+		}
 		return schemaOfText(t)
 	default:
 		value = jsonSchema{"type": string(t.Kind)}

@@ -159,6 +159,10 @@ func (p *pythonWriter) object(name string, t Type, exclude []string, extra strin
 
 // typeOf returns the Python type of a setting. A reference has the type of its target.
 func (p *pythonWriter) typeOf(name string, t Type) string {
+	if or := t.Or; or != nil {
+		t.Or = nil
+		return p.typeOf(name, t) + " | " + p.typeOf(name, *or)
+	}
 	switch t.Kind {
 	case Text:
 		if len(t.Choices) > 0 {

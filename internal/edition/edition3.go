@@ -148,3 +148,7 @@ const (
 // BooleanNumbers reads the text true and false as 1 and 0 in a numeric column. Earlier editions reject such records, or
 // skip them as bad records.
 const BooleanNumbers Edition = 3
+
+// SeveralLabels lets a split have a list of labels, for multi-task models. It also lets a PyTorch module return a
+// dictionary, and its loss take a batch.
+const SeveralLabels Edition = 3

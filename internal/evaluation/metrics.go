@@ -13,7 +13,7 @@ const minProbability = 0x1p-52
 
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool {
-	return slices.Contains([]string{"log_loss", "rmse", "mae", "calibration_error", PinballLoss, PoissonDeviance}, metric)
+	return slices.Contains([]string{"loss", "log_loss", "rmse", "mae", "calibration_error", PinballLoss, PoissonDeviance}, metric)
 }
 
 // mainMetric returns the metric by which the baseline and the importance of columns are judged.

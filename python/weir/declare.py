@@ -30,7 +30,8 @@ def model(kind: Any = None, /, *, loss: Callable[..., Any] | None = None) -> Any
         kind: The class, when the decorator is used without arguments.
         loss: A function `loss(outputs, target)` that replaces the default loss, which is cross-entropy for
             classification and squared error for regression. It returns the mean over the batch, like the losses of
-            `torch.nn`, or one value per record.
+            `torch.nn`, or one value per record. If its second parameter is named `batch`, it receives the labels, weights and
+            groups of the records instead of a target; see docs/guides/multi-task.md.
     """
 
     def declare(kind: ClassT) -> ClassT:

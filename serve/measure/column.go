@@ -57,6 +57,9 @@ func Columns(s *model.Signature) []Column {
 			columns = append(columns, Column{Name: input.Name, Kind: formula.Text, part: stringsPart, index: i - s.Numbers})
 		}
 	}
+	for i, label := range s.Labels { // Prediction, below, repeats the first.
+		columns = append(columns, Column{Name: Prediction + "_" + label, Kind: formula.Number, part: outputsPart, index: i})
+	}
 	if len(s.Classes) == 0 {
 		return append(columns, Column{Name: Prediction, Kind: formula.Number, part: outputsPart})
 	}

@@ -80,6 +80,11 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 			} else {
 				o.data = t.Data
 			}
+		case m.signature.Labels != nil:
+			o.shape, o.floats = []int64{int64(q.Records.Count)}, make([]float32, q.Records.Count)
+			for record := range o.floats {
+				o.floats[record] = result.Values[record*len(m.signature.Labels)+w.output]
+			}
 		case port.Name == model.LabelOutput:
 			o.shape, o.labels = []int64{int64(q.Records.Count)}, m.labels(result.Values)
 		default:

@@ -95,7 +95,7 @@ func (r *reader) peekWidth() int64 {
 func (q *Query) decodeExamples(body []byte) error {
 	r, examples, context := &q.reader, -1, -1
 	r.text, r.pos, r.depth = body, 0, 0
-	if m := q.model; !m.byName && (m.isImported || (len(m.classes) > 0) != (q.options.format == asClasses)) {
+	if m := q.model; !m.byName && (m.isImported || m.signature.Labels != nil || (len(m.classes) > 0) != (q.options.format == asClasses)) {
 		return Errorf(codeBadRequest, "this method does not match the model; use :predict, or :classify for a classifier and :regress for a regression model")
 	}
 	err := r.object(func(name []byte) error {

@@ -41,6 +41,7 @@ type Layout struct {
 	Projection []int       // columns that ReadStrings must return; nil for all
 	Transcoder *Transcoder // nil for formats that define their text encoding
 	Label      int         // index of the label column; -1 if the label is numeric
+	numLabels  int         // trailing features that are labels; see BindLabels
 	Threshold  *float32    // if not nil, turns a numeric label into two classes
 	belowClass string      // class name for numbers below the threshold; set lazily
 	aboveClass string      // class name for the other numbers
@@ -124,6 +125,25 @@ func (l *Layout) Bind(label string, isNumber bool, features []string) (err error
 			return err
 		}
 	}
+	return nil
+}
+
+// BindLabels replaces the numeric label that Bind has selected by several, which may be missing. It does nothing
+// without labels.
+func (l *Layout) BindLabels(labels []string) error {
+	if len(labels) == 0 || len(l.Features) == 0 {
+		return nil
+	}
+	l.Features = l.Features[:len(l.Features)-1]
+	l.Optional = append(make([]bool, 0, len(l.Features)+len(labels)), l.Optional...)[:len(l.Features)]
+	for _, name := range labels {
+		column, err := l.Column(name)
+		if err != nil {
+			return err
+		}
+		l.Features, l.Optional = append(l.Features, column), append(l.Optional, true)
+	}
+	l.numLabels = len(labels)
 	return nil
 }
 
@@ -271,7 +291,7 @@ func (l *Layout) AbsentText() string {
 
 // IsLabel reports whether a column is the label. A numeric label is the last feature.
 func (l *Layout) IsLabel(column int) bool {
-	return column == l.Label || l.Label < 0 && len(l.Features) > 0 && column == l.Features[len(l.Features)-1]
+	return column == l.Label || l.Label < 0 && len(l.Features) > 0 && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
 }
 
 // IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.

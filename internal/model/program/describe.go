@@ -43,6 +43,29 @@ type describeRequest struct {
 	// Processing enables the methods prepare and finish. Raw are the columns that prepare receives unparsed.
 	Processing bool              `json:"processing,omitempty"`
 	Raw        []model.RawColumn `json:"raw,omitempty"`
+	// Batches enables loss(outputs, batch). Labels is set if there are several, and Groups if batches have groups.
+	Batches bool    `json:"batches,omitempty"`
+	Labels  []label `json:"labels,omitempty"`
+	Groups  bool    `json:"groups,omitempty"`
+}
+
+// label is one of several labels. Classes is 2, or 0 for a number.
+type label struct {
+	Name    string  `json:"name"`
+	Classes int     `json:"classes"`
+	Weight  float32 `json:"weight"`
+}
+
+// labelsOf returns the labels of a schema that has several. model.New validates the weights.
+func labelsOf(schema *model.Schema, weights map[string]float32) (labels []label) {
+	for i, t := range schema.Tasks {
+		weight, isSet := weights[t.Name]
+		if !isSet {
+			weight = 1
+		}
+		labels = append(labels, label{t.Name, len(schema.ForTask(i).Classes), weight})
+	}
+	return labels
 }
 
 // sample is the wire form of Config.Sample.
@@ -51,6 +74,7 @@ type sample struct {
 	Features []float32 `json:"features,omitempty"`
 	Labels   []int32   `json:"labels,omitempty"`
 	Targets  []float32 `json:"targets,omitempty"`
+	Missing  []int     `json:"missing,omitempty"` // indexes of the targets that are NaN
 	Raw      [][]byte  `json:"raw,omitempty"`
 }
 
@@ -67,9 +91,12 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	if schema.Weight != "" && p.cfg.Program.Class == "" {
 		return nil, &Fault{p.cfg.Program.Title(), "the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step"}
 	}
+	if schema.Tasks != nil && p.cfg.Program.Class == "" {
+		return nil, &Fault{p.cfg.Program.Title(), "the data has several labels, which only built-in models and PyTorch modules support; list one in the split step"}
+	}
 	r := describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
-		Features: len(schema.Features), Outputs: max(len(schema.Classes), 1), Label: schema.Label, Classes: len(schema.Classes),
+		Features: len(schema.Features), Outputs: max(len(schema.Classes), schema.NumTargets()), Label: schema.Label, Classes: len(schema.Classes),
 		Seed: p.cfg.Seed & (1<<53 - 1), Threads: p.cfg.Threads,
 	}
 	for _, f := range schema.Features {
@@ -80,11 +107,17 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
-			r.Sample = &sample{Records: s.Rows, Features: s.Features, Labels: s.Labels, Targets: s.Targets}
+			r.Sample = &sample{Records: s.Rows, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets)}
+			for i, target := range s.Targets {
+				if target != target { // JSON has no NaN.
+					r.Sample.Targets[i], r.Sample.Missing = 0, append(r.Sample.Missing, i)
+				}
+			}
 			for _, value := range s.Raw {
 				r.Sample.Raw = append(r.Sample.Raw, []byte(value))
 			}
 		}
+		r.Batches, r.Labels, r.Groups = schema.Edition.Has(edition.SeveralLabels), labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
 		r.Processing, r.Raw = schema.Edition.Has(edition.RawRecords), schema.Raw
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()

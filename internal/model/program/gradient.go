@@ -18,6 +18,8 @@ type Batch struct {
 	Targets []float32
 	// Weights is as in model.Batch. Only PyTorch modules support it.
 	Weights []float32
+	// Groups is as in model.Batch. Only PyTorch modules receive it.
+	Groups []uint64
 	// Draws is the key of the random stream, distinct for each training step and replica.
 	Draws random.Key
 	// Step counts the preceding training steps, including those of base models. It is nil before edition.TensorControl.
@@ -34,6 +36,7 @@ type request struct {
 	Raw        *plugin.Region  `json:"raw,omitempty"` // see rawRegion
 	Target     *plugin.Tensor  `json:"target,omitempty"`
 	Weights    *plugin.Tensor  `json:"weights,omitempty"`
+	Groups     *plugin.Tensor  `json:"groups,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
 	Step           *uint64          `json:"step,omitempty"`
@@ -70,6 +73,12 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	r.Target, r.Step = &target, b.Step
 	if b.Weights != nil {
 		r.Weights = &plugin.Tensor{Datatype: "FP32", Shape: target.Shape, Region: p.inputRegion(raw.Bytes(b.Weights))}
+	}
+	if b.Groups != nil && p.cfg.Program.Class != "" {
+		r.Groups = &plugin.Tensor{Datatype: "INT64", Shape: target.Shape, Region: p.inputRegion(raw.Bytes(b.Groups))}
+	}
+	if len(b.Targets) > b.Rows {
+		target.Shape = []int64{int64(b.Rows), int64(len(b.Targets) / b.Rows)}
 	}
 	r.Seed = random.Uint64(b.Draws, 0) >> 11 // 53 bits are exact in any language's JSON parser.
 	copies := []func(){copyBack}

@@ -24,6 +24,8 @@ import (
 
 // Config configures a Program.
 type Config struct {
+	// LabelWeights is model.Spec.LabelWeights.
+	LabelWeights map[string]float32
 	// Program names a Python class or a command. Its Layout is ignored.
 	Program model.Program
 	// Schema describes the program's input columns and its label.

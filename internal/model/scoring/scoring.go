@@ -24,6 +24,8 @@ type Info struct {
 	Inputs []Input
 	// Label is the column that the model predicts. It is empty if that is unknown.
 	Label string
+	// Labels lists the labels if there are several. The model then predicts one number for each.
+	Labels []string
 	// Classes are the values of the label in the order of their probabilities. They are nil for regression.
 	Classes []string
 	// UnlistedClasses reports that only the file of an imported model has the classes, and not its description, which
@@ -45,7 +47,7 @@ type Info struct {
 }
 
 // Width returns the number of values that the model predicts for each record.
-func (i Info) Width() int { return max(len(i.Classes), 1) }
+func (i Info) Width() int { return max(len(i.Classes), len(i.Labels), 1) }
 
 // Columns returns the names of the inputs.
 func (i Info) Columns() []string {

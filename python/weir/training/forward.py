@@ -2,29 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import torch
 
 from weir.embedding import embeddings, supply_rows
-from weir.training import device
+from weir.training import device, labels
 from weir.training.errors import UserError
 from weir.training.processing import Records, call
 
 
 def run_forward(module: torch.nn.Module, features: torch.Tensor | Records, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
-    """Return a module's outputs for a batch, with the shape [records, outputs].
+    """Return a module's outputs for a batch, with the shape [records, outputs]."""
+    return as_matrix(raw_forward(module, features, embedded), len(features))
+
+
+def raw_forward(module: torch.nn.Module, features: torch.Tensor | Records, embedded: Sequence[torch.Tensor] = ()) -> Any:
+    """Return what a module returns for a batch: a tensor, or a dictionary with a tensor for each label.
 
     `embedded` has the rows of each `weir.Embedding`, sorted by name, each followed by its mask if it has a length.
     """
     features, embedded = device.put(features), device.put(embedded)
     if not embedded:
-        return _rows(call(module, features), len(features))
+        return _logits(call(module, features))
     parts = iter(embedded)
     rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in embeddings(module).items()}
     with supply_rows(rows):
-        return _rows(call(module, features), len(features))
+        return _logits(call(module, features))
 
 
 def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
@@ -34,8 +39,25 @@ def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
     return outputs
 
 
+def _logits(outputs: Any) -> Any:
+    return getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
+
+
+def as_matrix(outputs: Any, records: int) -> torch.Tensor:
+    """Return the result of `raw_forward` with the shape [records, outputs]. Entries that name no label are only for the loss."""
+    if not isinstance(outputs, Mapping):
+        return _rows(outputs, records)
+    columns = []
+    for label in labels.current:
+        if label.name not in outputs:
+            raise UserError(f"forward returned a dictionary with the keys {list(outputs)}; add an entry for the label {label.name!r}")
+        columns.append(_rows(outputs[label.name], records))
+        if len(labels.current) > 1 and columns[-1].shape[1] != 1:
+            raise UserError(f"forward returned {columns[-1].shape[1]} values per record for the label {label.name!r}; return one")
+    return torch.cat(columns, 1)
+
+
 def _rows(outputs: Any, records: int) -> torch.Tensor:
-    outputs = getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
     if not isinstance(outputs, torch.Tensor):
         raise UserError(f"forward returned {type(outputs).__name__}; return a single tensor with one row per record")
     if outputs.dim() == 1:

@@ -10,10 +10,10 @@ import torch
 
 from weir.declare import declaration
 from weir.embedding import embeddings
-from weir.training import device, export, nonfinite, numerics, processing
+from weir.training import device, export, labels, nonfinite, numerics, processing
 from weir.training.base import Base, frozen_tensors
 from weir.training.errors import UserError, brief
-from weir.training.forward import expand_logits, run_forward
+from weir.training.forward import expand_logits, raw_forward, run_forward
 from weir.training.load import build, load
 from weir.training.loss import Loss
 from weir.training.memory import Regions
@@ -36,6 +36,7 @@ class TrainedModule:
         self.regions = Regions(descriptor)
         self.request = request
         numerics.configure(request["threads"])
+        labels.select(request)
         self.provenance = Provenance(Path.cwd())
         kind = load(request["class"])
         device.select(request.get("device", ""))
@@ -64,7 +65,7 @@ class TrainedModule:
         if not self.values.trainable:
             raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
         custom_loss = declaration(kind).loss or getattr(self.module, "loss", None)
-        self.loss = Loss(custom_loss, request["classes"])
+        self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
         self.explained_nonfinite = False
         self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
         # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
@@ -118,12 +119,15 @@ class TrainedModule:
             ],
             "base": {"bytes": self.base.size},
             "processing": self.processing,
+            "groups": self.loss.reads_groups,
             "numerics": numerics.name(),
             "repeatable": check is not None and check.reproducible,
             "notes": check.notes if check else [],
         }
 
-    def backward(self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None) -> torch.Tensor:
+    def backward(
+        self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None, groups: torch.Tensor | None = None
+    ) -> torch.Tensor:
         """Return the loss of a batch, and leave the gradients in the parameters' `grad` attributes."""
         if not self.module.training:
             self.module.train()
@@ -131,8 +135,8 @@ class TrainedModule:
         factor = 1.0
         if self.has_batch_norm and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
             inputs, target, factor = [processing.doubled(part) for part in inputs], torch.cat([target, target]), 0.5
-            weights = None if weights is None else torch.cat([weights, weights])
-        loss = self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target, weights)
+            weights, groups = (None if role is None else torch.cat([role, role]) for role in (weights, groups))
+        loss = self.loss.sum(raw_forward(self.module, inputs[0], inputs[1:]), target, weights, groups)
         if factor != 1:
             loss = loss * factor
         loss.backward()
@@ -151,7 +155,7 @@ class TrainedModule:
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.seed_generators(seed)
             step.begin()
-            loss = self.backward(self._inputs(step.inputs, step.raw), step.target, step.weights)
+            loss = self.backward(self._inputs(step.inputs, step.raw), step.target, step.weights, step.groups)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break

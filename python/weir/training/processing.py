@@ -44,7 +44,7 @@ def enable_finish(module: torch.nn.Module) -> None:
 def call(module: Any, inputs: torch.Tensor | Records) -> Any:
     """Run `prepare` if the inputs are records, then `forward`, then `finish` if it is enabled."""
     outputs = forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs)
-    if module in _finishing and not isinstance(outputs := module.finish(outputs), torch.Tensor):
+    if module in _finishing and not isinstance(outputs := module.finish(outputs), (torch.Tensor, dict)):
         raise UserError(
             f"finish returned {type(outputs).__name__}; return a tensor of logits, from which Weir derives the loss and the label"
         )

@@ -29,7 +29,9 @@ class Sample:
         if request["classes"]:
             self.target = torch.tensor(sample["labels"], dtype=torch.int32)[records]
         else:
-            self.target = torch.tensor(sample["targets"], dtype=torch.float32)[records]
+            targets = torch.tensor(sample["targets"], dtype=torch.float32)
+            targets[sample.get("missing", [])] = torch.nan
+            self.target = targets.reshape(sample["records"], -1).squeeze(1)[records]
 
     def inputs(self, embeddings: Mapping[str, Any], records: int | None = None) -> list[Any]:
         """Return a module's inputs for the first records, or for all."""

@@ -10,8 +10,8 @@ from typing import Any
 import torch
 
 from weir.embedding import embeddings
-from weir.training import errors, numerics
-from weir.training.forward import run_forward
+from weir.training import errors, labels, numerics
+from weir.training.forward import raw_forward, run_forward
 from weir.training.loss import Loss
 from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
@@ -83,7 +83,7 @@ class SanityCheck:
         """Compute outputs and a gradient, and detect operations that PyTorch reports as nondeterministic."""
         try:
             self._outputs()
-            self.backward(self.inputs, self.target)
+            self.backward(self.inputs, self.target, None, self._groups(len(self.target)))
         except RuntimeError as error:
             if "deterministic" not in str(error):
                 raise
@@ -91,7 +91,7 @@ class SanityCheck:
             self.notes.append(f"this training job is not bit-for-bit reproducible: {str(error).partition(', but')[0]}")
             allow_nondeterminism()
             self._outputs()
-            self.backward(self.inputs, self.target)
+            self.backward(self.inputs, self.target, None, self._groups(len(self.target)))
 
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""
@@ -101,7 +101,13 @@ class SanityCheck:
             outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
         count = outputs.shape[1]
         classes = request["classes"]
-        if count != max(classes, 1) and not (classes == 2 and count == 1):
+        if len(labels.current) > 1 and count != len(labels.current):
+            names = [label.name for label in labels.current]
+            raise errors.UserError(
+                f"the model returns {count} values per record, but the data has the labels {names}; return one value for each, "
+                "as the columns of a tensor or as a dictionary by label"
+            )
+        if count != request["outputs"] and not (classes == 2 and count == 1):
             wanted = f"has {classes} classes" if classes else "is numeric"
             raise errors.UserError(
                 f"the model returns {count} values per record, but the label {request['label']} {wanted}; set the size of the last "
@@ -123,7 +129,7 @@ class SanityCheck:
                 "cannot determine whether the loss is a mean or a sum over the records, so it is treated as a mean; "
                 "if it is a sum, divide it by the batch size or return one value per record"
             )
-        elif self._depends_on_partition():
+        elif not self.loss.reads_groups and self._depends_on_partition():
             self.notes.append(
                 "the loss of a batch is not the size-weighted mean of the losses of its parts, so the result depends on the number "
                 "of replicas; return one value per record that does not depend on the others. With class weights, use "
@@ -135,31 +141,33 @@ class SanityCheck:
         """Report whether the loss or its gradient changes when the sample is divided, as it is among replicas."""
         index = torch.arange(len(self.target))
         try:
-            with torch.no_grad():
-                outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
             for target in self._targets():
-                whole, repeated = (self._in_parts(outputs, target, [index]) for _ in range(2))
+                whole, repeated = (self._in_parts(target, [index]) for _ in range(2))
+                first_label = target.reshape(len(target), -1)[:, 0].nan_to_num(0)
                 # Also split by class, since halves may have equal class ratios.
-                for first in (index < len(index) // 2, target == target.min()):
+                for first in (index < len(index) // 2, first_label == first_label.min()):
                     if first.all():
                         continue
-                    divided = self._in_parts(outputs, target, [index[first], index[~first]])
+                    divided = self._in_parts(target, [index[first], index[~first]])
                     if any(_close(a, b, 1e-6) and not _close(a, c, 1e-3) for a, b, c in zip(whole, repeated, divided, strict=True)):
                         return True
         except Exception:  # The module may reject small batches. Real errors surface in the gradient of the whole sample.
             return False
         return False
 
-    def _in_parts(self, outputs: torch.Tensor, target: torch.Tensor, parts: list[torch.Tensor]) -> tuple[torch.Tensor, torch.Tensor]:
+    def _in_parts(self, target: torch.Tensor, parts: list[torch.Tensor]) -> tuple[torch.Tensor, torch.Tensor]:
         """Return the loss summed over the parts, and its gradient, which also differs if all records have the same loss."""
-        outputs = outputs.detach().clone().requires_grad_()
-        losses = []
+        losses, gradients = [], []
         for part in parts:
-            with torch.no_grad():  # for its side effects, which the loss may use
-                run_forward(self.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
-            losses.append(self.loss.sum(outputs[part], target[part]))
-        total = torch.stack(losses).sum()
-        return total.detach(), torch.autograd.grad(total, outputs)[0]
+            outputs = raw_forward(self.module, self.inputs[0][part], [rows[part] for rows in self.inputs[1:]])
+            losses.append(self.loss.sum(outputs, target[part], groups=self._groups(len(part))))
+            heads = [outputs[label.name] for label in labels.current] if isinstance(outputs, Mapping) else [outputs]
+            gradients.append(torch.cat([g.reshape(len(part), -1) for g in torch.autograd.grad(losses[-1], heads)], 1))
+        return torch.stack(losses).sum().detach(), torch.cat(gradients).cpu()[torch.cat(parts).argsort()]
+
+    def _groups(self, records: int) -> torch.Tensor | None:
+        """Return synthetic groups if the data has any: one for each copy of the sample."""
+        return torch.arange(records) // len(self.target) if self.request.get("groups") else None
 
     def _targets(self) -> list[torch.Tensor]:
         """Return the labels of the sample and, since it may have only one class, labels with several."""
@@ -180,7 +188,8 @@ class SanityCheck:
         """Return the loss per record. The loss directly follows its forward pass, whose side effects it may use."""
         self.loss.returns_sum = False
         with torch.no_grad():
-            return float(self.loss.sum(run_forward(self.module, inputs[0], inputs[1:]), target)) / len(target)
+            outputs = raw_forward(self.module, inputs[0], inputs[1:])
+            return float(self.loss.sum(outputs, target, groups=self._groups(len(target)))) / len(target)
 
     def _shapes(self, error: Exception) -> str:
         """Describe the failing layer and the model's input, if the error may be a shape mismatch."""

@@ -24,7 +24,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
 	}
-	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels), "score": candidate.evaluation.Metrics()[config.Metric]}
+	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unlabeled, "score": candidate.evaluation.Metrics()[config.Metric]}
 	if config.Against == nil {
 		outputs["better"] = true
 		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
@@ -32,6 +32,8 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	}
 	if config.Against.IsImported() {
 		config.Data = candidate.data
+	} else if config.Against.Schema.Tasks != nil {
+		config.Label = candidate.data.Schema.Label
 	} else if err := checkSameTask(candidate.data.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(err)
 	}
@@ -67,12 +69,13 @@ type scoredModel struct {
 	evaluation *model.Evaluation
 	data       dataloader.Dataset
 	labels     []float32
+	unlabeled  int
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
 // The baseline is scored by the loss of candidate, which is nil for the candidate itself.
 func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel) (*scoredModel, error) {
-	s, data, release, err := openScorer(ctx, step, trained, config.Data)
+	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +83,7 @@ func scoreForComparison(ctx context.Context, step Step, config *workflow.Compare
 	if candidate != nil {
 		s.Model = s.Model.WithRegressionLoss(candidate.model.RegressionLoss())
 	}
-	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data}
+	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unlabeled: s.unlabeled}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)

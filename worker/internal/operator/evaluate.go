@@ -26,12 +26,12 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	}
 	schema := &config.Data.Schema
 	schema.Weight, schema.Group = cmp.Or(config.Weight, schema.Weight), cmp.Or(config.Group, schema.Group)
-	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
+	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	records := s.Table.Records()
+	records := s.Table.Records() - s.unlabeled
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.Reports) {
 		s.collect(data)
 		if err := s.choosePositive(config.Positive); err != nil {
@@ -66,6 +66,11 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 		if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
 			return nil, DataError(fmt.Errorf("slices: %w", err))
 		}
+	}
+	if labels, err := s.scoreLabels(ctx, step, outputs); err != nil {
+		return nil, err
+	} else if labels != nil {
+		outputs["labels"] = labels
 	}
 	if s.collected != nil {
 		if err := s.addReport(ctx, step, config, data, outputs); err != nil {

@@ -167,6 +167,13 @@ func (p *predictPipeline) predictionFields() []dataloader.Field {
 	numberField := func(name string) dataloader.Field {
 		return dataloader.Field{Name: name, Storage: storage, Quantity: true}
 	}
+	if p.info.Labels != nil {
+		var added []dataloader.Field
+		for _, label := range p.info.Labels {
+			added = append(added, numberField("prediction_"+label))
+		}
+		return added
+	}
 	classes := p.info.Classes
 	if classes == nil {
 		return []dataloader.Field{numberField("prediction")}

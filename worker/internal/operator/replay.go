@@ -62,6 +62,9 @@ func openReplay(ctx context.Context, step Step, trained model.Trained, from data
 // stands for a table that no split has described.
 func bindLabel(ctx context.Context, step Step, m scoring.Model, data dataloader.Dataset) (_ scoring.Model, _ dataloader.Dataset, err error) {
 	info := m.Info()
+	if data.Schema.Tasks != nil {
+		return nil, data, errors.New("the data has several labels, but an imported model predicts one; use a split with one label")
+	}
 	if data.Schema.Label == "" {
 		weight, group := data.Schema.Weight, data.Schema.Group
 		if data, err = describeLabel(ctx, step, info, data); err != nil {

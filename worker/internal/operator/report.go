@@ -33,6 +33,7 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	if d := info.Decision; d != nil {
 		report.Threshold = &evaluation.Threshold{Value: d.Threshold, Class: evaluation.Truncate(info.Classes[d.Class]), Objective: d.Objective}
 	}
+	report.Slices = labelRows(outputs)
 	scores, _ := outputs["slices"].([]map[string]any)
 	for _, score := range scores {
 		report.Slices = append(report.Slices, evaluation.Slice{

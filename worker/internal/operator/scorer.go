@@ -95,6 +95,10 @@ type Scorer struct {
 	categorical, unknown int
 	// swapped is Predictor with its two classes in the order of collected. It is nil if their orders agree.
 	swapped scoring.Model
+	// whole and wholeData have all labels if this is a view for one, which unlabeled records lack; see openLabel.
+	whole     *Scorer
+	wholeData dataloader.Dataset
+	unlabeled int
 }
 
 // score returns the metrics and the count of the given number of records. block returns a range of them.

@@ -82,6 +82,9 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 	if value, ok, isName := c.resolveName(t, n, loc); isName {
 		return value, ok
 	}
+	if or := t.Or; or != nil && !c.Recheck && (or.Kind == List && n.Form == syntax.FormList || or.Kind == Map && n.Form == syntax.FormMapping) {
+		t, c.MinEdition = *or, max(c.MinEdition, t.OrSince)
+	}
 	switch t.Kind {
 	case JSON:
 		return c.anyJSON(t, n, loc)

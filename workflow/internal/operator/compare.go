@@ -11,6 +11,8 @@ import (
 type CompareConfig struct {
 	Data  dataloader.Dataset `json:"data"`
 	Model model.Trained      `json:"model"`
+	// Label selects one of several labels.
+	Label string `json:"label,omitempty"`
 	// Against is the baseline, or nil if there is none yet.
 	Against *model.Trained `json:"against,omitempty"`
 	// Metric names a metric of package model. If it is empty, the model's main metric is used.
@@ -36,6 +38,7 @@ var _ = register(Operator{
 		Setting{Name: "confidence", Default: 0.95, Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: "Confidence level of the interval that the outputs 'low' and 'high' report."},
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
+		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
 	),
 	Outputs: []Output{
 		{Name: "better", Kind: Boolean, Doc: "Whether the new model should replace the baseline."},

@@ -10,6 +10,8 @@ import (
 type EvaluateConfig struct {
 	Data  dataloader.Dataset `json:"data"`
 	Model model.Trained      `json:"model"`
+	// Label selects one of several labels.
+	Label string `json:"label,omitempty"`
 	// Slices are categorical features (see model.ParseCategory) whose values are also scored separately.
 	Slices []string `json:"slices,omitempty"`
 	// Importance turns permutation importance on or off. If it is nil, the cost decides.
@@ -35,6 +37,7 @@ var _ = register(Operator{
 		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class."},
 		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
 		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
+		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
@@ -59,6 +62,7 @@ var _ = register(Operator{
 		{Name: "model_digest", Kind: Text, Doc: "Digest of the evaluated model."},
 		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
+		{Name: "labels", Kind: List, Doc: "For a model with several labels: the metrics of each, over the records that have it."},
 		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 	},
 	Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),

@@ -102,6 +102,10 @@ type Type struct {
 	// limit.
 	Items           *Type
 	AtLeast, AtMost int
+	// Or is a list or mapping type that a string setting also accepts, since the edition OrSince. The operator's rule
+	// must move such a value to another setting, because stored settings are checked again without Or.
+	Or      *Type
+	OrSince edition.Edition
 	// All is the wildcard key of a map. If it is set, a single value is shorthand for a map with only that key.
 	All string
 	// Settings are the fields of an object.

@@ -52,6 +52,8 @@ func describeType(t Type) string {
 	switch {
 	case t.Kind == Any:
 		return ""
+	case t.Or != nil:
+		return describeType(Type{Kind: t.Kind, Choices: t.Choices}) + ", or " + describeType(*t.Or)
 	case len(t.Choices) > 0:
 		return "`" + strings.Join(t.Choices, "` `") + "`"
 	case t.Kind == List || t.Kind == Map:

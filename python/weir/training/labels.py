@@ -1,0 +1,25 @@
+"""The labels of the training data, which name a module's outputs. A process has one module, and so one set of labels."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass(frozen=True)
+class Label:
+    """A column to predict. `classes` is 0 for a number, and `weight` multiplies its loss."""
+
+    name: str
+    classes: int
+    weight: float = 1.0
+
+
+current: list[Label] = []
+
+
+def select(request: Mapping[str, Any]) -> None:
+    """Set the labels of this process from a describe request."""
+    several = [Label(**label) for label in request.get("labels", [])]
+    current[:] = several or [Label(request.get("label", ""), request["classes"])]
