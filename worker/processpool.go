@@ -72,7 +72,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	gpus := moduleGPUs(step.Spec, config)
 	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
-		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Dir: dir, Seed: step.Spec.GetSeed()},
+		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
 		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}

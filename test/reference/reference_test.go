@@ -31,6 +31,8 @@ type testCase struct {
 	Features   []float32  `json:"features"`
 	Labels     []int32    `json:"labels"`
 	Targets    []float32  `json:"targets"`
+	Tasks model.Tasks `json:"tasks,omitempty"`
+	Missing []bool `json:"missing,omitempty"` // parallel to Targets
 	Categories []uint32   `json:"categories,omitempty"`
 	Bags       []uint32   `json:"bags,omitempty"`
 	Table      []float32  `json:"table"`
@@ -57,6 +59,7 @@ type result struct {
 type dataShape struct {
 	features, classes, categories int
 	lists                         bool
+	tasks model.Tasks
 }
 
 func newFalse() *bool { return new(bool) }
@@ -86,6 +89,8 @@ var models = []struct {
 	{"wide & deep", model.Spec{Factors: 3, Pairs: newFalse(), Layers: []model.Layer{{Type: "dense", Units: 6}}}, dataShape{features: 2, classes: 3, categories: 3}},
 	{"deep & cross", model.Spec{Factors: 2, Pairs: newFalse(), Layers: []model.Layer{{Type: "cross"}, {Type: "cross", Rank: 3}, {Type: "dense", Units: 5}}}, dataShape{classes: 2, categories: 3, lists: true}},
 	{"ranking", model.Spec{Factors: 2, Loss: "ranking"}, dataShape{features: 1, classes: 2, categories: 2}},
+	{"multi-task", model.Spec{Factors: 2, Layers: []model.Layer{{Type: "dense", Units: 5}}, LabelWeights: map[string]float32{"buy": 3, "seconds": 0.5}},
+		dataShape{features: 2, categories: 2, tasks: model.Tasks{{Name: "click", Scale: 1}, {Name: "seconds", Number: true, Scale: 1}, {Name: "buy", Scale: 1}}}},
 }
 
 // newTestCase generates parameters and records for models[stream] with a counter-based random generator.
@@ -93,7 +98,7 @@ func newTestCase(t *testing.T, stream int) testCase {
 	t.Helper()
 	const rows, tableRows = 9, 7
 	name, spec, d := models[stream].name, models[stream].spec, models[stream].data
-	schema := model.Schema{Edition: edition.Newest, Features: make([]model.Feature, d.features), Label: "y"}
+	schema := model.Schema{Edition: edition.Newest, Features: make([]model.Feature, d.features), Label: "y", Tasks: d.tasks}
 	for i := range d.categories {
 		schema.Categories = append(schema.Categories, fmt.Sprint("c", i))
 	}
@@ -121,7 +126,12 @@ func newTestCase(t *testing.T, stream int) testCase {
 		c.Tensors = append(c.Tensors, tensor{part.Name, part.Shape, c.parameters[part.Offset : part.Offset+part.Size]})
 	}
 	if d.classes == 0 {
-		c.Targets = draw(rows)
+		c.Targets, c.Tasks = draw(rows*schema.NumTargets()), d.tasks
+	}
+	for i := range rows * len(d.tasks) {
+		if c.Missing = append(c.Missing, index(4) == 0); !d.tasks[i%len(d.tasks)].Number {
+			c.Targets[i] = float32(index(2))
+		}
 	}
 	for range rows * min(d.classes, 1) {
 		c.Labels = append(c.Labels, int32(index(d.classes)))
@@ -144,6 +154,17 @@ func newTestCase(t *testing.T, stream int) testCase {
 		c.Bags = append(c.Bags, uint32(len(c.Categories)))
 	}
 	return c
+}
+
+// maskedTargets returns the targets with NaN for missing labels, which JSON cannot express.
+func (c testCase) maskedTargets() []float32 {
+	targets := append([]float32(nil), c.Targets...)
+	for i, isMissing := range c.Missing {
+		if isMissing {
+			targets[i] = float32(math.NaN())
+		}
+	}
+	return targets
 }
 
 func TestModelsMatchPyTorch(t *testing.T) {
@@ -194,7 +215,7 @@ func check(t *testing.T, cases []testCase, content []byte) {
 		}
 		ws, gradient := model.NewWorkspace(), make([]float32, len(c.parameters))
 		loss := c.model.Gradient(ws, c.parameters, model.Batch{
-			Rows: c.Rows, Features: c.Features, Labels: c.Labels, Targets: c.Targets, Categories: c.Categories, Bags: c.Bags, Table: c.Table,
+			Rows: c.Rows, Features: c.Features, Labels: c.Labels, Targets: c.maskedTargets(), Categories: c.Categories, Bags: c.Bags, Table: c.Table,
 		}, gradient)
 		compare(t, c.Name+", loss", []float32{float32(loss)}, []float64{want.Loss})
 		compare(t, c.Name+", gradient", gradient, want.Gradient)

@@ -72,7 +72,18 @@ def outputs(case, tensors, table):
     return out
 
 
+def task_loss(case, out):
+    targets, missing = torch.tensor(case["targets"], dtype=out.dtype).view_as(out), torch.tensor(case["missing"]).view_as(out)
+    total = 0
+    for i, task in enumerate(case["tasks"]):
+        function, known = F.mse_loss if task.get("number") else F.binary_cross_entropy_with_logits, ~missing[:, i]
+        total += case["spec"]["label_weights"].get(task["name"], 1) * function(out[known, i], targets[known, i], reduction="sum")
+    return total
+
+
 def loss(case, out):
+    if case.get("tasks"):
+        return task_loss(case, out)
     if case["targets"]:
         return F.mse_loss(out[:, 0], torch.tensor(case["targets"], dtype=out.dtype), reduction="sum")
     labels = torch.tensor(case["labels"])
