@@ -39,6 +39,7 @@ type Dataset struct {
 // TableBytes returns the memory that Open needs for the records.
 func (d Dataset) TableBytes() int64 {
 	size := recordBytes(len(d.Schema.Features), len(d.Schema.Categories))
+	size += 4 * int64(d.Schema.NumTargets()-1)
 	if d.Schema.Weight != "" {
 		size += 4
 	}

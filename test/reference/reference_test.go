@@ -25,19 +25,19 @@ var rewrite = flag.Bool("rewrite", false, "write PyTorch's results to testdata")
 
 // testCase is a model with its parameters and a batch of records, in the format that models.py reads.
 type testCase struct {
-	Name       string     `json:"name"`
-	Spec       model.Spec `json:"spec"`
-	Rows       int        `json:"rows"`
-	Features   []float32  `json:"features"`
-	Labels     []int32    `json:"labels"`
-	Targets    []float32  `json:"targets"`
-	Tasks model.Tasks `json:"tasks,omitempty"`
-	Missing []bool `json:"missing,omitempty"` // parallel to Targets
-	Categories []uint32   `json:"categories,omitempty"`
-	Bags       []uint32   `json:"bags,omitempty"`
-	Table      []float32  `json:"table"`
-	Dimension  int        `json:"dimension,omitempty"`
-	Tensors    []tensor   `json:"tensors"`
+	Name       string      `json:"name"`
+	Spec       model.Spec  `json:"spec"`
+	Rows       int         `json:"rows"`
+	Features   []float32   `json:"features"`
+	Labels     []int32     `json:"labels"`
+	Targets    []float32   `json:"targets"`
+	Tasks      model.Tasks `json:"tasks,omitempty"`
+	Missing    []bool      `json:"missing,omitempty"` // parallel to Targets
+	Categories []uint32    `json:"categories,omitempty"`
+	Bags       []uint32    `json:"bags,omitempty"`
+	Table      []float32   `json:"table"`
+	Dimension  int         `json:"dimension,omitempty"`
+	Tensors    []tensor    `json:"tensors"`
 
 	model      *model.Model
 	parameters []float32
@@ -59,7 +59,7 @@ type result struct {
 type dataShape struct {
 	features, classes, categories int
 	lists                         bool
-	tasks model.Tasks
+	tasks                         model.Tasks
 }
 
 func newFalse() *bool { return new(bool) }
@@ -89,8 +89,11 @@ var models = []struct {
 	{"wide & deep", model.Spec{Factors: 3, Pairs: newFalse(), Layers: []model.Layer{{Type: "dense", Units: 6}}}, dataShape{features: 2, classes: 3, categories: 3}},
 	{"deep & cross", model.Spec{Factors: 2, Pairs: newFalse(), Layers: []model.Layer{{Type: "cross"}, {Type: "cross", Rank: 3}, {Type: "dense", Units: 5}}}, dataShape{classes: 2, categories: 3, lists: true}},
 	{"ranking", model.Spec{Factors: 2, Loss: "ranking"}, dataShape{features: 1, classes: 2, categories: 2}},
-	{"multi-task", model.Spec{Factors: 2, Layers: []model.Layer{{Type: "dense", Units: 5}}, LabelWeights: map[string]float32{"buy": 3, "seconds": 0.5}},
-		dataShape{features: 2, categories: 2, tasks: model.Tasks{{Name: "click", Scale: 1}, {Name: "seconds", Number: true, Scale: 1}, {Name: "buy", Scale: 1}}}},
+	{
+		"multi-task",
+		model.Spec{Factors: 2, Layers: []model.Layer{{Type: "dense", Units: 5}}, LabelWeights: map[string]float32{"buy": 3, "seconds": 0.5}},
+		dataShape{features: 2, categories: 2, tasks: model.Tasks{{Name: "click", Scale: 1}, {Name: "seconds", Number: true, Scale: 1}, {Name: "buy", Scale: 1}}},
+	},
 }
 
 // newTestCase generates parameters and records for models[stream] with a counter-based random generator.

@@ -53,6 +53,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Test:             testFiles,
 		Header:           config.Header,
 		Label:            config.Label,
+		Labels:           config.Labels,
+		NumberLabels:     config.NumberLabels,
 		Predict:          config.Predict,
 		Classes:          config.Classes,
 		Ignore:           config.Ignore,
@@ -115,6 +117,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	if bad > unlabeled {
 		step.Notes.Notef("%d of %d records are invalid and were skipped; the first is %s", bad-unlabeled, all+bad, firstBad)
 	}
+	noteMissingLabels(step, train)
 	if constant {
 		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
 			config.Label, train.Records)

@@ -28,6 +28,9 @@ type SplitConfig struct {
 	Header []string `json:"header,omitempty"`
 	// Label is the column to predict. Other columns are numeric features, unless they are ignored or categorical.
 	Label string `json:"label"`
+	// Labels is set if the setting label is a list, whose first item is Label. NumberLabels are those for regression.
+	Labels       []string `json:"labels,omitempty"`
+	NumberLabels []string `json:"number_labels,omitempty"`
 	// Predict is "class" or "number". Empty means classes, unless the label has many distinct numbers, which is an
 	// error.
 	Predict string `json:"predict,omitempty"`
@@ -87,8 +90,8 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 		readSetting,
-		Setting{Name: "label", Required: true, Type: Type{Kind: Text}, Doc: "Target column to predict. All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories."},
-		Setting{Name: "predict", Type: OneOf("class", "number"), Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class."},
+		Setting{Name: "label", Required: true, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories."},
+		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},
 		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
 		Setting{Name: "test", Type: Type{Kind: File, Table: true}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
 		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
@@ -139,6 +142,9 @@ func categoryRule(name string) func(map[string]any, *syntax.Node) (setting, prob
 
 // splitRule validates the settings of split, and converts them to the form that every release accepts.
 func splitRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	if setting, problem = labelsRule(config); problem != "" {
+		return setting, problem
+	}
 	if setting, problem = categoryRule("categories")(config, with); problem != "" {
 		return setting, problem
 	}
@@ -274,7 +280,7 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		Read          any
 		Ignore        []string
 		Categories    []string
-		Text          []string
+		Text, Labels  []string
 		Missing       map[string]string
 	}
 	// Decoding fails if a list is still a reference to another step. Such a step is not checked.
@@ -297,6 +303,9 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		}
 	}
 	check(with.Get("label"), settings.Label)
+	for _, label := range settings.Labels[min(1, len(settings.Labels)):] {
+		check(with.Get("label"), label)
+	}
 	check(with.Get("group"), settings.Group)
 	if found, _ := expression.References(settings.Weight); with.Get("weight") != nil && len(found) == 0 && !slices.Contains(known, settings.Weight) {
 		if f, err := formula.ParseNumberIn(edition.ColumnRoles, settings.Weight); err != nil {
