@@ -62,7 +62,7 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 // RankedWithin reports whether the loss compares records within groups, and returns the category that defines them, or
 // -1 for Schema.Group.
 func (m *Model) RankedWithin() (category int, ranks bool) {
-	return m.group, m.loss.pairwise && (m.group >= 0 || m.hasGroups)
+	return m.group, (m.loss.pairwise || m.readsGroups) && (m.group >= 0 || m.hasGroups)
 }
 
 // groupOf returns the table index of a record's group value.

@@ -44,6 +44,8 @@ type Layout struct {
 	Embeddings []Embedding `json:"embeddings,omitempty"`
 	// Processing is nil unless the program is a module with the method prepare or finish.
 	Processing *Processing `json:"processing,omitempty"`
+	// Groups is set if the program's loss compares the records of a group, which must then share a batch.
+	Groups bool `json:"groups,omitempty"`
 	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian
 	// float32 values in the order of Tensors.
 	Start string `json:"start"`
@@ -226,7 +228,7 @@ func (m *Model) addProgram(p *Program, schema Schema) error {
 		m.tensors = append(m.tensors, Tensor{Name: t.Name, Shape: t.Shape, Offset: m.size, Size: t.Size()})
 		m.size += t.Size()
 	}
-	m.base = l.Base
+	m.base, m.readsGroups = l.Base, l.Groups
 	m.size += l.Reserved
 	m.processing = l.Processing
 	m.numAverages = l.Averages + l.Reserved

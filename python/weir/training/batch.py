@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import TypeAlias
 
 import torch
 from torch.nn import functional
@@ -10,7 +11,7 @@ from torch.nn import functional
 from weir.training import labels
 from weir.training.errors import UserError
 
-Outputs = torch.Tensor | Mapping[str, torch.Tensor]
+Outputs: TypeAlias = torch.Tensor | Mapping[str, torch.Tensor]
 
 
 def default_loss(outputs: torch.Tensor, target: torch.Tensor, classes: int, reduction: str) -> torch.Tensor:
