@@ -47,6 +47,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 	wg.Go(func() { a.routes.Run(ctx) })
 	wg.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
 	wg.Go(func() { a.uploadFeedback(ctx) })
+	wg.Go(func() { a.uploadLabels(ctx) })
 	wg.Go(func() { a.upgradeServing(ctx, outdated) })
 	return sync.OnceFunc(func() {
 		cancel()
@@ -62,21 +63,30 @@ func (a *Agent) startServing() (stop func(), err error) {
 // uploadFeedback periodically moves the gateway's rollout feedback to the blob store, and a last time when ctx is
 // canceled.
 func (a *Agent) uploadFeedback(ctx context.Context) {
+	a.uploadJournals(ctx, feedback.UploadInterval, func(ctx context.Context, dir string) error { return feedback.Upload(ctx, dir, a.store, a.cfg.Node) })
+}
+
+// uploadLabels does the same for the requests and feedback of deployments with labels.
+func (a *Agent) uploadLabels(ctx context.Context) {
+	a.uploadJournals(ctx, feedback.LabelUploadInterval, func(ctx context.Context, dir string) error { return feedback.UploadLabels(ctx, dir, a.store) })
+}
+
+func (a *Agent) uploadJournals(ctx context.Context, interval time.Duration, upload func(ctx context.Context, dir string) error) {
 	const finalTimeout = 3 * time.Second
 	dir, level := filepath.Join(a.serving.path, feedback.DirName), slog.LevelWarn
 	for final := false; !final; {
 		uploadCtx, cancel := ctx, context.CancelFunc(func() {})
-		if !wait.Sleep(ctx, feedback.UploadInterval) {
+		if !wait.Sleep(ctx, interval) {
 			final = true
 			uploadCtx, cancel = context.WithTimeout(context.WithoutCancel(ctx), finalTimeout)
 		}
-		err := feedback.Upload(uploadCtx, dir, a.store, a.cfg.Node)
+		err := upload(uploadCtx, dir)
 		cancel()
 		if err == nil {
 			level = slog.LevelWarn
 			continue
 		}
-		a.logger.Log(ctx, level, "buffering rollout feedback locally until it can be stored", "error", err)
+		a.logger.Log(ctx, level, "buffering feedback locally until it can be stored", "error", err)
 		level = slog.LevelDebug // warn only once per outage
 	}
 }

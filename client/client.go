@@ -238,7 +238,8 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 	if err := json.Unmarshal([]byte(value), &name); err != nil {
 		return "", nil, err
 	}
-	if _, isRegistryName := workflow.ParseName(name); isRegistryName {
+	_, isDeployment := workflow.DeploymentData(name)
+	if _, isRegistryName := workflow.ParseName(name); isRegistryName || isDeployment {
 		return value, nil, nil // The cluster resolves registry names.
 	}
 	absPath, files, listing, err := listFiles(ctx, dir, name, checkListSize)

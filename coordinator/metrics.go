@@ -38,7 +38,7 @@ var (
 type stateCollector struct{ *Coordinator }
 
 func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc, logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc} {
+	for _, d := range []*prometheus.Desc{isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc, logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc} {
 		descriptions <- d
 	}
 }
@@ -73,6 +73,9 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
 	gauge(blockedTasksDesc, len(t.blockedReasons.Current().Tasks))
+	for name, s := range t.rollout.LabelStatuses() {
+		collectLabels(ch, name, s)
+	}
 	for name, replicas := range t.routing.ReplicaCounts() {
 		gauge(desiredReplicasDesc, replicas.Wanted, name)
 		gauge(readyReplicasDesc, replicas.Ready, name)
@@ -104,6 +107,19 @@ func (c *Coordinator) Checks() []telemetry.Check {
 			}
 			return nil
 		}},
+	}
+}
+
+var labelEventsDesc = prometheus.NewDesc("weir_label_events_total",
+	"Outcomes of the join of a deployment's logged requests with feedback. Reported by the leader only.", []string{"deployment", "event"}, nil)
+
+func collectLabels(ch chan<- prometheus.Metric, deployment string, s *weirv1.LabelStatus) {
+	for event, n := range map[string]uint64{
+		"labeled_record": s.Records, "unlabeled_record": s.UnlabeledRecords, "lost_request": s.LostRequests,
+		"request_without_id": s.RequestsWithoutId, "repeated_request": s.RepeatedRequests, "damaged_segment": s.DamagedSegments,
+		"matched": s.Matched, "late": s.Late, "duplicate": s.Duplicate, "malformed": s.Malformed, "unmatched": s.Unmatched, "rejected": s.Rejected,
+	} {
+		ch <- prometheus.MustNewConstMetric(labelEventsDesc, prometheus.CounterValue, float64(n), deployment, event)
 	}
 }
 

@@ -166,6 +166,11 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	if r.Keep {
 		p.requestLog.add(j)
 	}
+	if r.ReturnRecords {
+		if j.response.Records, err = loggedRecords(j); err != nil { // The gateway counts the request as lost.
+			p.cfg.Logger.Debug("cannot log a request for labeling", "deployment", r.Deployment, "error", err)
+		}
+	}
 	if r.Track && j.query.ID() != "" && j.query.Records.Count > 0 {
 		p.recorder.Record(served(j, &j.observed), arrivedAt)
 	}

@@ -66,19 +66,20 @@ func newRequestLogger(store blob.Store, logger *slog.Logger) *requestLogger {
 	return &requestLogger{store: store, logger: logger, queue: make(chan *logEntry, 1024)}
 }
 
-// add queues a copy of a successful request, or drops it if the queue is full.
-func (l *requestLogger) add(j *job) {
+// newLogEntry describes a successful request. fill adds its content.
+func newLogEntry(j *job) *logEntry {
 	r, values := &j.observed.records, j.observed.values
 	entry := &logEntry{
 		logKey: logKey{j.model.name, j.model.version.GetVersion(), j.request.KeepColumns}, model: j.model.loadedModel,
 		time: j.times.arrivedAt, token: j.request.Prediction, id: j.query.ID(), records: model.Records{Count: j.query.Records.Count},
 		bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(values) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors)),
 	}
-	if l.bytes.Add(entry.bytes) > maxQueuedLogBytes {
-		l.bytes.Add(-entry.bytes)
-		l.dropped.Add(1)
-		return
-	}
+	return entry
+}
+
+// fill copies the records out of the job's buffers, which are reused.
+func (entry *logEntry) fill(j *job) {
+	r, values := &j.observed.records, j.observed.values
 	entry.values = slices.Clone(values)
 	if j.model.isImported() {
 		entry.inputs, entry.outputs = cloneTensors(j.query.Tensors), cloneTensors(j.result.Tensors)
@@ -93,6 +94,17 @@ func (l *requestLogger) add(j *job) {
 		request.Body = bytes.Clone(request.Body)
 		entry.request = &request
 	}
+}
+
+// add queues a copy of a successful request, or drops it if the queue is full.
+func (l *requestLogger) add(j *job) {
+	entry := newLogEntry(j)
+	if l.bytes.Add(entry.bytes) > maxQueuedLogBytes {
+		l.bytes.Add(-entry.bytes)
+		l.dropped.Add(1)
+		return
+	}
+	entry.fill(j)
 	select {
 	case l.queue <- entry:
 	default:
@@ -177,6 +189,7 @@ type logTable struct {
 	model     *loadedModel
 	startedAt time.Time
 	encoder   *dataloader.Encoder
+	fields    []dataloader.Field
 	// inputs is empty for an imported model, whose tensors are logged instead. predictions is empty if it has no named
 	// columns.
 	inputs, predictions []measure.Column
@@ -185,7 +198,14 @@ type logTable struct {
 }
 
 // newLogTable returns an empty table. keep is as in protocol.Request.KeepColumns.
-func newLogTable(l *loadedModel, keep string) (*logTable, error) {
+func newLogTable(l *loadedModel, keep string) (t *logTable, err error) {
+	t = newLogLayout(l, keep)
+	t.encoder, err = dataloader.NewEncoder("requests.parquet", t.fields, model.Markers{})
+	return t, err
+}
+
+// newLogLayout returns a table without an encoder.
+func newLogLayout(l *loadedModel, keep string) *logTable {
 	signature := l.protocol.Signature()
 	t := &logTable{model: l, startedAt: time.Now()}
 	if l.schema != nil {
@@ -207,10 +227,8 @@ func newLogTable(l *loadedModel, keep string) (*logTable, error) {
 			t.kept, fields = append(t.kept, name), append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
 		}
 	}
-	t.record = make([]string, len(fields))
-	var err error
-	t.encoder, err = dataloader.NewEncoder("requests.parquet", fields, model.Markers{})
-	return t, err
+	t.fields, t.record = fields, make([]string, len(fields))
+	return t
 }
 
 func columnFields(columns []measure.Column) (fields []dataloader.Field) {
@@ -225,7 +243,10 @@ func columnFields(columns []measure.Column) (fields []dataloader.Field) {
 }
 
 // add appends the records of a request.
-func (t *logTable) add(entry *logEntry) error {
+func (t *logTable) add(entry *logEntry) error { return t.rows(entry, t.encoder.Add) }
+
+// rows calls visit with the fields of each record of a request. The slice is reused.
+func (t *logTable) rows(entry *logEntry, visit func(record []string) error) error {
 	inputs, outputs, err := t.tensorAppenders(entry)
 	if err != nil {
 		return err
@@ -257,7 +278,7 @@ func (t *logTable) add(entry *logEntry) error {
 		for _, column := range kept {
 			record = append(record, column[i])
 		}
-		if err := t.encoder.Add(record); err != nil {
+		if err := visit(record); err != nil {
 			return err
 		}
 	}

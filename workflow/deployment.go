@@ -19,8 +19,17 @@ import (
 func UnnamedSettings(config string) []string {
 	var specified map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(config), &specified) // Invalid settings are reported where DeployConfig is decoded.
-	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices", "keep_columns"}, func(name string) bool { return specified[name] != nil })
+	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices", "keep_columns", "labels"}, func(name string) bool { return specified[name] != nil })
 }
+
+// Label holds the settings of one entry of a deployment's labels.
+type Label = operator.Label
+
+// DeploymentKind is the kind with which Names is called for the labeled records of a deployment.
+const DeploymentKind = operator.DeploymentKind
+
+// DeploymentData parses a reference to the labeled records of a deployment, such as deployment:ranker.
+func DeploymentData(text string) (name string, ok bool) { return operator.DeploymentData(text) }
 
 // AliasedVersion reports whether an export step with these settings only assigns an alias, because it exports a
 // registered version under its own name. It returns that version.

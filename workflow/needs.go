@@ -58,6 +58,9 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		if _, isName := ParseName(path); isName { // It is already registered in the cluster.
 			continue
 		}
+		if _, isDeployment := DeploymentData(path); isDeployment {
+			continue
+		}
 		_, isGiven := o.Inputs[input.Name]
 		needed := NeededFile{Input: input.Name, Path: path, Default: !isGiven}
 		if file, _, isNested := strings.Cut(input.Name, "#"); isNested {

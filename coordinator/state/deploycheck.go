@@ -274,6 +274,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 		}
 		note.What, note.Text, note.Change = noteDeploying, "promoted"+reasonSuffix(request.Reason), 0
 		c.addNote(d, note)
+		c.concludeFollowedTest(d, true)
 		return c.switchVersion(d, trial.Version, false)
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
 		if trial != nil {

@@ -37,6 +37,8 @@ func (m *Machine) KeepSettings(config *workflow.DeployConfig) {
 			config.Log = d.Settings.GetLog()
 		case name == "keep_columns":
 			config.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
+		case name == "labels":
+			config.Labels = labelsOf(d)
 		case name == "metrics":
 			config.Metrics = maps.Clone(d.Settings.GetMeasures().GetMetrics())
 		case name == "slices":
@@ -100,6 +102,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	d.Settings.Log, d.Settings.Measures = req.config.Log, req.config.Measures()
 	if c.Has(RuleLayouts) {
 		d.Settings.KeepColumns = req.config.KeepColumns
+	}
+	if c.Has(RuleLabels) {
+		d.Settings.Labels, d.Settings.Labeled = req.config.LabelWindows(), d.Settings.Labeled || len(req.config.Labels) > 0
 	}
 	if !c.Has(RuleKeptSettings) || d.Version == 0 {
 		return nil
@@ -190,6 +195,7 @@ func settingsOf(d *weirv1.Deployment) []setting {
 		{"shards", strconv.Itoa(int(max(d.Shards, 1)))},
 		{"log", strconv.FormatFloat(d.Settings.GetLog(), 'g', -1, 64)},
 		{"keep", "[" + strings.Join(d.Settings.GetKeepColumns(), ", ") + "]"},
+		{"labels", labelsSetting(d)},
 		{"metrics", "{" + strings.Join(metrics, ", ") + "}"},
 		{"slices", "[" + strings.Join(d.Settings.GetMeasures().GetSlices(), ", ") + "]"},
 		{"follow", follow},

@@ -140,6 +140,8 @@ func (c change) applyLoadResults(outcomes []*weirv1.Serving) error {
 			if err := c.endExchange(d, outcome.Error); err != nil {
 				return err
 			}
+		case matchesOutcome(d.Trial.GetNext(), outcome):
+			c.nextCandidateLoaded(d, outcome.Error)
 		case matchesOutcome(d.Trial.GetVersion(), outcome):
 			if err := c.candidateLoaded(d, outcome.Error); err != nil {
 				return err

@@ -61,7 +61,8 @@ func outputManifest(step *weirv1.Step) string {
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
 func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *DeployCheck {
 	var check DeployCheck
-	if d.Next != nil || d.Trial != nil || json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
+	isBusy := d.Trial != nil && !(m.candidateFollows(d) && d.Trial.Ready && d.Trial.Next == nil)
+	if d.Next != nil || isBusy || json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
 		return nil
 	}
 	found, ok := m.LatestCheckpoint(d.Settings.Training, check.Config.Model.Name)
@@ -82,13 +83,16 @@ func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
 		return false
 	}
 	current, isPoint := model.ParsePoint(d.Point)
+	if m.candidateFollows(d) {
+		current, isPoint = model.ParsePoint(d.Trial.Version.Point)
+	}
 	now, _ := model.ParsePoint(found.Point)
 	return isPoint && current.Run == now.Run && current.Step == now.Step && found.Version <= current.Version
 }
 
 // checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
 func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
-	versions := []*weirv1.ServedVersion{servingVersion(d), d.Next.GetVersion(), d.Trial.GetVersion()}
+	versions := []*weirv1.ServedVersion{servingVersion(d), d.Next.GetVersion(), d.Trial.GetVersion(), d.Trial.GetNext(), d.Trial.GetPrevious()}
 	for _, v := range append(versions, d.Earlier...) {
 		if v.GetPoint() != "" {
 			found = append(found, v)

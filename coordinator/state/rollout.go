@@ -98,6 +98,9 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	}
 	d := c.deploymentFor(req.name(), team)
 	c.keepSettings(d, &req)
+	if c.advanceCandidate(d, &req) {
+		return d, nil
+	}
 	if continued, err := c.continueRollout(d, &req); continued || err != nil {
 		return d, err
 	}
@@ -256,6 +259,9 @@ func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
 	if d.Trial == nil {
 		return nil
 	}
+	if d.Trial.Next != nil {
+		return []*weirv1.ServedVersion{d.Trial.Version, d.Trial.Next}
+	}
 	return []*weirv1.ServedVersion{d.Trial.Version}
 }
 
@@ -320,6 +326,7 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 	if trial == nil {
 		return nil
 	}
+	c.concludeFollowedTest(d, false)
 	d.Trial = nil
 	if trial.Ready {
 		c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})

@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/serve/traffic"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -43,6 +44,9 @@ func (m *Machine) Served(name string) (Served, bool) {
 	if version := servingVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		s.Route.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
+		if labels := d.Settings.GetLabels(); len(labels) > 0 {
+			s.Route.Labels, s.Route.LabelLog = cloneAll(labels), traffic.LabelLogID(name, d.CreatedAt.AsTime())
+		}
 		if d.MostReplicas > d.LeastReplicas {
 			s.Route.MostReplicas = d.MostReplicas
 		}
@@ -63,6 +67,9 @@ func (m *Machine) Served(name string) (Served, bool) {
 		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
 	}
 	applyShards(d.Shards, s.Route, &current)
+	if next := d.Trial.GetNext(); next != nil {
+		current.Awaited = append(current.Awaited, proto.CloneOf(next))
+	}
 	if needed := requiredLoads(d, d.Next); needed > 0 {
 		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions

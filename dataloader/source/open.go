@@ -220,6 +220,9 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	}
 	digest, rest, _ := strings.Cut(rest, "/")
 	dir, inner, inDir := strings.Cut(rest, "/")
+	if !inDir && strings.HasSuffix(dir, listSuffix) {
+		return f.readList(ctx, digest, dir)
+	}
 	if !inDir {
 		return Listing{Paths: []string{name}}, nil
 	}

@@ -132,6 +132,9 @@ const (
 	// KeptColumns adds the setting keep of deploy.
 	KeptColumns Edition = 3
 
+	// FeedbackLabels adds the setting labels of deploy, and data of the form deployment:NAME.
+	FeedbackLabels Edition = 3
+
 	// ReferenceTables adds the setting reference of export.
 	ReferenceTables Edition = 3
 

@@ -327,6 +327,20 @@ class Cluster:
             for v in feedback.get("versions", [])
         )
 
+    def label_status(self, deployment: str) -> dict[str, Any]:
+        """Count how a deployment's logged requests and their feedback have become training data.
+
+        Args:
+            deployment: The deployment name.
+
+        Returns:
+            Counts such as `records`, `late`, `unmatched` and `lost_requests`. Empty if the deployment has no labels.
+
+        Raises:
+            NotFound: The deployment does not exist.
+        """
+        return dict(self.call("GET", f"/deployments/{quote(deployment, safe='')}/summary").get("labels") or {})
+
     def run(self, name: str | int = "last") -> Run:
         """Look up a run.
 

@@ -73,18 +73,26 @@ func (j *Journal) Handle(ctx context.Context, route *weirv1.Route, body []byte) 
 		if route.GetName() != "" {
 			j.countRejected(route.Name)
 		}
+		if len(route.GetLabels()) > 0 {
+			_, _ = j.labels.addFeedback(route, nil) // The client gets an error anyway.
+		}
 		return errorResponse(http.StatusBadRequest, err)
 	}
-	if b.numKept > 0 {
-		if err := j.commit(ctx, route, b.byKey, b.byID); err != nil {
-			return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
-		}
+	var labelNote string
+	if len(route.GetLabels()) > 0 && len(b.byID) > 0 {
+		labelNote, err = j.labels.addFeedback(route, b.byID)
+	}
+	if err == nil && b.numKept > 0 {
+		err = j.commit(ctx, route, b.byKey, b.byID)
+	}
+	if err != nil {
+		return errorResponse(http.StatusServiceUnavailable, fmt.Errorf("cannot store the feedback: %w; send it again", err))
 	}
 	response, _ = json.Marshal(struct { // Marshaling this struct cannot fail.
 		Kept  int    `json:"kept"`
 		Ended int    `json:"ended,omitempty"`
 		Note  string `json:"note,omitempty"`
-	}{b.numKept, b.numFinished, missingMetricNote(route.GetTrial(), b.byKey)})
+	}{b.numKept, b.numFinished, cmp.Or(missingMetricNote(route.GetTrial(), b.byKey), labelNote)})
 	return http.StatusOK, response
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -31,6 +32,7 @@ const (
 // Journal records a gateway's rollout events and feedback on disk. Its methods are safe for concurrent use.
 type Journal struct {
 	files  *journalFiles
+	labels *labelJournal
 	logger *slog.Logger
 	wake   chan struct{}     // signaled when a caller is waiting for a sync
 	pairs  chan responsePair // responses to compare; overflow is skipped
@@ -70,7 +72,8 @@ func Open(dir string, logger *slog.Logger) (*Journal, error) {
 	}
 	return &Journal{
 		files: newJournalFiles(dir), logger: logger,
-		wake: make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
+		labels: &labelJournal{files: newJournalFiles(filepath.Join(dir, labelDirName)), logger: logger, lost: make(map[uint64]uint64)},
+		wake:   make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
 		rollouts: make(map[uint64]*pendingEvents), deployments: make(map[uint64]*weirv1.TrialNews),
 		nextCommit: &groupCommit{done: make(chan struct{})},
 	}, nil
@@ -184,7 +187,7 @@ func (j *Journal) Run(ctx context.Context) error {
 	compareDone := make(chan struct{})
 	go func() {
 		defer close(compareDone)
-		j.compareAll(ctx)
+		wait.All(ctx, j.compareAll, j.labels.run)
 	}()
 	for {
 		select {

@@ -21,6 +21,22 @@ import (
 // with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. It is
 // idempotent: a journal that is uploaded again after a crash gets the same keys.
 func Upload(ctx context.Context, dir string, store blob.Store, node string) error {
+	return uploadAll(dir, func(name string, journal []byte) error {
+		for rollout, events := range splitByRollout(journal, node) {
+			compressed, err := compress(events)
+			if err != nil {
+				return err
+			}
+			if err := store.Put(ctx, segmentKey(rollout, name), compressed); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// uploadAll passes each completed journal in dir to put, and then deletes it.
+func uploadAll(dir string, put func(name string, journal []byte) error) error {
 	entries, err := os.ReadDir(dir) // sorted by name, so each gateway's journals are in order
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -33,7 +49,7 @@ func Upload(ctx context.Context, dir string, store blob.Store, node string) erro
 		if !isJournal {
 			continue
 		}
-		if err := uploadFile(ctx, filepath.Join(dir, entry.Name()), name, store, node); err != nil {
+		if err := uploadFile(filepath.Join(dir, entry.Name()), name, put); err != nil {
 			return fmt.Errorf("feedback: upload %s: %w", entry.Name(), err)
 		}
 	}
@@ -41,7 +57,7 @@ func Upload(ctx context.Context, dir string, store blob.Store, node string) erro
 }
 
 // uploadFile uploads and deletes one journal, unless a gateway is still writing to it.
-func uploadFile(ctx context.Context, path, name string, store blob.Store, node string) error {
+func uploadFile(path, name string, put func(name string, journal []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
@@ -56,21 +72,14 @@ func uploadFile(ctx context.Context, path, name string, store blob.Store, node s
 	if err != nil {
 		return err
 	}
-	for rollout, events := range splitByRollout(content, node) {
-		compressed, err := compress(events)
-		if err != nil {
-			return err
-		}
-		if err := store.Put(ctx, segmentKey(rollout, name), compressed); err != nil {
-			return err
-		}
+	if err := put(name, content); err != nil {
+		return err
 	}
 	return os.Remove(path)
 }
 
-// splitByRollout concatenates a journal's payloads per rollout and appends the node's name. Concatenated protobuf
-// messages decode as one merged message.
-func splitByRollout(journal []byte, node string) map[uint64][]byte {
+// splitFrames concatenates a journal's payloads by key. Concatenated protobuf messages decode as one merged message.
+func splitFrames(journal []byte) map[uint64][]byte {
 	all := make(map[uint64][]byte)
 	for {
 		rollout, events, rest, ok := nextFrame(journal)
@@ -79,6 +88,12 @@ func splitByRollout(journal []byte, node string) map[uint64][]byte {
 		}
 		all[rollout], journal = append(all[rollout], events...), rest
 	}
+	return all
+}
+
+// splitByRollout is splitFrames with the node's name appended to each rollout's payload.
+func splitByRollout(journal []byte, node string) map[uint64][]byte {
+	all := splitFrames(journal)
 	from, _ := proto.Marshal(&weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}) // Marshaling valid UTF-8 cannot fail.
 	for rollout := range all {
 		all[rollout] = append(all[rollout], from...)

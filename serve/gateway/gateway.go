@@ -179,6 +179,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	r.Track = d.Route != nil
 	if r.Keep = d.Route.GetLog() > 0 && rand.Float64() < d.Route.GetLog(); r.Keep {
 		r.KeepColumns = strings.Join(d.Route.GetKeepColumns(), "\n")
+		r.ReturnRecords = len(d.Route.GetLabels()) > 0
 	}
 	var prediction *traffic.Prediction
 	inRollout := rollout != nil && d.Version == nil && rollout.GetReady()
@@ -204,6 +205,9 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	}
 	g.load.recordResponse(d.Name, r, a, time.Since(began))
 	if a.Code < http.StatusBadRequest {
+		if r.ReturnRecords && len(d.Route.GetLabels()) > 0 {
+			g.journal.RecordRequest(d.Route, a.Records)
+		}
 		switch {
 		case prediction != nil:
 			g.journal.RecordPrediction(rollout, *prediction)

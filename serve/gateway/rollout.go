@@ -73,6 +73,7 @@ func (g *Gateway) mirror(d *destination, rollout *weirv1.Trial, r *mux.Request, 
 	}
 	c := shadowRequest{destination: d, rollout: rollout, request: *r, control: feedbackResponse(r, a, elapsed)}
 	c.request.Version, c.request.Shadow, c.request.Keep = rollout.GetVersion(), true, false
+	c.request.ReturnRecords = false
 	c.request.Body = bytes.Clone(r.Body) // The original's buffer is reused.
 	select {
 	case g.shadows <- c:

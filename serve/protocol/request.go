@@ -43,6 +43,8 @@ type Request struct {
 	Keep bool
 	// KeepColumns lists, one per line, the columns that the request log stores besides the model's inputs.
 	KeepColumns string
+	// ReturnRecords asks the process to set Answer.Records.
+	ReturnRecords bool
 	// Track asks the process to store the predictions for later feedback, if the request has an ID.
 	Track bool
 	// Shadow marks a copy for a shadow rollout. No client waits for it, and it is shed first under load.
@@ -124,6 +126,8 @@ type Answer struct {
 	Header Header
 	// Body must not be modified after the handler returns.
 	Body []byte
+	// Records has the request log's rows, as an encoded weirv1.LoggedRecords. It is for the gateway, not for the client.
+	Records []byte
 	// Allow is the Allow header of a 405 response.
 	Allow string
 	// Untouched is set if the process rejected the request without handling it, so that another process can be tried.

@@ -2685,7 +2685,9 @@ type ShowDeploymentResponse struct {
 	Trial *TrialStatus `protobuf:"bytes,50,opt,name=trial,proto3" json:"trial,omitempty"`
 	// Live accuracy and other feedback on the deployment's predictions. Unset if no feedback has arrived, and in the
 	// response of ListDeployments.
-	Feedback      *LiveFeedback `protobuf:"bytes,60,opt,name=feedback,proto3" json:"feedback,omitempty"`
+	Feedback *LiveFeedback `protobuf:"bytes,60,opt,name=feedback,proto3" json:"feedback,omitempty"`
+	// Progress of the join of requests with feedback. Unset without labels, and in the response of ListDeployments.
+	Labels        *LabelStatus `protobuf:"bytes,600,opt,name=labels,proto3" json:"labels,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2758,6 +2760,13 @@ func (x *ShowDeploymentResponse) GetTrial() *TrialStatus {
 func (x *ShowDeploymentResponse) GetFeedback() *LiveFeedback {
 	if x != nil {
 		return x.Feedback
+	}
+	return nil
+}
+
+func (x *ShowDeploymentResponse) GetLabels() *LabelStatus {
+	if x != nil {
+		return x.Labels
 	}
 	return nil
 }
@@ -5107,7 +5116,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
@@ -5323,7 +5332,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"deployment\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\x04R\x06change\"+\n" +
 	"\x15ShowDeploymentRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x95\x02\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xc4\x02\n" +
 	"\x16ShowDeploymentResponse\x123\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\v2\x13.weir.v1.DeploymentR\n" +
@@ -5332,7 +5341,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\bversions\x18\x03 \x03(\v2\x17.weir.v1.VersionFiguresR\bversions\x12\x18\n" +
 	"\averdict\x18\x04 \x01(\tR\averdict\x12*\n" +
 	"\x05trial\x182 \x01(\v2\x14.weir.v1.TrialStatusR\x05trial\x121\n" +
-	"\bfeedback\x18< \x01(\v2\x15.weir.v1.LiveFeedbackR\bfeedback\"\xa1\x03\n" +
+	"\bfeedback\x18< \x01(\v2\x15.weir.v1.LiveFeedbackR\bfeedback\x12-\n" +
+	"\x06labels\x18\xd8\x04 \x01(\v2\x14.weir.v1.LabelStatusR\x06labels\"\xa1\x03\n" +
 	"\x0eVersionFigures\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -5734,143 +5744,144 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*Deployment)(nil),                 // 97: weir.v1.Deployment
 	(*TrialStatus)(nil),                // 98: weir.v1.TrialStatus
 	(*LiveFeedback)(nil),               // 99: weir.v1.LiveFeedback
-	(*Rejection)(nil),                  // 100: weir.v1.Rejection
-	(*Node)(nil),                       // 101: weir.v1.Node
-	(*Coordinator)(nil),                // 102: weir.v1.Coordinator
-	(*NamedVersion)(nil),               // 103: weir.v1.NamedVersion
-	(RunState)(0),                      // 104: weir.v1.RunState
-	(*ScheduleAuthority)(nil),          // 105: weir.v1.ScheduleAuthority
-	(*NameUse)(nil),                    // 106: weir.v1.NameUse
-	(*Content)(nil),                    // 107: weir.v1.Content
-	(*TeamStoreUsage)(nil),             // 108: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),           // 109: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),         // 110: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),          // 111: weir.v1.ReadFilterRequest
-	(*PlanFaultsRequest)(nil),          // 112: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),           // 113: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),           // 114: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),            // 115: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),          // 116: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),            // 117: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),          // 118: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),        // 119: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),           // 120: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),        // 121: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),            // 122: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 123: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 124: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 125: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 126: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),           // 127: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),            // 128: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 129: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 130: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 131: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 132: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 133: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 134: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 135: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 136: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 137: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 138: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 139: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 140: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 141: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 142: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 143: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 144: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 145: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 146: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 147: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 148: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 149: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 150: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 151: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 152: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 153: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 154: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 155: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 156: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 157: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 158: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 159: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 160: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 161: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 162: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 163: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 164: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 165: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 166: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 167: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 168: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 169: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 170: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 171: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 172: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 173: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 174: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 175: weir.v1.ReadFilterResponse
-	(*PlanFaultsResponse)(nil),         // 176: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 177: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 178: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 179: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 180: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 181: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 182: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 183: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 184: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),       // 185: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),           // 186: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 187: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 188: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 189: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 190: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 191: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 192: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 193: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 194: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 195: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 196: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 197: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 198: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 199: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 200: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 201: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 202: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 203: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 204: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 205: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 206: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 207: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 208: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 209: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 210: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 211: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 212: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 213: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 214: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 215: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 216: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 217: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 218: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 219: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 220: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 221: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 222: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 223: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 224: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 225: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 226: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 227: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 228: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 229: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 230: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 231: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 232: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 233: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 234: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 235: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 236: weir.v1.BackUpResponse
+	(*LabelStatus)(nil),                // 100: weir.v1.LabelStatus
+	(*Rejection)(nil),                  // 101: weir.v1.Rejection
+	(*Node)(nil),                       // 102: weir.v1.Node
+	(*Coordinator)(nil),                // 103: weir.v1.Coordinator
+	(*NamedVersion)(nil),               // 104: weir.v1.NamedVersion
+	(RunState)(0),                      // 105: weir.v1.RunState
+	(*ScheduleAuthority)(nil),          // 106: weir.v1.ScheduleAuthority
+	(*NameUse)(nil),                    // 107: weir.v1.NameUse
+	(*Content)(nil),                    // 108: weir.v1.Content
+	(*TeamStoreUsage)(nil),             // 109: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),           // 110: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),         // 111: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),          // 112: weir.v1.ReadFilterRequest
+	(*PlanFaultsRequest)(nil),          // 113: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),           // 114: weir.v1.ShowTimesRequest
+	(*SubmitJobRequest)(nil),           // 115: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),            // 116: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),          // 117: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),            // 118: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),          // 119: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),        // 120: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),           // 121: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),        // 122: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),            // 123: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 124: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 125: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 126: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 127: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),           // 128: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),            // 129: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 130: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 131: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 132: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 133: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 134: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 135: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 136: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 137: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 138: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 139: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 140: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 141: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 142: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 143: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 144: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 145: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 146: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 147: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 148: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),       // 149: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 150: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 151: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 152: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 153: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 154: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 155: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 156: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 157: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 158: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 159: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 160: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 161: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 162: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 163: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 164: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 165: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 166: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 167: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 168: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 169: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 170: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 171: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 172: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 173: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 174: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 175: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 176: weir.v1.ReadFilterResponse
+	(*PlanFaultsResponse)(nil),         // 177: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 178: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 179: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 180: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 181: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 182: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 183: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 184: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 185: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),       // 186: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),           // 187: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 188: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 189: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 190: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 191: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),          // 192: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),           // 193: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 194: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 195: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 196: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 197: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 198: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 199: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 200: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 201: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 202: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 203: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 204: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 205: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 206: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 207: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 208: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 209: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 210: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 211: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 212: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),      // 213: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 214: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 215: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 216: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 217: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 218: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 219: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 220: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 221: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 222: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 223: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 224: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 225: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 226: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 227: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 228: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 229: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 230: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 231: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 232: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 233: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 234: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 235: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 236: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 237: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5913,236 +5924,237 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	39,  // 37: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
 	98,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
 	99,  // 39: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	100, // 40: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	101, // 41: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	102, // 42: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	102, // 43: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	103, // 44: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	103, // 45: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	103, // 46: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 47: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	57,  // 48: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	94,  // 49: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	94,  // 50: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	58,  // 51: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	94,  // 52: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	94,  // 53: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	104, // 54: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	105, // 55: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	106, // 56: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	94,  // 57: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	106, // 58: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	3,   // 59: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 60: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 61: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 62: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 63: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 64: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	107, // 65: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 66: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 67: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	108, // 68: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	94,  // 69: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 70: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 71: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	109, // 72: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 73: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 74: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	110, // 75: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	111, // 76: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 77: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 78: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 79: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	15,  // 80: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	112, // 81: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 82: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	113, // 83: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	114, // 84: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	115, // 85: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	116, // 86: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	117, // 87: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 88: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	118, // 89: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	119, // 90: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	120, // 91: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 92: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	121, // 93: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	122, // 94: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	123, // 95: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	124, // 96: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	125, // 97: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	126, // 98: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 99: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 100: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	127, // 101: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 102: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 103: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 104: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 105: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 106: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	128, // 107: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	129, // 108: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	130, // 109: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	131, // 110: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	132, // 111: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	133, // 112: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	134, // 113: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	135, // 114: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 115: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	136, // 116: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	137, // 117: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	138, // 118: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	139, // 119: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	140, // 120: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	141, // 121: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 122: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	142, // 123: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 124: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 125: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	143, // 126: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	144, // 127: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	145, // 128: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	146, // 129: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 130: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 131: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 132: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 133: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	147, // 134: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 135: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 136: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 137: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	148, // 138: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	149, // 139: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	150, // 140: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 141: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 142: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 143: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 144: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 145: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	151, // 146: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	152, // 147: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	153, // 148: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	154, // 149: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	155, // 150: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	156, // 151: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	157, // 152: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	158, // 153: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	159, // 154: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	160, // 155: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	161, // 156: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	162, // 157: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	163, // 158: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	164, // 159: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	165, // 160: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	166, // 161: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	167, // 162: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	168, // 163: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	169, // 164: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	170, // 165: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	171, // 166: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	172, // 167: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 168: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	173, // 169: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 170: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 171: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	174, // 172: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	175, // 173: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 174: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 175: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 176: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 177: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	176, // 178: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 179: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	177, // 180: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	178, // 181: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	179, // 182: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	180, // 183: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	181, // 184: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 185: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	182, // 186: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	183, // 187: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	184, // 188: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 189: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	185, // 190: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	186, // 191: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	187, // 192: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	188, // 193: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	189, // 194: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	190, // 195: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 196: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 197: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	191, // 198: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 199: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 200: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 201: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 202: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 203: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	192, // 204: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	193, // 205: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	194, // 206: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	195, // 207: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	196, // 208: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	197, // 209: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	198, // 210: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	199, // 211: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 212: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	200, // 213: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	201, // 214: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	202, // 215: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	203, // 216: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	204, // 217: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	205, // 218: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 219: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	206, // 220: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 221: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 222: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	207, // 223: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	208, // 224: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	209, // 225: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	210, // 226: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 227: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 228: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 229: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 230: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	211, // 231: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 232: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 233: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 234: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	212, // 235: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	213, // 236: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	214, // 237: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 238: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 239: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 240: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 241: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 242: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	215, // 243: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	216, // 244: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	217, // 245: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	218, // 246: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	219, // 247: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	220, // 248: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	221, // 249: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	222, // 250: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	223, // 251: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	224, // 252: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	225, // 253: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	226, // 254: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	227, // 255: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	228, // 256: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	229, // 257: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	230, // 258: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	231, // 259: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	232, // 260: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	233, // 261: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	234, // 262: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	235, // 263: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	236, // 264: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	168, // [168:265] is the sub-list for method output_type
-	71,  // [71:168] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	100, // 40: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	101, // 41: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	102, // 42: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	103, // 43: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	103, // 44: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	104, // 45: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	104, // 46: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	104, // 47: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 48: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	57,  // 49: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	94,  // 50: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	94,  // 51: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	58,  // 52: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	94,  // 53: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	94,  // 54: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	105, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	106, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	107, // 57: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	94,  // 58: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	107, // 59: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	3,   // 60: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 61: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	56,  // 62: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 63: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	85,  // 64: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	68,  // 65: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	108, // 66: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	74,  // 67: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	75,  // 68: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	109, // 69: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	94,  // 70: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	75,  // 71: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 72: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	110, // 73: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 74: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 75: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	111, // 76: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	112, // 77: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 78: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 79: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 80: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	15,  // 81: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	113, // 82: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 83: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	114, // 84: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	115, // 85: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	116, // 86: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	117, // 87: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	118, // 88: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 89: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	119, // 90: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	120, // 91: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	121, // 92: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 93: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	122, // 94: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	123, // 95: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	124, // 96: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	125, // 97: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	126, // 98: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	127, // 99: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 100: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 101: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	128, // 102: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 103: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 104: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 105: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 106: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 107: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	129, // 108: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	130, // 109: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	131, // 110: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	132, // 111: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	133, // 112: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	134, // 113: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	135, // 114: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	136, // 115: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 116: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	137, // 117: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	138, // 118: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	139, // 119: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	140, // 120: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	141, // 121: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	142, // 122: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 123: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	143, // 124: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 125: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 126: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	144, // 127: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	145, // 128: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	146, // 129: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	147, // 130: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 131: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 132: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 133: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 134: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	148, // 135: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 136: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 137: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 138: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	149, // 139: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	150, // 140: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	151, // 141: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 142: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 143: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 144: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 145: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 146: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	152, // 147: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	153, // 148: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	154, // 149: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	155, // 150: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	156, // 151: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	157, // 152: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	158, // 153: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	159, // 154: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	160, // 155: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	161, // 156: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	162, // 157: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	163, // 158: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	164, // 159: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	165, // 160: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	166, // 161: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	167, // 162: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	168, // 163: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	169, // 164: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	170, // 165: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	171, // 166: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	172, // 167: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	173, // 168: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 169: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	174, // 170: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 171: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 172: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	175, // 173: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	176, // 174: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 175: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 176: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 177: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	16,  // 178: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	177, // 179: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 180: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	178, // 181: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	179, // 182: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	180, // 183: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	181, // 184: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	182, // 185: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 186: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	183, // 187: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	184, // 188: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	185, // 189: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 190: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	186, // 191: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	187, // 192: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	188, // 193: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	189, // 194: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	190, // 195: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	191, // 196: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 197: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 198: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	192, // 199: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 200: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 201: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 202: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 203: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 204: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	193, // 205: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	194, // 206: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	195, // 207: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	196, // 208: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	197, // 209: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	198, // 210: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	199, // 211: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	200, // 212: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 213: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	201, // 214: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	202, // 215: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	203, // 216: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	204, // 217: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	205, // 218: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	206, // 219: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 220: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	207, // 221: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 222: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 223: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	208, // 224: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	209, // 225: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	210, // 226: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	211, // 227: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 228: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 229: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 230: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 231: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	212, // 232: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 233: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 234: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 235: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	213, // 236: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	214, // 237: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	215, // 238: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 239: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 240: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 241: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 242: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 243: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	216, // 244: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	217, // 245: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	218, // 246: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	219, // 247: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	220, // 248: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	221, // 249: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	222, // 250: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	223, // 251: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	224, // 252: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	225, // 253: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	226, // 254: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	227, // 255: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	228, // 256: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	229, // 257: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	230, // 258: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	231, // 259: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	232, // 260: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	233, // 261: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	234, // 262: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	235, // 263: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	236, // 264: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	237, // 265: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	169, // [169:266] is the sub-list for method output_type
+	72,  // [72:169] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6160,6 +6172,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_explain_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()
+	file_weir_v1_labels_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_login_proto_init()
 	file_weir_v1_loglines_proto_init()

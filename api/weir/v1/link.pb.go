@@ -42,6 +42,7 @@ type RequestForm struct {
 	// See protocol.Request.
 	KeepColumns   string `protobuf:"bytes,12,opt,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
 	Track         bool   `protobuf:"varint,13,opt,name=track,proto3" json:"track,omitempty"`
+	ReturnRecords bool   `protobuf:"varint,600,opt,name=return_records,json=returnRecords,proto3" json:"return_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +168,13 @@ func (x *RequestForm) GetTrack() bool {
 	return false
 }
 
+func (x *RequestForm) GetReturnRecords() bool {
+	if x != nil {
+		return x.ReturnRecords
+	}
+	return false
+}
+
 // AnswerForm is the equivalent of RequestForm for responses.
 type AnswerForm struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -175,8 +183,10 @@ type AnswerForm struct {
 	ContentEncoding string                 `protobuf:"bytes,3,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"`
 	Untouched       bool                   `protobuf:"varint,4,opt,name=untouched,proto3" json:"untouched,omitempty"`
 	// In seconds; 0 for none.
-	RetryAfter    uint32 `protobuf:"varint,5,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
-	Allow         string `protobuf:"bytes,6,opt,name=allow,proto3" json:"allow,omitempty"`
+	RetryAfter uint32 `protobuf:"varint,5,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
+	Allow      string `protobuf:"bytes,6,opt,name=allow,proto3" json:"allow,omitempty"`
+	// The body is followed by LoggedRecords and their length, a little-endian uint32.
+	HasRecords    bool `protobuf:"varint,600,opt,name=has_records,json=hasRecords,proto3" json:"has_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,11 +263,18 @@ func (x *AnswerForm) GetAllow() string {
 	return ""
 }
 
+func (x *AnswerForm) GetHasRecords() bool {
+	if x != nil {
+		return x.HasRecords
+	}
+	return false
+}
+
 var File_weir_v1_link_proto protoreflect.FileDescriptor
 
 const file_weir_v1_link_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/link.proto\x12\aweir.v1\x1a\x15weir/v1/serving.proto\"\x99\x03\n" +
+	"\x12weir/v1/link.proto\x12\aweir.v1\x1a\x15weir/v1/serving.proto\"\xc1\x03\n" +
 	"\vRequestForm\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
@@ -274,7 +291,8 @@ const file_weir_v1_link_proto_rawDesc = "" +
 	" \x01(\bR\x04keep\x12\x16\n" +
 	"\x06shadow\x18\v \x01(\bR\x06shadow\x12!\n" +
 	"\fkeep_columns\x18\f \x01(\tR\vkeepColumns\x12\x14\n" +
-	"\x05track\x18\r \x01(\bR\x05track\"\xc3\x01\n" +
+	"\x05track\x18\r \x01(\bR\x05track\x12&\n" +
+	"\x0ereturn_records\x18\xd8\x04 \x01(\bR\rreturnRecords\"\xe5\x01\n" +
 	"\n" +
 	"AnswerForm\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12!\n" +
@@ -283,7 +301,9 @@ const file_weir_v1_link_proto_rawDesc = "" +
 	"\tuntouched\x18\x04 \x01(\bR\tuntouched\x12\x1f\n" +
 	"\vretry_after\x18\x05 \x01(\rR\n" +
 	"retryAfter\x12\x14\n" +
-	"\x05allow\x18\x06 \x01(\tR\x05allowB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05allow\x18\x06 \x01(\tR\x05allow\x12 \n" +
+	"\vhas_records\x18\xd8\x04 \x01(\bR\n" +
+	"hasRecordsB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_link_proto_rawDescOnce sync.Once

@@ -4214,7 +4214,11 @@ type DeploymentSettings struct {
 	// Custom metrics and slices to report for the records; unset for only the defaults.
 	Measures *Measures `protobuf:"bytes,12,opt,name=measures,proto3" json:"measures,omitempty"`
 	// Request columns that the request log stores although the model does not read them. Since log format 6.
-	KeepColumns   []string `protobuf:"bytes,13,rep,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
+	KeepColumns []string `protobuf:"bytes,13,rep,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
+	// The labels that feedback supplies for logged requests, sorted by name. Since log format 6.
+	Labels []*LabelWindow `protobuf:"bytes,600,rep,name=labels,proto3" json:"labels,omitempty"`
+	// The deployment has labels, or had them. Since log format 6.
+	Labeled       bool `protobuf:"varint,601,opt,name=labeled,proto3" json:"labeled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4310,6 +4314,20 @@ func (x *DeploymentSettings) GetKeepColumns() []string {
 		return x.KeepColumns
 	}
 	return nil
+}
+
+func (x *DeploymentSettings) GetLabels() []*LabelWindow {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *DeploymentSettings) GetLabeled() bool {
+	if x != nil {
+		return x.Labeled
+	}
+	return false
 }
 
 // DeploymentNote is an entry in a deployment's history.
@@ -5411,7 +5429,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5847,7 +5865,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x8c\x02\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xd6\x02\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -5857,7 +5875,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\btraining\x18\x06 \x01(\tR\btraining\x12\x14\n" +
 	"\x05point\x18\a \x01(\tR\x05point\x12-\n" +
 	"\bmeasures\x18\f \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\x12!\n" +
-	"\fkeep_columns\x18\r \x03(\tR\vkeepColumns\"\xed\x01\n" +
+	"\fkeep_columns\x18\r \x03(\tR\vkeepColumns\x12-\n" +
+	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x19\n" +
+	"\alabeled\x18\xd9\x04 \x01(\bR\alabeled\"\xed\x01\n" +
 	"\x0eDeploymentNote\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +
@@ -6121,7 +6141,8 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*ServedVersion)(nil),         // 73: weir.v1.ServedVersion
 	(*Layout)(nil),                // 74: weir.v1.Layout
 	(*Measures)(nil),              // 75: weir.v1.Measures
-	(*RemovedRun)(nil),            // 76: weir.v1.RemovedRun
+	(*LabelWindow)(nil),           // 76: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 77: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6221,39 +6242,40 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	74,  // 94: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
 	61,  // 95: weir.v1.Deployment.where:type_name -> weir.v1.Where
 	75,  // 96: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	58,  // 97: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	73,  // 98: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 99: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 100: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 101: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 102: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 103: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 104: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 105: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 106: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 107: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 108: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 109: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 110: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 111: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 112: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 113: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 114: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 115: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 116: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	76,  // 117: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 118: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 119: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 120: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 121: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 122: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 123: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 124: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	76,  // 97: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 98: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	73,  // 99: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 100: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 101: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 102: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 103: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 104: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 105: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 106: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 107: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 108: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 109: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 110: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 111: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 112: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 113: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 114: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 115: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 116: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 117: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	77,  // 118: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 119: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 120: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 121: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 122: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 123: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 124: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 125: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6263,6 +6285,7 @@ func file_weir_v1_run_proto_init() {
 	}
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_jobs_proto_init()
+	file_weir_v1_labels_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_preempt_proto_init()

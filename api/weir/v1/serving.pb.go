@@ -365,6 +365,10 @@ type Route struct {
 	MostReplicas uint32 `protobuf:"varint,30,opt,name=most_replicas,json=mostReplicas,proto3" json:"most_replicas,omitempty"`
 	// See DeploymentSettings.keep_columns.
 	KeepColumns []string `protobuf:"bytes,31,rep,name=keep_columns,json=keepColumns,proto3" json:"keep_columns,omitempty"`
+	// See DeploymentSettings.labels.
+	Labels []*LabelWindow `protobuf:"bytes,600,rep,name=labels,proto3" json:"labels,omitempty"`
+	// Identifies the journal of requests that wait for labels.
+	LabelLog uint64 `protobuf:"fixed64,601,opt,name=label_log,json=labelLog,proto3" json:"label_log,omitempty"`
 	// The team that owns the deployment; empty for "default".
 	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -462,6 +466,20 @@ func (x *Route) GetKeepColumns() []string {
 		return x.KeepColumns
 	}
 	return nil
+}
+
+func (x *Route) GetLabels() []*LabelWindow {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Route) GetLabelLog() uint64 {
+	if x != nil {
+		return x.LabelLog
+	}
+	return 0
 }
 
 func (x *Route) GetTeam() string {
@@ -757,7 +775,11 @@ type Trial struct {
 	// See DeploymentNote.change.
 	Change uint64 `protobuf:"varint,29,opt,name=change,proto3" json:"change,omitempty"`
 	// The step waits until the rollout is decided, not just until it starts.
-	UntilDecided  bool `protobuf:"varint,50,opt,name=until_decided,json=untilDecided,proto3" json:"until_decided,omitempty"`
+	UntilDecided bool `protobuf:"varint,50,opt,name=until_decided,json=untilDecided,proto3" json:"until_decided,omitempty"`
+	// For a candidate that follows a training job: the checkpoint that is loading, and the one that gateways may still
+	// request. Since log format 6.
+	Next          *ServedVersion `protobuf:"bytes,600,opt,name=next,proto3" json:"next,omitempty"`
+	Previous      *ServedVersion `protobuf:"bytes,601,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -881,6 +903,20 @@ func (x *Trial) GetUntilDecided() bool {
 		return x.UntilDecided
 	}
 	return false
+}
+
+func (x *Trial) GetNext() *ServedVersion {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *Trial) GetPrevious() *ServedVersion {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
 }
 
 // Pool is a set of identical processes that serve deployments.
@@ -1709,7 +1745,7 @@ var File_weir_v1_serving_proto protoreflect.FileDescriptor
 
 const file_weir_v1_serving_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/serving.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x93\x02\n" +
+	"\x15weir/v1/serving.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/labels.proto\"\x93\x02\n" +
 	"\x06Routes\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05since\x18\x05 \x01(\x04R\x05since\x12'\n" +
@@ -1737,7 +1773,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"RoutesGone\x12\x16\n" +
 	"\x06routes\x18\x01 \x03(\tR\x06routes\x12\x14\n" +
 	"\x05pools\x18\x02 \x03(\tR\x05pools\x12\x16\n" +
-	"\x06models\x18\x03 \x03(\tR\x06models\"\xc6\x02\n" +
+	"\x06models\x18\x03 \x03(\tR\x06models\"\x93\x03\n" +
 	"\x05Route\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12$\n" +
@@ -1747,7 +1783,9 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x03log\x18\x06 \x01(\x01R\x03log\x122\n" +
 	"\bprevious\x18\a \x01(\v2\x16.weir.v1.ServedVersionR\bprevious\x12#\n" +
 	"\rmost_replicas\x18\x1e \x01(\rR\fmostReplicas\x12!\n" +
-	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12\x13\n" +
+	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12-\n" +
+	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x1c\n" +
+	"\tlabel_log\x18\xd9\x04 \x01(\x06R\blabelLog\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x85\x02\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
@@ -1771,7 +1809,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x05teams\x18\x82\x01 \x03(\tR\x05teams\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x92\x03\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf4\x03\n" +
 	"\x05Trial\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12\x14\n" +
@@ -1786,7 +1824,9 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\bshare_at\x18\x1a \x01(\v2\x1a.google.protobuf.TimestampR\ashareAt\x12\x18\n" +
 	"\awaiting\x18\x1b \x01(\tR\awaiting\x12\x16\n" +
 	"\x06change\x18\x1d \x01(\x04R\x06change\x12#\n" +
-	"\runtil_decided\x182 \x01(\bR\funtilDecided\"l\n" +
+	"\runtil_decided\x182 \x01(\bR\funtilDecided\x12+\n" +
+	"\x04next\x18\xd8\x04 \x01(\v2\x16.weir.v1.ServedVersionR\x04next\x123\n" +
+	"\bprevious\x18\xd9\x04 \x01(\v2\x16.weir.v1.ServedVersionR\bprevious\"l\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\tprocesses\x18\x02 \x03(\v2\x17.weir.v1.ServingProcessR\tprocesses\x12\x19\n" +
@@ -1897,6 +1937,7 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	nil,                           // 20: weir.v1.ServedModel.AliasesEntry
 	nil,                           // 21: weir.v1.Measures.MetricsEntry
 	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
+	(*LabelWindow)(nil),           // 23: weir.v1.LabelWindow
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
@@ -1909,26 +1950,29 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
 	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	6,  // 10: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
-	5,  // 11: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	20, // 12: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
-	5,  // 13: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	22, // 14: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	22, // 15: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
-	10, // 16: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
-	12, // 17: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
-	10, // 18: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
-	5,  // 19: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
-	13, // 20: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	21, // 21: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
-	16, // 22: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	17, // 23: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	18, // 24: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	23, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
+	6,  // 11: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
+	5,  // 12: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
+	20, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	5,  // 14: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
+	22, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	22, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	5,  // 17: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
+	5,  // 18: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
+	10, // 19: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
+	12, // 20: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
+	10, // 21: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
+	5,  // 22: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
+	13, // 23: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
+	21, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	16, // 25: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	17, // 26: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	18, // 27: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }
@@ -1936,6 +1980,7 @@ func file_weir_v1_serving_proto_init() {
 	if File_weir_v1_serving_proto != nil {
 		return
 	}
+	file_weir_v1_labels_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
@@ -30,6 +31,7 @@ type catalog struct {
 	firstRun time.Time
 	// These map to teams: models by directory, and deployments by name.
 	models, deployments map[string]string
+	labels              map[string]string // by labeling.Dir
 	pools               map[string]bool
 	// encoded is the serialized state, which is searched for references in any field.
 	encoded []byte
@@ -63,7 +65,7 @@ func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g
 	c := &catalog{
 		runs: make(map[string]run), byNumber: make(map[uint64]run), lastRun: s.LastRunNumber, firstRun: now,
 		models: make(map[string]string), deployments: make(map[string]string), pools: make(map[string]bool),
-		sizes: newRunSizes(),
+		labels: make(map[string]string), sizes: newRunSizes(),
 	}
 	if err := c.addState(s, g); err != nil {
 		return nil, err
@@ -134,6 +136,9 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	}
 	for _, d := range slices.Concat(s.PreviousDeployments, s.Deployments) {
 		c.deployments[d.Name] = teamName(d.Team)
+		if d.Settings.GetLabeled() {
+			c.labels[labeling.Dir(d)] = teamName(d.Team)
+		}
 	}
 	for _, pool := range s.Pools {
 		c.pools[pool.Pool] = true

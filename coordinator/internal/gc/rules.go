@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
@@ -66,6 +67,12 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		return unit{name: dir(3), writtenBefore: p.cutoff, keepIfMentioned: prefix}
 	case kind == "requests" && depth > 2:
 		return unit{name: key, team: p.catalog.deployments[parts[1]], writtenBefore: p.cutoff}
+	case kind == "labels" && depth > 3: // The join of a deployment deletes its own journal and commits.
+		team := p.catalog.labels[dir(2)]
+		if team != "" && parts[2]+"/" != labeling.IndexDir {
+			return unit{name: key, team: team}
+		}
+		return unit{name: key, team: team, writtenBefore: p.cutoff}
 	case kind == "results", kind == "profiles": // Caches: a miss repeats the work.
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
@@ -149,6 +156,8 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 	case kind == "artifacts": // The key has the digest.
 		p.graph.addRoots(cas.Mentions([]byte(name)), label{u.team, live})
 		p.catalog.sizes.add(u.run, label{u.team, live}, []byte(name))
+	case kind == "labels": // The key of an index entry has the digest.
+		p.graph.addRoots(cas.Mentions([]byte(name)), label{u.team, live})
 	case p.mode == Measure:
 	case (kind == "trainings" || kind == "models") && name == model.DescriptionFile,
 		kind == "checkpoints" && name == "layout.json":

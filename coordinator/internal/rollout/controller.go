@@ -14,6 +14,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -27,6 +28,7 @@ type Controller struct {
 	term     *leader.Term
 	routing  *routing.Manager
 	feedback *feedback.Board
+	labels   *labeling.Manager
 	loads    *loadTracker
 	history  loadHistory
 	verdicts verdictCache
@@ -34,12 +36,12 @@ type Controller struct {
 
 // New returns a controller that has observed no load.
 func New(t *leader.Term, routes *routing.Manager) *Controller {
-	return &Controller{term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), loads: newLoadTracker()}
+	return &Controller{term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), labels: labeling.NewManager(t.Blobs(), t.Logger()), loads: newLoadTracker()}
 }
 
 // Run drives deployments until ctx is canceled.
 func (ctl *Controller) Run(ctx context.Context) {
-	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.compactFeedback, ctl.releaseIdleCPU)
+	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.compactFeedback, ctl.joinLabels, ctl.releaseIdleCPU)
 }
 
 // decisionInterval is the time between rollout and autoscaling decisions.

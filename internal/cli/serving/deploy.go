@@ -96,6 +96,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 	flags.StringVar(&opts.by, "by", "", "input field to use as the sticky routing key, such as \"user\"; requests with the same value go to the same version")
 	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
 	flags.StringSliceVar(&opts.keep, "keep", nil, "request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
+	flags.StringVar(&opts.labels, "labels", "", "labels that feedback supplies for logged requests, such as '{click: {window: 1h, otherwise: 0}}'; requires --log (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
 	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
 	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
@@ -112,7 +113,7 @@ type deployOptions struct {
 	memory                         string
 	isolated, changeInputs, follow bool
 	traffic, log                   fractionFlag
-	canary, test, shadow           string
+	canary, test, shadow, labels   string
 	keep                           []string
 }
 
@@ -125,7 +126,7 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value
 		}
 	}
-	for flag, text := range map[string]string{"canary": opts.canary, "test": opts.test, "shadow": opts.shadow, "replicas": opts.replicas} {
+	for flag, text := range map[string]string{"canary": opts.canary, "test": opts.test, "shadow": opts.shadow, "labels": opts.labels, "replicas": opts.replicas} {
 		if !cmd.Flags().Changed(flag) {
 			continue
 		}

@@ -154,6 +154,7 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	if err := printFeedback(w, status.GetFeedback()); err != nil {
 		return err
 	}
+	printLabels(w, d.GetName(), status.GetLabels())
 	if err := printRecords(w, records); err != nil {
 		return err
 	}

@@ -291,6 +291,7 @@ func (c *clientConn) read(r *bufio.Reader) error {
 				a := *templates[h.template]
 				a.Header.JSONBytes, a.Body, a.Working, a.Waiting = int(h.jsonBytes), content, h.a, h.b
 				a.Took = time.Duration(h.time) * time.Microsecond
+				cutRecords(&a)
 				call.response <- &a
 			}
 		case frameGoodbye:

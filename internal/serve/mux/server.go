@@ -216,7 +216,7 @@ func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
 func (c *serverConn) send(id uint32, sc *Answer) {
 	c.out.sendMessage(templateOfResponse(sc), header{
 		request: id, jsonBytes: int32(sc.Header.JSONBytes), a: sc.Working, b: sc.Waiting, time: micros(sc.Took),
-	}, "", sc.Body)
+	}, "", responseContent(sc))
 }
 
 // reject responds to a request that is too large or exceeds the memory limit.

@@ -1,6 +1,8 @@
 package mux
 
 import (
+	"encoding/binary"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -17,13 +19,13 @@ type requestTemplate struct {
 	method, path                                 string
 	contentType, contentEncoding, acceptEncoding string
 	keepColumns                                  string
-	logRequest, shadow, track                    bool
+	logRequest, shadow, track, returnRecords     bool
 }
 
 func templateOfRequest(r *Request) requestTemplate {
 	return requestTemplate{
 		r.Deployment, r.Named, r.Version, r.Protocol, r.Method, r.Path,
-		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.KeepColumns, r.Keep, r.Shadow, r.Track,
+		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.KeepColumns, r.Keep, r.Shadow, r.Track, r.ReturnRecords,
 	}
 }
 
@@ -32,7 +34,7 @@ func (t requestTemplate) encode() proto.Message {
 		Deployment: sanitize(t.deployment), Named: sanitize(t.requestedVersion), Version: t.version, Protocol: uint32(t.protocol),
 		Method: sanitize(t.method), Path: sanitize(t.path),
 		ContentType: sanitize(t.contentType), ContentEncoding: sanitize(t.contentEncoding), AcceptEncoding: sanitize(t.acceptEncoding),
-		KeepColumns: sanitize(t.keepColumns), Keep: t.logRequest, Shadow: t.shadow, Track: t.track,
+		KeepColumns: sanitize(t.keepColumns), Keep: t.logRequest, Shadow: t.shadow, Track: t.track, ReturnRecords: t.returnRecords,
 	}
 }
 
@@ -41,7 +43,7 @@ func decodeRequest(f *weirv1.RequestForm) *Request {
 		Deployment: f.GetDeployment(), Named: f.GetNamed(), Version: f.GetVersion(), Protocol: Protocol(f.GetProtocol()),
 		Method: f.GetMethod(), Path: f.GetPath(),
 		Header:      Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding(), AcceptEncoding: f.GetAcceptEncoding()},
-		KeepColumns: f.GetKeepColumns(), Keep: f.GetKeep(), Shadow: f.GetShadow(), Track: f.GetTrack(),
+		KeepColumns: f.GetKeepColumns(), Keep: f.GetKeep(), Shadow: f.GetShadow(), Track: f.GetTrack(), ReturnRecords: f.GetReturnRecords(),
 	}
 }
 
@@ -52,22 +54,46 @@ type responseTemplate struct {
 	allow                        string
 	retryable                    bool
 	retryAfter                   int
+	hasRecords                   bool
 }
 
 func templateOfResponse(a *Answer) responseTemplate {
-	return responseTemplate{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter}
+	return responseTemplate{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter, len(a.Records) > 0}
 }
 
 func (t responseTemplate) encode() proto.Message {
 	return &weirv1.AnswerForm{
 		Code: uint32(t.code), ContentType: sanitize(t.contentType), ContentEncoding: sanitize(t.contentEncoding),
-		Allow: sanitize(t.allow), Untouched: t.retryable, RetryAfter: uint32(t.retryAfter),
+		Allow: sanitize(t.allow), Untouched: t.retryable, RetryAfter: uint32(t.retryAfter), HasRecords: t.hasRecords,
 	}
 }
 
+// responseContent returns the content of a response's frames. See weirv1.AnswerForm.HasRecords.
+func responseContent(a *Answer) []byte {
+	if len(a.Records) == 0 {
+		return a.Body
+	}
+	return binary.LittleEndian.AppendUint32(slices.Concat(a.Body, a.Records), uint32(len(a.Records)))
+}
+
+// cutRecords reverses responseContent. A malformed body is left as it is, without records.
+func cutRecords(a *Answer) {
+	if end := len(a.Body) - 4; a.Records != nil && end >= 0 {
+		if start := end - int(binary.LittleEndian.Uint32(a.Body[end:])); start >= 0 {
+			a.Body, a.Records = a.Body[:start], a.Body[start:end]
+		}
+	}
+}
+
+// decodeResponse returns a template. Its Records are empty but not nil if responses have records.
 func decodeResponse(f *weirv1.AnswerForm) *Answer {
+	var records []byte
+	if f.GetHasRecords() {
+		records = []byte{}
+	}
 	return &Answer{
-		Code: int(f.GetCode()), Header: Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding()},
+		Records: records,
+		Code:    int(f.GetCode()), Header: Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding()},
 		Allow: f.GetAllow(), Untouched: f.GetUntouched(), RetryAfter: int(f.GetRetryAfter()),
 	}
 }

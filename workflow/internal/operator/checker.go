@@ -46,6 +46,8 @@ type Location struct {
 	Path  string
 	At    syntax.Span
 	Early bool
+	// isFollowed is set for the settings of a step that has follow: true.
+	isFollowed bool
 }
 
 // Field returns the location of a field within loc.
@@ -54,7 +56,7 @@ func (loc Location) Field(name string, at syntax.Span, early bool) Location {
 	if loc.Path != "" {
 		path = loc.Path + "." + name
 	}
-	return Location{path, at, early || loc.Early}
+	return Location{Path: path, At: at, Early: early || loc.Early}
 }
 
 // Check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
@@ -233,7 +235,11 @@ func (c *Checker) checkObject(t Type, n *syntax.Node, loc Location) (any, bool) 
 			continue
 		}
 		c.MinEdition = max(c.MinEdition, setting.Since)
-		value, valid := c.Check(setting.Type, f.Value, loc.Field(f.Name, f.At, setting.Early))
+		field := loc.Field(f.Name, f.At, setting.Early)
+		if follow := n.Get("follow"); follow != nil {
+			field.isFollowed = follow.Value == true
+		}
+		value, valid := c.Check(setting.Type, f.Value, field)
 		if !valid {
 			ok = false
 			continue
@@ -275,7 +281,7 @@ func (c *Checker) checkList(t Type, n *syntax.Node, loc Location) (any, bool) {
 	}
 	values, ok := make([]any, 0, len(n.Items)), true
 	for i, item := range n.Items {
-		value, valid := c.Check(*t.Items, item, Location{fmt.Sprintf("%s[%d]", loc.Path, i), item.At, loc.Early})
+		value, valid := c.Check(*t.Items, item, Location{Path: fmt.Sprintf("%s[%d]", loc.Path, i), At: item.At, Early: loc.Early})
 		ok = ok && valid
 		values = append(values, value)
 	}

@@ -38,6 +38,8 @@ type DeployConfig struct {
 	Log float64 `json:"log,omitempty"`
 	// KeepColumns lists the request columns that the request log stores although the model does not read them.
 	KeepColumns []string `json:"keep_columns,omitempty"`
+	// Labels are the columns that feedback adds to logged requests, by name.
+	Labels map[string]Label `json:"labels,omitempty"`
 	// Metrics maps names to per-record formulas whose means are reported, and Slices lists the inputs by which they are
 	// broken down.
 	Metrics map[string]string `json:"metrics,omitempty"`
@@ -114,6 +116,7 @@ var _ = register(Operator{
 		Setting{Name: "by", Since: edition.Rollouts, Type: Type{Kind: Text}, Doc: "Input to use as the routing key, such as user. Requests with the same key go to the same version. The Weir-Key request header takes precedence. Without a key, each request is routed independently."},
 		Setting{Name: "log", Since: edition.Rollouts, Type: Type{Kind: Share, Range: Between(0, 1)}, Doc: "Fraction of the requests to store with their predictions in the request log, for training or inspection. Default: unchanged, or 0 for a new deployment."},
 		Setting{Name: "keep_columns", Alias: "keep", Since: edition.KeptColumns, Type: Type{Kind: List, Items: &Type{Kind: Text, Pattern: `^[^\r\n]{1,48}$`, Form: "a column name of at most 48 characters"}, AtMost: 10}, Doc: "Columns of a request, such as an order ID, that the request log stores although the model does not read them. An empty list removes all. Default: unchanged."},
+		labelsSetting,
 		Setting{Name: "metrics", Since: edition.Rollouts, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 20}, Doc: "Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged."},
 		Setting{Name: "slices", Since: edition.Rollouts, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 5}, Doc: "Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged."},
 		Setting{Name: "follow", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout."},
@@ -191,6 +194,9 @@ func deployRule(config map[string]any, with *syntax.Node) (setting, problem stri
 	}
 	if exported, ok := config["model"].(map[string]any); ok && exported["runtime"] != nil && config["shards"] != nil && fmt.Sprint(config["shards"]) != "1" {
 		return "shards", "shards: an imported model cannot be sharded; remove the setting"
+	}
+	if problem = feedbackLabelsRule(config); problem != "" {
+		return "labels", problem
 	}
 	return rolloutRule(config, with)
 }

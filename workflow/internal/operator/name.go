@@ -22,6 +22,9 @@ type Name struct {
 // WorkflowKind is the kind with which Names is called for a registered workflow that is used as an operator.
 const WorkflowKind Kind = "workflow"
 
+// DeploymentKind is the kind with which Names is called for the labeled records of a deployment. The name has no version.
+const DeploymentKind Kind = "deployment"
+
 // Latest is the alias that always names the newest version.
 const Latest = "latest"
 
@@ -94,6 +97,14 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	}
 	text, _ := n.Value.(string)
 	name, isName := ParseName(text)
+	kind := t.Kind
+	if deployment, ok := DeploymentData(text); ok && (t.Table || t.Kind == Records) {
+		c.MinEdition = max(c.MinEdition, edition.FeedbackLabels)
+		if loc.isFollowed {
+			return text, true, true
+		}
+		kind, name, isName = DeploymentKind, Name{Base: deployment}, true
+	}
 	if !isName {
 		return nil, false, false
 	}
@@ -101,7 +112,7 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	if c.Names == nil {
 		return text, true, true
 	}
-	encoded, err := c.Names(t.Kind, name)
+	encoded, err := c.Names(kind, name)
 	if err != nil {
 		c.Report(n.At, "%s: %s", loc.Path, err)
 		return nil, false, true

@@ -111,7 +111,7 @@ func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploym
 	now := time.Now()
 	live := c.rollout.LiveFeedback(ctx, d, now)
 	response := c.rollout.Describe(ctx, d, now)
-	response.Feedback = live
+	response.Feedback, response.Labels = live, c.rollout.LabelStatus(d)
 	return response, nil
 }
 

@@ -422,6 +422,9 @@ type nameResolver struct {
 
 // find implements workflow.Options.Names.
 func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string, error) {
+	if wantKind == workflow.DeploymentKind {
+		return n.findLabeled(name.Base)
+	}
 	kind := kindOf(wantKind)
 	matches := func(use *weirv1.NameUse) bool { return use.Kind == kind && use.Written == name.String() }
 	if i := slices.IndexFunc(n.used, matches); i >= 0 {

@@ -7,6 +7,7 @@ import { DeployDialog } from './deploy'
 import { RemoveDialog, ScaleDialog } from './dialogs'
 import { Drift } from './drift'
 import { Feedback } from './feedback'
+import { Labels } from './labels'
 import { eventName, toNumber } from './format'
 import { TrafficCharts } from './traffic'
 import './serving.css'
@@ -63,6 +64,7 @@ export function Deployment({ name }: { name: string }) {
             )}
             <TrafficCharts name={name} command={signature.data?.curl} notes={notes} />
             <Feedback name={name} model={d?.model} feedback={summary.feedback} />
+            <Labels name={name} status={summary.labels} />
             <Drift name={name} />
             <section aria-label="History">
               <h2>History</h2>

@@ -1,0 +1,36 @@
+package rollout
+
+import (
+	"context"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+)
+
+// joinLabels turns logged requests and their feedback into training data until ctx is canceled.
+func (ctl *Controller) joinLabels(ctx context.Context) {
+	if ctl.term.Blobs().Store != nil { // nil in some tests
+		ctl.labels.Run(ctx, ctl.labeledDeployments)
+	}
+}
+
+func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment) {
+	ctl.term.View(func(m *state.Machine) { found = m.LabeledDeployments() })
+	return found
+}
+
+// LabelStatus returns the counts of a deployment's join, or nil if it has no labels or has not been read yet.
+func (ctl *Controller) LabelStatus(d *weirv1.Deployment) *weirv1.LabelStatus {
+	return ctl.labels.Status(d)
+}
+
+// LabelStatuses returns all statuses that are not nil, by deployment name.
+func (ctl *Controller) LabelStatuses() map[string]*weirv1.LabelStatus {
+	statuses := make(map[string]*weirv1.LabelStatus)
+	for _, d := range ctl.labeledDeployments() {
+		if s := ctl.labels.Status(d); s != nil {
+			statuses[d.Name] = s
+		}
+	}
+	return statuses
+}
