@@ -43,7 +43,7 @@ func (d Description) validateAssignment() error {
 		return fmt.Errorf("unknown 'group_split' value %q (available: together, within, none)", d.GroupSplit)
 	case d.GroupSplit != "" && d.Group == "":
 		return errors.New("'group_split' requires 'group'; name the column that identifies a record's group")
-	case d.Group == d.Label:
+	case d.Group != "" && d.Group == d.Label:
 		return fmt.Errorf("group: column %q is the label; to keep the share of each class in every set, use 'stratify: true'", d.Label)
 	case d.Folds != 0 && (d.Folds < 2 || d.Folds > MaxFolds):
 		return fmt.Errorf("'folds' must be between 2 and %d, got %d", MaxFolds, d.Folds)

@@ -148,6 +148,10 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 		if err != nil {
 			return err
 		}
+	} else if schema.Positives {
+		if err := b.targets.add(slices.Repeat([]float32{1}, decoded.Rows)); err != nil {
+			return err
+		}
 	} else if schema.Target != nil { // A numeric label follows the features.
 		targets, err := b.targets.extend(decoded.Rows)
 		if err != nil {

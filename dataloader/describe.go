@@ -40,6 +40,8 @@ type Description struct {
 	// Labels replaces Label if there are several. Each may be missing, and is 0 or 1 unless it is in NumberLabels or
 	// Predict is "number".
 	Labels, NumberLabels []string
+	// Positives replaces Label for data in which every record is a positive example; see model.Schema.Positives.
+	Positives bool
 	// Predict is the kind of label: "class" or "number". The default is a class, but then a label with many distinct
 	// numbers is an error.
 	Predict string
@@ -117,7 +119,9 @@ func (d Description) validate() error {
 	switch {
 	case len(d.Files) == 0:
 		return errors.New("data: no files to read")
-	case d.Label == "":
+	case d.Positives && (d.Label != "" || d.Predict != "" || d.Classes != nil || d.Threshold != nil || d.Stratify):
+		return errors.New("positive records have no label; remove 'label', 'predict', 'classes', 'threshold' and 'stratify'")
+	case d.Label == "" && !d.Positives:
 		return errors.New("label: a column name is required")
 	case d.BadRecords < 0:
 		return fmt.Errorf("'bad_records' must be at least 0, got %d", d.BadRecords)
@@ -506,7 +510,7 @@ func (s *splitter) hasConstantLabel() bool {
 	if s.Predict == "number" {
 		return s.Labels == nil && s.trainRecords > 0 && s.columns[len(s.features)].sumSquares == 0
 	}
-	return len(s.classNames) < 2
+	return len(s.classNames) < 2 && !s.Positives
 }
 
 func (s *splitter) schema() model.Schema {
@@ -523,6 +527,8 @@ func (s *splitter) schema() model.Schema {
 	switch {
 	case s.Labels != nil:
 		s.addTasks(&schema)
+	case s.Positives:
+		schema.Positives, schema.Target = true, &model.Feature{Scale: 1}
 	case s.Predict == "number":
 		schema.Target = new(s.feature(s.Label, len(s.features)))
 	case s.Classes != nil:

@@ -106,7 +106,8 @@ func (p *Predictor) scorePairs(ctx context.Context, r Records, out []float32, un
 	}
 	for i, item := range items {
 		if out[i] = 0; item >= 0 {
-			out[i] = kernel.Dot(queries[i*d:][:d], catalog.Vectors[item*d:][:d])
+			// Unlike Dot, Product sums in the order of a scan of the catalog.
+			kernel.Product(false, false, 1, 1, d, queries[i*d:][:d], d, catalog.Vectors[item*d:][:d], 1, out[i:i+1], 1)
 		}
 	}
 	return nil

@@ -89,7 +89,7 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	if spec.Catalog != nil {
 		return newTwoTower(spec, schema)
 	}
-	if schema.PositivesOnly() {
+	if schema.Positives {
 		return nil, errors.New("model: the data has no label; set 'label' in the split step, or 'catalog' in the train step")
 	}
 	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A custom loop loads its own data, so it has no schema.

@@ -196,6 +196,9 @@ type Schema struct {
 	Vocabulary map[string][]string `json:"vocabulary,omitempty"`
 	// Label is the column that a model predicts. It holds either classes or numbers.
 	Label string `json:"label"`
+	// Positives means that the data has no label, because every record is a positive example for a model with a catalog.
+	// Target is then set, and all targets are 1.
+	Positives bool `json:"positives,omitempty"`
 	// Classes are the values of the label in the order of the model's outputs.
 	Classes []string `json:"classes,omitempty"`
 	// ClassRecords is the number of training records of each class. It is nil in the first edition.
@@ -217,10 +220,6 @@ type Schema struct {
 
 // IsNumber reports whether the label is numeric, which means regression rather than classification.
 func (s Schema) IsNumber() bool { return s.Target != nil }
-
-// PositivesOnly reports whether the data has no label, because every record is a positive example for a model with a
-// catalog. All targets are then 1.
-func (s Schema) PositivesOnly() bool { return s.Label == "" && s.IsNumber() }
 
 // validate checks the invariants that New relies on, since a schema may come from a file.
 func (s Schema) validate(loss *Loss) error {

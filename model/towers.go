@@ -73,7 +73,7 @@ func (s Spec) validateCatalog() error {
 
 // schemas divides the inputs between the towers.
 func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
-	if data.Label != "" || len(data.Raw) > 0 {
+	if !data.Positives || len(data.Raw) > 0 {
 		return nil, errors.New("model: a catalog needs data with positive records only, without 'label' or 'text'; " +
 			"select the positive records with a transform step, and remove these settings from the split step")
 	}

@@ -17,6 +17,9 @@ type Config struct {
 	Optimizer optim.Spec         `json:"optimizer"`
 	// Table configures the embedding table of the categorical features.
 	Table shard.TableSpec `json:"table,omitzero"`
+	// Catalog makes the model a retrieval model, and Negatives selects its negative examples.
+	Catalog   *Catalog  `json:"catalog,omitempty"`
+	Negatives Negatives `json:"negatives,omitzero"`
 	// Replicas is R, the number of logical data-parallel workers. It affects the result.
 	Replicas int `json:"replicas,omitempty"`
 	// Partitions is P, the number of slices of the parameters. It can affect the result.
@@ -85,6 +88,9 @@ func DecodeConfig(settings string) (Config, error) {
 	var c Config
 	if err := json.Unmarshal([]byte(settings), &c); err != nil {
 		return c, fmt.Errorf("decode the training settings: %w", err)
+	}
+	if c.Catalog != nil {
+		c.Model.Catalog = &c.Catalog.CatalogSpec
 	}
 	if plan := c.Plan(0); plan.Validate() == nil {
 		for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {

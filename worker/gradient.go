@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/codec"
@@ -47,6 +48,8 @@ type objective struct {
 	release func()
 	plan    dataloader.Plan
 	groups  *dataloader.Groups // nil unless the model ranks within groups
+	catalog *model.Catalog     // nil unless the model has one, as is sampler
+	sampler *retrieval.Sampler
 	codec   codec.Codec
 	local   *localSGD // nil unless the mode is local
 	// external is nil for a model of built-in layers.
@@ -135,7 +138,9 @@ type replica struct {
 	count    int
 	control  *optim.Control // nil for most models
 
-	embeddings embeddingBuffers // used only by a program
+	embeddings embeddingBuffers    // used only by a program
+	towers     retrieval.Workspace // used only by built-in towers
+	towerRows  [2]embeddingBuffers // used only by the towers of a program
 
 	local localState
 	topK  topKState             // used only by the topk codec
@@ -163,7 +168,11 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 		return o.external.gradient(r, t, parameters)
 	}
 	r.current.batch.Draws = o.randomKey(r, t)
-	r.loss = o.model.Gradient(r.workspace, parameters, r.current.batch, r.gradient)
+	if o.sampler != nil {
+		r.loss = o.towerGradient(r, parameters)
+	} else {
+		r.loss = o.model.Gradient(r.workspace, parameters, r.current.batch, r.gradient)
+	}
 	r.count = r.current.batch.Rows
 	return nil
 }
@@ -211,7 +220,7 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 	s.cover = o.cover(assigned)
 	s.contributions = make([]paramserver.Contribution, len(s.singles))
 	if tables := o.model.Tables(); len(tables) > 0 {
-		s.prefetch = newPrefetcher(o.table.Keys(), tables[0].Dimension)
+		s.prefetch = newPrefetcher(o.keys(), tables[0].Dimension)
 	}
 	return s
 }

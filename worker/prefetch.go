@@ -3,6 +3,7 @@ package worker
 import (
 	"math/bits"
 
+	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -39,6 +40,7 @@ type loadedBatch struct {
 	positions []uint32    // position of each row in prefetcher.needed
 	order     []uint32    // row numbers sorted by key
 
+	pairs     *retrieval.Pairs // the inputs of the towers; nil unless the model has a catalog
 	gradients shard.RowGradients
 }
 
@@ -97,6 +99,10 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 		r.records = r.records[:0]
 		if t < s.objective.plan.Steps() {
 			r.records = s.objective.recordsOf(r, t)
+		}
+		if s.objective.sampler != nil {
+			s.objective.addNegatives(r, t)
+			continue
 		}
 		r.next.batch = s.objective.model.Shorten(s.objective.table.View(r.records, &r.next.buffer), &r.next.truncated)
 	}

@@ -72,12 +72,12 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, session Session
 	gpus := moduleGPUs(step.Spec, config)
 	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
-		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
+		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
 		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
-	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists()
+	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
 	defer func() {
 		if err != nil {
 			pool.close()
@@ -245,6 +245,12 @@ func storeDescription(ctx context.Context, store blob.Store, key string, p *prog
 			return d, fmt.Errorf("store the model's frozen weights: %w", err)
 		}
 	}
+	if d.Layout.Vector > 0 {
+		if err := storeTowers(ctx, store, p, desc, &d.Layout); err != nil {
+			return d, err
+		}
+		return modelspec.Write(ctx, store, key, d, desc.Start)
+	}
 	graph, reason, err := p.Graph(ctx, desc)
 	if err != nil {
 		return d, operator.ProgramError(err)
@@ -316,7 +322,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
 		Weights: input.Weights, Groups: input.Groups, Draws: pool.objective.randomKey(r, t),
 	}
-	if len(m.Embeddings()) > 0 {
+	if len(m.Embeddings()) > 0 && m.Towers() == nil {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}
 	hasControl := pool.config.Schema.Edition.Has(edition.TensorControl)
@@ -326,7 +332,13 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	p := <-pool.idle
 	defer func() { pool.idle <- p }()
 	var absent []int
-	if r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient); err != nil {
+	if m.Towers() != nil {
+		r.loss, absent, err = pairGradient(p, m, r, b.Draws, parameters)
+	} else {
+		m.BeginEmbedGradient(r.workspace, input)
+		r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient)
+	}
+	if err != nil {
 		return operator.ProgramError(pool.locate(r.records, err))
 	}
 	if input.Rows == 0 { // The last step of an epoch may have no records for this replica.
@@ -342,10 +354,8 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}
 	r.count = input.Rows
-	if m.BeginEmbedGradient(r.workspace, input); len(b.EmbeddedGradients) > 0 {
-		for i, gradient := range b.EmbeddedGradients {
-			m.EmbedGradient(r.workspace, i, input, gradient)
-		}
+	for i, gradient := range b.EmbeddedGradients {
+		m.EmbedGradient(r.workspace, i, input, gradient)
 	}
 	return nil
 }

@@ -82,6 +82,10 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.config.Model.Trees != nil {
 		return t.trainTrees(ctx)
 	}
+	catalog, err := t.buildCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if t.pool, err = openProcessPool(ctx, cfg, step, session, &t.config, t.warmStart); err != nil {
 		return nil, err
 	}
@@ -90,6 +94,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 		return nil, err
 	}
 	defer t.release()
+	if err := t.useCatalog(catalog); err != nil {
+		return nil, err
+	}
 	t.warmStartSteps = t.warmStart.History.Steps
 	t.cfg.Faults.At(fault.RecordsOpened, fault.LatestVersion)
 	if t.pool != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -30,7 +31,8 @@ type validator struct {
 	bestTracker
 	metric  string
 	scorer  operator.Scorer
-	initial []float32 // initial embedding rows of the validation set's keys
+	initial []float32         // initial embedding rows of the validation set's keys
+	ranker  *retrieval.Ranker // for a model with a catalog
 	release func()
 	warned  bool // about a prediction that is not finite
 }
@@ -54,6 +56,9 @@ func (t *trainer) openValidator(ctx context.Context) error {
 		return fmt.Errorf("validation: %w", err)
 	}
 	metric := cmp.Or(t.config.Score, t.model.MainMetric())
+	if t.sampler != nil {
+		metric = cmp.Or(t.config.Score, retrieval.DefaultMetrics[0].String())
+	}
 	v := &validator{metric: t.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)}, release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
@@ -102,26 +107,36 @@ func (v *validator) pull(client *paramserver.Client, version uint64, parameters 
 	return nil
 }
 
+// validate returns the metrics of the version in t.parameters, once the validator has pulled its rows.
+func (t *trainer) validate(ctx context.Context, client *paramserver.Client, version uint64) (map[string]float64, error) {
+	if t.sampler != nil {
+		return t.rankValidation(ctx, client, version)
+	}
+	v, data := t.validator, t.config.Validation.WithSchema(t.config.Data.Schema)
+	if v.scorer.Params = t.parameters; t.pool != nil {
+		v.scorer.Network = t.pool.network(t.parameters)
+	}
+	evaluation := t.model.NewEvaluation()
+	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
+		return nil, operator.LocateRecord(ctx, t.step.Files.Of(data), data, nil, err)
+	}
+	if record, found := evaluation.Invalid(); found && !v.warned {
+		v.warned = true
+		t.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, t.step.Files.Of(data), data, record))
+	}
+	return evaluation.Metrics(), nil
+}
+
 // scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
 func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, version uint64) (stop bool, err error) {
 	v, start := t.validator, time.Now()
 	if err := v.pull(client, version, t.parameters); err != nil {
 		return false, err
 	}
-	if v.scorer.Params = t.parameters; t.pool != nil {
-		v.scorer.Network = t.pool.network(t.parameters)
+	metrics, err := t.validate(ctx, client, version)
+	if err != nil {
+		return false, err
 	}
-	evaluation := t.model.NewEvaluation()
-	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
-		data := t.config.Validation.WithSchema(t.config.Data.Schema)
-		return false, operator.LocateRecord(ctx, t.step.Files.Of(data), data, nil, err)
-	}
-	if record, found := evaluation.Invalid(); found && !v.warned {
-		data := t.config.Validation.WithSchema(t.config.Data.Schema)
-		v.warned = true
-		t.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, t.step.Files.Of(data), data, record))
-	}
-	metrics := evaluation.Metrics()
 	score, ok := metrics[v.metric]
 	if !ok {
 		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes", v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))

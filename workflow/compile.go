@@ -309,7 +309,7 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	if c.signatures == nil {
 		c.signatures = c.signaturesOf(section)
 	}
-	section = keepMissingForTrees(c.addImplicitExports(section))
+	section = markPositives(keepMissingForTrees(c.addImplicitExports(section)))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
 	for _, f := range section.Fields {

@@ -83,3 +83,24 @@ func trainsOnlyTrees(steps []syntax.Field, data string) (found bool) {
 	}
 	return found
 }
+
+// markPositives sets "positives: true" in each split that has no label and trains a model with a catalog. In any other
+// split, a missing label is a mistake.
+func markPositives(section *syntax.Node) *syntax.Node {
+	steps := allSteps(&syntax.Node{Fields: []syntax.Field{{Name: "steps", Value: section}}})
+	for _, f := range section.Fields {
+		with := f.Value.Get("with")
+		hasCatalog := func(step syntax.Field) bool {
+			settings := step.Value.Get("with")
+			return settings.Get("catalog") != nil && settings.Get("data").StringValue() == "${steps."+f.Name+".train}"
+		}
+		if operator.OfStep(f.Value).Splits && with.FieldsOrNil() != nil && with.Get("label") == nil && with.Get("positives") == nil &&
+			slices.ContainsFunc(steps, hasCatalog) {
+			yes := &syntax.Node{Form: syntax.FormBoolean, Value: true, Text: "true", At: with.At, Size: 1, Offset: -1}
+			extended := *with
+			extended.Fields = append(slices.Clip(with.Fields), syntax.Field{Name: "positives", At: with.At, Value: yes})
+			section = section.WithField(f.Name, f.Value.WithField("with", &extended))
+		}
+	}
+	return section
+}

@@ -144,6 +144,9 @@ const (
 	// KeptMissing adds missing: keep, with which missing numbers reach the model.
 	KeptMissing Edition = 3
 
+	// Catalogs adds retrieval models: the settings catalog and negatives of train, and data without a label.
+	Catalogs Edition = 3
+
 	// Folds adds stratified splits and cross-validation.
 	Folds Edition = 3
 )

@@ -91,6 +91,11 @@ func (w *Model) Exists() bool { return w != nil && w.model != nil }
 // Frozen returns the frozen tensors of the base model, which the new model must keep.
 func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
 
+// Catalog returns the catalog of the base model, or nil, and the directory of its exported files, or "".
+func (w *Model) Catalog() (spec *model.CatalogSpec, dir string) {
+	return w.base.Spec.Catalog, w.exportDir
+}
+
 // Updates returns the update count of the inherited optimizer state, or 0 if there is none.
 func (w *Model) Updates() uint64 { return w.updates }
 

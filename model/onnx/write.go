@@ -24,6 +24,9 @@ const classesKey = "classes"
 // Write exports a native model as an ONNX file that predicts the same as Weir's serving. Its inputs are the
 // unnormalized numeric features, named model.FeaturesInput, and one string input per categorical column.
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
+	if b.Spec.Catalog != nil {
+		return nil, fmt.Errorf("a model with a catalog cannot be converted to ONNX; serve it with Weir, or read %s with a safetensors library", model.VectorsFile)
+	}
 	if b.RowFiles != nil {
 		return nil, fmt.Errorf("the embedding table has %d rows in row files, which is too large for ONNX; serve the model with Weir, or read the row files with a safetensors library", b.RowFiles.Rows())
 	}

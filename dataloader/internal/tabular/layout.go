@@ -43,6 +43,7 @@ type Layout struct {
 	Label      int         // index of the label column; -1 if the label is numeric
 	numLabels  int         // trailing features that are labels; see BindLabels
 	Threshold  *float32    // if not nil, turns a numeric label into two classes
+	noLabel    bool        // the records have no label at all
 	belowClass string      // class name for numbers below the threshold; set lazily
 	aboveClass string      // class name for the other numbers
 	// Classify returns the index of a class. It can reject a single record with an ordinary error, or the whole read
@@ -94,12 +95,12 @@ func (l *Layout) NumericColumns(label string, ignore []string, categories []mode
 	if err := l.BindCategories(categories); err != nil {
 		return nil, err
 	}
-	for _, name := range append([]string{label}, ignore...) {
-		if _, err := l.Column(name); err != nil {
+	for i, name := range append([]string{label}, ignore...) {
+		if _, err := l.Column(name); err != nil && (i > 0 || label != "") {
 			return nil, err
 		}
 	}
-	if slices.Contains(ignore, label) {
+	if label != "" && slices.Contains(ignore, label) {
 		return nil, fmt.Errorf("column %q is the label and cannot be ignored", label)
 	}
 	var names []string
@@ -113,10 +114,11 @@ func (l *Layout) NumericColumns(label string, ignore []string, categories []mode
 
 // Bind selects the label and the features by name. A numeric label is read as an extra feature after the others.
 func (l *Layout) Bind(label string, isNumber bool, features []string) (err error) {
-	if l.Label, err = l.Column(label); err != nil {
+	if l.noLabel = label == ""; l.noLabel {
+		l.Label = -1
+	} else if l.Label, err = l.Column(label); err != nil {
 		return err
-	}
-	if isNumber {
+	} else if isNumber {
 		l.Label, features = -1, append(slices.Clip(features), label)
 	}
 	l.Features = make([]int, len(features))
@@ -291,7 +293,7 @@ func (l *Layout) AbsentText() string {
 
 // IsLabel reports whether a column is the label. A numeric label is the last feature.
 func (l *Layout) IsLabel(column int) bool {
-	return column == l.Label || l.Label < 0 && len(l.Features) > 0 && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
+	return column == l.Label || l.Label < 0 && !l.noLabel && len(l.Features) > 0 && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
 }
 
 // IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.

@@ -54,6 +54,9 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 	program := *config.Model.Program
 	program.Code, program.Lock, program.Layout = spec.GetFolder().GetCode().GetDigest(), "", nil
 	purpose := []any{program, config.Model.Loss, config.Data.Schema, spec.GetSeed()}
+	if config.Catalog != nil {
+		purpose = append(purpose, config.Catalog.CatalogSpec)
+	}
 	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
 	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {
 		purpose = append(purpose, from.Digest)
@@ -122,7 +125,9 @@ func (d Description) ApplyTo(config *workflow.TrainConfig) {
 	program := *config.Model.Program
 	program.Layout = &d.Layout
 	config.Model.Program = &program
-	config.Data.Schema = config.Data.Schema.Reading(d.Layout.Embeddings)
+	if config.Model.Catalog == nil { // Otherwise the categories identify items and users, even without an embedding.
+		config.Data.Schema = config.Data.Schema.Reading(d.Layout.Embeddings)
+	}
 }
 
 // In a replicate step, the script also defines the optimizer and the length of training.

@@ -24,6 +24,9 @@ const (
 	Sample     Purpose = 9  // record sampling in table transforms
 	Search     Purpose = 10 // which hyperparameter combinations a sweep tries
 	Evaluate   Purpose = 20 // samples and permutations of an evaluation report
+
+	Negative    Purpose = 30 // which items are sampled as negatives
+	ItemDropout Purpose = 31 // which activations of an item tower are dropped
 )
 
 // Key identifies a sequence of 2^64 values. Do not use the same key with both [Uint64] and [Uniform], because they read

@@ -35,11 +35,12 @@ type describeRequest struct {
 	Seed      uint64          `json:"seed"`
 	Threads   int             `json:"threads"`
 	// Only the Python package receives these fields; they are not part of the public protocol.
-	Sample       *sample      `json:"sample,omitempty"`
-	Base         *baseRequest `json:"base,omitempty"`
-	Device       string       `json:"device,omitempty"`
-	LazyFromData bool         `json:"lazy_from_data,omitempty"`
-	Scaled       bool         `json:"scaled,omitempty"` // whether normalization changes any feature
+	Sample       *sample        `json:"sample,omitempty"`
+	Base         *baseRequest   `json:"base,omitempty"`
+	Device       string         `json:"device,omitempty"`
+	LazyFromData bool           `json:"lazy_from_data,omitempty"`
+	Scaled       bool           `json:"scaled,omitempty"` // whether normalization changes any feature
+	Towers       *towersRequest `json:"towers,omitempty"`
 	// Processing enables the methods prepare and finish. Raw are the columns that prepare receives unparsed.
 	Processing bool              `json:"processing,omitempty"`
 	Raw        []model.RawColumn `json:"raw,omitempty"`
@@ -81,7 +82,8 @@ type sample struct {
 type description struct {
 	recordReply
 	model.Layout
-	Notes []string `json:"notes"`
+	Notes          []string `json:"notes"`
+	ItemEmbeddings []string `json:"item_embeddings"`
 }
 
 // Describe has the program build its model and returns the description. It must be called once, before any other
@@ -103,7 +105,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		r.Columns = append(r.Columns, f.Name)
 	}
 	if r.Class != "" {
-		r.Base, r.Device = p.baseRequest(), p.cfg.Device
+		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
@@ -134,9 +136,12 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		desc.Layout.Numerics = strings.TrimSpace(fmt.Sprintf("%s lock %.12s", desc.Layout.Numerics, spec.Lock))
 	}
 	spec.Layout = &desc.Layout
-	m, err := model.New(model.Spec{Program: &spec}, *schema)
+	m, err := model.New(model.Spec{Catalog: p.cfg.Catalog, Program: &spec}, *schema)
 	if err != nil {
 		return nil, &Fault{p.cfg.Program.Title(), strings.TrimPrefix(err.Error(), "model: ")}
+	}
+	if err := p.checkTowers(m, desc.ItemEmbeddings); err != nil {
+		return nil, err
 	}
 	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, desc.Embeddings
 	if unused := unusedCategories(schema, desc.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {

@@ -35,13 +35,7 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if err != nil {
 		return nil, "", err
 	}
-	// Perturb the parameters to detect values that were baked into the graph. They only increase, so variances stay
-	// positive.
-	parameters := make([]float32, len(d.Start))
-	random.Uniform(parameters, random.Key{Stream: 1}, 0)
-	for i, v := range parameters {
-		parameters[i] = d.Start[i] + max(v, -v)/8
-	}
+	parameters := perturb(d.Start)
 	network, err := onnx.OpenNetworkWithBase(content, m, parameters, p.Base())
 	if err != nil {
 		return nil, err.Error(), nil
@@ -50,6 +44,17 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 		return nil, reason, err
 	}
 	return content, "", nil
+}
+
+// perturb returns other parameters, to detect values that were baked into a graph. They only increase, so variances stay
+// positive.
+func perturb(start []float32) []float32 {
+	parameters := make([]float32, len(start))
+	random.Uniform(parameters, random.Key{Stream: 1}, 0)
+	for i, v := range parameters {
+		parameters[i] = start[i] + max(v, -v)/8
+	}
+	return parameters
 }
 
 // compare describes how the network's outputs differ from the program's, or returns "" if they match.

@@ -33,6 +33,8 @@ type Config struct {
 	// Sample has the features and labels of a few training records. A module is checked and exported with them, because
 	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
+	// Catalog makes the program a module with the methods query and item.
+	Catalog *model.CatalogSpec
 	// Dir is the working directory, which contains the code.
 	Dir string
 	// Seed seeds the initial parameters.
@@ -75,6 +77,7 @@ type Program struct {
 	size       int // length of the flat parameter vector
 	outputs    int
 	embeddings []model.Embedding
+	towers     *model.Towers
 }
 
 // memoryBytes bounds the data exchanged with the program. Pages are allocated only when written.

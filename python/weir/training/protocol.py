@@ -10,13 +10,13 @@ import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, TYPE_CHECKING, Any, cast
 
 from weir.training import errors
 
 if TYPE_CHECKING:
     from weir.training.module import TrainedModule
-    from weir.training.step import Step
+    from weir.training.towers import TowerModule
 
 # The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
 REQUESTS, RESPONSES, MEMORY = 3, 4, 5
@@ -35,14 +35,19 @@ class Handlers:
     """The request handlers of the training protocol."""
 
     def __init__(self) -> None:
-        self.module: TrainedModule | None = None
-        self.steps: dict[bytes, Step] = {}  # cached by the request's text without the step and seed
+        self.module: TrainedModule | TowerModule | None = None
+        self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
 
     def describe(self, request: Request) -> Request:
-        from weir.training import module
+        from weir.training import module, towers
 
-        self.module = module.TrainedModule(request, MEMORY)
+        self.module = towers.TowerModule(request, MEMORY) if "towers" in request else module.TrainedModule(request, MEMORY)
         return self.module.describe()
+
+    def tower(self, request: Request) -> Request:
+        """Select the tower to which the verbs network and outputs refer."""
+        cast("TowerModule", self._require_module()).selected = request["name"]
+        return {}
 
     def network(self, _request: Request) -> Request:
         return self._require_module().network()
@@ -75,7 +80,7 @@ class Handlers:
         self._require_module().write_outputs(request)
         return {}
 
-    def _require_module(self) -> TrainedModule:
+    def _require_module(self) -> TrainedModule | TowerModule:
         if self.module is None:
             raise errors.UserError("protocol error: 'describe' must be the first request")
         return self.module
@@ -104,6 +109,7 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
     handlers = Handlers()
     verbs: dict[str, Callable[[Request], Request]] = {
         "outputs": handlers.outputs, "describe": handlers.describe, "network": handlers.network, "share": handlers.share,
+        "tower": handlers.tower,
     }  # fmt: skip
     for line in requests:
         try:

@@ -26,6 +26,11 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	}
 	schema := &config.Data.Schema
 	schema.Weight, schema.Group = cmp.Or(config.Weight, schema.Weight), cmp.Or(config.Group, schema.Group)
+	if config.Model.Spec.Catalog != nil {
+		return evaluateCatalog(ctx, step, config)
+	} else if config.Seen != nil {
+		return nil, Permanent(errors.New("'seen' applies only to a model with a catalog; remove it"))
+	}
 	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	}
 	prefix, err := writeBundle(ctx, step.Store, dir, model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
-		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, RowFiles: b.RowFiles, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 	})
 	if err != nil {
 		return nil, err
@@ -92,6 +92,9 @@ func modelDir(name string, t model.Trained) string {
 	if p := t.Spec.Program; p != nil {
 		if digest := cmp.Or(p.Layout.Network, p.Code); digest != "" {
 			dir += "-" + digest[:dirDigits]
+		}
+		if p.Layout.ItemNetwork != "" {
+			dir += "-" + p.Layout.ItemNetwork[:dirDigits]
 		}
 		if len(p.Lock) >= dirDigits {
 			dir += "-" + p.Lock[:dirDigits]
@@ -115,11 +118,16 @@ func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bund
 	if err != nil {
 		return "", err
 	}
+	files, err := catalogFiles(&b)
+	if err != nil {
+		return "", err
+	}
+	files[model.NetworkFile], files[model.CodeFile], files[model.LockFile] = b.Graph, b.Code, b.Lock
 	for {
 		if err := writeWeights(ctx, store, path.Join(dir, model.WeightsFile), description, weights); err != nil {
 			return "", err
 		}
-		for name, content := range map[string][]byte{model.NetworkFile: b.Graph, model.CodeFile: b.Code, model.LockFile: b.Lock} {
+		for name, content := range files {
 			if content == nil {
 				continue
 			}

@@ -26,6 +26,11 @@ var errNoRecords = errors.New("the dataset has no records; a split with 'holdout
 // records must be encoded as in training. Callers must take the label and the classes from that schema, since an
 // imported model has none of its own. The caller must call release.
 func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+	if trained.Spec.Catalog != nil {
+		return nil, data, nil, Permanent(errCatalogModel)
+	} else if from.Schema.Positives {
+		return nil, data, nil, Permanent(errors.New("the data has no label to evaluate the model with; set 'label' in the split step"))
+	}
 	if trained.IsImported() {
 		return openReplay(ctx, step, trained, from)
 	}

@@ -55,6 +55,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Label:            config.Label,
 		Labels:           config.Labels,
 		NumberLabels:     config.NumberLabels,
+		Positives:        config.Positives,
 		Predict:          config.Predict,
 		Classes:          config.Classes,
 		Ignore:           config.Ignore,

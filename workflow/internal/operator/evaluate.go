@@ -18,6 +18,8 @@ type EvaluateConfig struct {
 	Importance *bool `json:"importance,omitempty"`
 	// Positive names the positive class of a binary classifier.
 	Positive string `json:"positive,omitempty"`
+	// Seen has the records whose items a model with a catalog must not recommend to the same user again.
+	Seen *dataloader.Dataset `json:"seen,omitempty"`
 	// Weight and Group replace those of the model's training data, if Data is a table.
 	Weight string `json:"weight,omitempty"`
 	Group  string `json:"group,omitempty"`
@@ -26,7 +28,7 @@ type EvaluateConfig struct {
 var _ = register(Operator{
 	Name: "evaluate", position: 3,
 	Traits:   Traits{ReadsTables: true, Scores: true},
-	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "pinball_loss {pinball_loss}", "poisson_deviance {poisson_deviance}", "rmse {rmse}"},
+	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "pinball_loss {pinball_loss}", "poisson_deviance {poisson_deviance}", "rmse {rmse}", "ndcg@10 {ndcg@10}", "recall@10 {recall@10}"},
 	Computes: true,
 	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
@@ -35,6 +37,7 @@ var _ = register(Operator{
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
 		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
 		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class."},
+		Setting{Name: "seen", Since: edition.Catalogs, Type: Type{Kind: Dataset}, Doc: "For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files."},
 		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
 		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
@@ -56,13 +59,15 @@ var _ = register(Operator{
 		{Name: "r2", Kind: Number, Doc: "Regression: coefficient of determination. It is 1 for perfect predictions and 0 for the mean label."},
 		{Name: "pinball_loss", Kind: Number, Doc: "For the quantile loss: mean pinball loss at the model's quantile, in the units of the label."},
 		{Name: "poisson_deviance", Kind: Number, Doc: "For the poisson loss: mean Poisson deviance."},
-		{Name: "baseline", Kind: Number, Doc: "Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking."},
+		{Name: "baseline", Kind: Number, Doc: "Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."},
 		{Name: "beats_baseline", Kind: Boolean, Doc: "Whether the model is better than the baseline."},
 		{Name: "report", Kind: File, Doc: "Evaluation report, as a JSON file; see docs/guides/evaluation.md."},
 		{Name: "model_digest", Kind: Text, Doc: "Digest of the evaluated model."},
 		{Name: "unknown_share", Kind: Number, Doc: "For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 		{Name: "labels", Kind: List, Doc: "For a model with several labels: the metrics of each, over the records that have it."},
+		{Name: "queries", Kind: Integer, Doc: "For a model with a catalog: number of queries over which ndcg@10, recall@10 and mrr are averaged."},
+		{Name: "items", Kind: Integer, Doc: "For a model with a catalog: number of items that were ranked."},
 		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 	},
 	Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),

@@ -31,6 +31,8 @@ type SplitConfig struct {
 	// Labels is set if the setting label is a list, whose first item is Label. NumberLabels are those for regression.
 	Labels       []string `json:"labels,omitempty"`
 	NumberLabels []string `json:"number_labels,omitempty"`
+	// Positives replaces Label for data in which every record is a positive example.
+	Positives bool `json:"positives,omitempty"`
 	// Predict is "class" or "number". Empty means classes, unless the label has many distinct numbers, which is an
 	// error.
 	Predict string `json:"predict,omitempty"`
@@ -90,7 +92,8 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 		readSetting,
-		Setting{Name: "label", Required: true, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories."},
+		Setting{Name: "label", requiredUnless: isPositivesOnly, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'."},
+		Setting{Name: "positives", Since: edition.Catalogs, Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
 		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},
 		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
 		Setting{Name: "test", Type: Type{Kind: File, Table: true}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},

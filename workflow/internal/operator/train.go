@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
@@ -21,11 +22,13 @@ var _ = register(Operator{
 		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
 		Setting{Name: "validate_every", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
 		Setting{Name: "patience", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping."},
-		Setting{Name: "score", Since: edition.ValidationSet, Type: OneOf("log_loss", "accuracy", "auc", "group_auc", "rmse"), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking."},
+		Setting{Name: "score", Since: edition.ValidationSet, Type: OneOf(slices.Concat(labelScores, rankScores)...), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog."},
 		Setting{Name: "from", Since: edition.WarmStart, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns."},
 		Setting{Name: "optimizer_state", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
 		Setting{Name: "again", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
 		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
+		catalogSetting,
+		negativesSetting,
 		trainEnvironmentSetting,
 		Setting{Name: "optimizer", requiredUnless: hasTrees, Type: optimizerType, Doc: "Optimizer and its hyperparameters. Required unless the model has 'trees'."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
@@ -67,6 +70,9 @@ var _ = register(Operator{
 
 // trainRule validates the settings of train, and fills in those that depend on the mode and the optimizer.
 func trainRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	if setting, problem := catalogRule(config, with); problem != "" {
+		return setting, problem
+	}
 	if hasTrees(config, with) {
 		return treesRule(config, with)
 	}
@@ -80,7 +86,7 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := gangRule(config, with, maxWorkers, limitName); problem != "" {
 		return setting, problem
 	}
-	if setting, problem := modelRule(config["model"]); problem != "" {
+	if setting, problem := trainModelRule(config); problem != "" {
 		return setting, problem
 	}
 	if setting, problem := trainEnvironmentRule(config); problem != "" {

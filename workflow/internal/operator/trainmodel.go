@@ -15,9 +15,9 @@ import (
 var modelType = ObjectOf(
 	Setting{Name: "layers", Type: Type{Kind: List, Items: &layerType, AtMost: 1000}, Doc: "Hidden layers, from first to last. The output layer is determined by the loss."},
 	Setting{Name: "image", Type: Type{Kind: List, Items: &Type{Kind: Integer, Range: Between(1, 1<<14)}, AtMost: 3}, Doc: "For image layers: height and width of an image, followed by the number of channels if there is more than one."},
-	Setting{Name: "factors", Type: Type{Kind: Integer, Range: Between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."},
+	Setting{Name: "factors", Type: Type{Kind: Integer, Range: Between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions. With a catalog, it is the size of the query and item vectors."},
 	Setting{Name: "pairs", Type: Type{Kind: Boolean}, Doc: "Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."},
-	Setting{Name: "loss", Type: OneOf(append(model.LossNames(), boost.Poisson, boost.Quantile)...), Doc: lossDoc()},
+	Setting{Name: "loss", Type: OneOf(append(model.LossNames(), model.SoftmaxLoss, boost.Poisson, boost.Quantile)...), Doc: lossDoc()},
 	Setting{Name: "label_weights", Since: edition.SeveralLabels, Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0, 1e6)}}, Doc: "With several labels: factor of each label's loss, such as {buy: 5}. Default: 1."},
 	Setting{Name: "trees", Since: edition.Trees, Optional: true, Type: treesType, Doc: "Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."},
 	Setting{Name: "class", Since: edition.Programs, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
@@ -133,5 +133,5 @@ func lossDoc() string {
 		}
 	}
 	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
-	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, and 'quantile'. Default: cross_entropy or mse, depending on the label."
+	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."
 }
