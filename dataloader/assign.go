@@ -79,8 +79,14 @@ func (s *Selection) DependsOnAllRecords() bool {
 }
 
 // assigned returns the dataset with a Selection that knows the set of each record. That takes a pass over the files if
-// the selection depends on all records.
+// the selection depends on all records, and another if it downsamples.
 func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
+	if d.Selection.Downsamples() && d.Selection.dropped == nil {
+		d.Selection = new(*d.Selection)
+		if err := d.markDropped(ctx, open); err != nil {
+			return d, err
+		}
+	}
 	if !d.Selection.DependsOnAllRecords() || d.Selection.sets != nil {
 		return d, nil
 	}

@@ -40,6 +40,11 @@ type builder struct {
 	raw        column[uint8]
 	rawOffsets column[uint64] // see Table.rawOffsets
 	rawEnd     uint64         // last value of rawOffsets
+
+	shares           []float64       // by class; nil without downsampling
+	listWeights      column[float32] // parallel to categories
+	listPass         listPass
+	needsListWeights bool // see model.Batch.ListWeights
 }
 
 func newBuilder(d Dataset) (*builder, error) {
@@ -51,7 +56,11 @@ func newBuilder(d Dataset) (*builder, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &builder{dataset: d, categoryDefs: categories, classes: newClassIndex(d.Schema.Edition, d.Schema.Classes)}, nil
+	shares, err := d.classShares()
+	if err != nil {
+		return nil, err
+	}
+	return &builder{dataset: d, shares: shares, categoryDefs: categories, classes: newClassIndex(d.Schema.Edition, d.Schema.Classes)}, nil
 }
 
 // readFiles decodes all records of the dataset, except for their raw values; see readRaw.
@@ -121,10 +130,13 @@ func (b *builder) add(block *tabular.Block) error {
 	if b.records += block.Rows; b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
 	}
+	if err := b.addListWeights(block.ListWeights); err != nil || b.listPass == onlyListWeights {
+		return err
+	}
 	if err := b.addNumbers(block); err != nil {
 		return err
 	}
-	if err := errors.Join(b.weights.add(block.Weights), b.groups.add(block.Groups), b.addBags(block.Counts)); err != nil {
+	if err := errors.Join(b.weights.add(b.reweight(block)), b.groups.add(block.Groups), b.addBags(block.Counts)); err != nil {
 		return err
 	}
 	return b.addKeys(block.Keys)
@@ -225,7 +237,7 @@ func (b *builder) reserve() {
 	b.features.values = make([]float32, 0, records*len(schema.Features))
 	b.categories.values = make([]uint32, 0, records*len(schema.Categories))
 	b.raw.values = make([]uint8, 0, b.dataset.rawBytes())
-	if schema.Weight != "" {
+	if b.dataset.HasWeights() {
 		b.weights.values = make([]float32, 0, records)
 	}
 	if schema.Group != "" {

@@ -40,7 +40,7 @@ type Dataset struct {
 func (d Dataset) TableBytes() int64 {
 	size := recordBytes(len(d.Schema.Features), len(d.Schema.Categories))
 	size += 4 * int64(d.Schema.NumTargets()-1)
-	if d.Schema.Weight != "" {
+	if d.HasWeights() {
 		size += 4
 	}
 	if d.Schema.Group != "" {
@@ -81,6 +81,8 @@ type File struct {
 	Labels *File `json:"labels,omitempty"`
 	// Records is the number of readable records, before any selection. A split sets it from edition 3 on.
 	Records int `json:"records,omitempty"`
+	// Dropped is the number of training records that downsampling removes.
+	Dropped int `json:"dropped,omitempty"`
 	// Skip is the number of leading records to skip; see Dataset.Without.
 	Skip int `json:"skip,omitempty"`
 	// Options is nil if the file needs none; see Preparation.
@@ -110,11 +112,14 @@ type Selection struct {
 	// Folds, if not 0, is the number of folds, and Fold the one that is the test set, from 1. Holdout is then 1/Folds.
 	Folds int `json:"folds,omitempty"`
 	Fold  int `json:"fold,omitempty"`
+	// Downsample has the share of some classes that the training set keeps; see Dataset.Downsampled.
+	Downsample map[string]float64 `json:"downsample,omitempty"`
 	// Test selects the test set and Validates the validation set. The default is the training set.
 	Test      bool `json:"test"`
 	Validates bool `json:"validates,omitempty"`
 
-	sets *[]subset // the set of each record; see Dataset.assigned
+	sets    *[]subset // the set of each record; see Dataset.assigned
+	dropped []uint64  // bit set of the records that downsampling removes; see Dataset.assigned
 }
 
 // subset is one of the sets into which a Selection divides the records.
@@ -138,7 +143,7 @@ func (s *Selection) contains(record uint64) bool {
 	case s.Validates:
 		want = validationSet
 	}
-	return s.subsetOf(record) == want
+	return s.subsetOf(record) == want && !s.isDropped(record)
 }
 
 func (s *Selection) subsetOf(record uint64) subset {
@@ -221,13 +226,16 @@ func (d Dataset) Covered() []int {
 }
 
 // Without returns the dataset without the first skip[i] records of each file i. The other records stay in the same set
-// of the split. It requires File.Records, and a selection that does not depend on all records.
+// of the split. It requires File.Records, and a selection that does not depend on all records. With downsampling, it can
+// skip only whole files.
 func (d Dataset) Without(skip []int) Dataset {
 	d.Files, d.Records = slices.Clone(d.Files), 0
 	first := uint64(0)
 	for i := range d.Files {
 		f := &d.Files[i]
-		f.Skip = min(skip[i], f.Records)
+		if f.Skip = min(skip[i], f.Records); f.Skip == 0 {
+			d.Records -= f.Dropped
+		}
 		for record := f.Skip; record < f.Records; record++ {
 			if d.Selection.contains(first + uint64(record)) {
 				d.Records++

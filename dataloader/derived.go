@@ -11,7 +11,7 @@ func (t *Table) WithFeatures(features []float32) *Table {
 	derived := *t
 	derived.features, derived.width = features, len(features)/max(t.records, 1)
 	derived.numCategories, derived.categories, derived.bagOffsets, derived.keys = 0, nil, nil, nil
-	derived.numRaw, derived.prefetcher = 0, nil
+	derived.numRaw, derived.prefetcher, derived.listWeights = 0, nil, nil
 	return &derived
 }
 

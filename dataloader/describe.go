@@ -176,7 +176,12 @@ func Describe(ctx context.Context, open Opener, d Description) (train, test Data
 
 // Divide reads the files, validates every record, and returns the training, test and validation sets. It keeps no
 // records in memory. Errors name the file, the line or row, and the column.
-func Divide(ctx context.Context, open Opener, d Description) (Parts, error) {
+func Divide(ctx context.Context, open Opener, d Description) (_ Parts, err error) {
+	if d.Edition.Has(edition.ListPooling) && len(d.Files) > 0 {
+		if d.Categories, err = d.resolveCategories(ctx, open); err != nil {
+			return Parts{}, err
+		}
+	}
 	parts, err := split(ctx, open, d, false)
 	if tabular.NeedsDateOrder(err) {
 		if d.Categories, err = inferDateOrders(ctx, open, d, err); err != nil {

@@ -24,6 +24,8 @@ type Table struct {
 	categories    []uint32 // indexes into keys
 	bagOffsets    []uint32 // offsets in categories for each category of each record, plus the end; nil if each has one key
 
+	listWeights []float32 // parallel to categories, or nil; see model.Batch.ListWeights
+
 	numRaw     int // raw values per record
 	raw        []byte
 	rawOffsets []uint64 // offsets in raw for each raw value of each record, plus the end
@@ -47,7 +49,8 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 		return nil, err
 	}
 	return &Table{
-		numRaw: len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values, weights: b.weights.values, groups: b.groups.values,
+		listWeights: b.listWeights.values,
+		numRaw:      len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values, weights: b.weights.values, groups: b.groups.values,
 		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values, numTargets: d.Schema.NumTargets(),
 		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys.values,
 	}, nil
@@ -101,6 +104,9 @@ func gatherRole[T number](dst, column []T, records []int) []T {
 // gatherLists is gather for categories with a variable number of keys.
 func (t *Table) gatherLists(records []int, b *model.Batch) {
 	b.Categories, b.Bags = b.Categories[:0], append(b.Bags[:0], 0)
+	if b.ListWeights = b.ListWeights[:0]; t.listWeights == nil {
+		b.ListWeights = nil
+	}
 	for _, r := range records {
 		offsets := t.bagOffsets[r*t.numCategories : (r+1)*t.numCategories+1]
 		shift := uint32(len(b.Categories)) - offsets[0]
@@ -108,6 +114,9 @@ func (t *Table) gatherLists(records []int, b *model.Batch) {
 			b.Bags = append(b.Bags, shift+end)
 		}
 		b.Categories = append(b.Categories, t.categories[offsets[0]:offsets[t.numCategories]]...)
+		if t.listWeights != nil {
+			b.ListWeights = append(b.ListWeights, t.listWeights[offsets[0]:offsets[t.numCategories]]...)
+		}
 	}
 }
 
@@ -176,7 +185,9 @@ func (t *Table) Block(first, end int) model.Batch {
 		b.Bags = t.bagOffsets[from : to+1]
 		from, to = int(t.bagOffsets[from]), int(t.bagOffsets[to])
 	}
-	b.Categories = t.categories[from:to]
+	if b.Categories = t.categories[from:to]; t.listWeights != nil {
+		b.ListWeights = t.listWeights[from:to]
+	}
 	if t.targets != nil {
 		b.Targets = t.targets[first*t.numTargets : end*t.numTargets]
 	} else {

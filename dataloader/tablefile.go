@@ -28,6 +28,7 @@ type tableHeader struct {
 	Keys       uint64
 	Raw        uint64 // raw values per record
 	RawBytes   uint64
+	Weighted   uint64              // list weights per value of the categories section: 0 or 1
 	Sums       [numSections]uint32 // CRC-32C of each section
 	Sum        uint32              // CRC-32C of the preceding header bytes
 }
@@ -43,6 +44,7 @@ const (
 	keysSection
 	rawOffsetsSection
 	rawSection
+	listWeightsSection
 	numSections
 )
 
@@ -53,7 +55,7 @@ const (
 
 // tableMagic ends in the format version. Increment that for any change that yields a different table from the same
 // files: to this layout, to the derivation of keys, or to number parsing.
-var tableMagic = [8]byte([]byte("weirtab4"))
+var tableMagic = [8]byte([]byte("weirtab5"))
 
 var errCorruptTable = errors.New("the table file is damaged")
 
@@ -61,7 +63,7 @@ var errCorruptTable = errors.New("the table file is damaged")
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
 		4 * int64(h.Records*h.Features), 4 * int64(h.Records*max(h.Targets, 1)), 4 * int64(h.Records*h.Weights), 8 * int64(h.Records*h.Groups),
-		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 0, int64(h.RawBytes),
+		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 0, int64(h.RawBytes), 4 * int64(h.Indexes*h.Weighted),
 	}
 	if h.Raw > 0 {
 		sizes[rawOffsetsSection] = 8 * int64(h.Records*h.Raw+1)
@@ -111,7 +113,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if d.Schema.IsNumber() {
 		h.Targets = uint64(d.Schema.NumTargets())
 	}
-	if d.Schema.Weight != "" {
+	if d.HasWeights() {
 		h.Weights = 1
 	}
 	if d.Schema.Group != "" {
@@ -129,6 +131,7 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 	if file, ok := file.(ScratchFile); ok {
 		b.dictionary.NewScratch = func() (dictionary.Scratch, error) { return file.Scratch() }
 	}
+	b.listPass = checkListWeights
 	if err := b.readFiles(ctx, open); err != nil {
 		return err
 	}
@@ -147,6 +150,13 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		return err
 	}
 	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, b.keys.sum, b.rawOffsets.sum, b.raw.sum}
+	if b.needsListWeights {
+		h.Weighted = 1
+		offsets, _ = h.sections()
+		if h.Sums[listWeightsSection], err = b.writeListWeights(ctx, open, file, offsets[listWeightsSection]); err != nil {
+			return err
+		}
+	}
 	if d.Schema.IsNumber() {
 		h.Sums[labelsSection] = b.targets.sum
 	}
@@ -180,7 +190,7 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 			return h, errCorruptTable
 		}
 	}
-	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, h.Targets, 1) || h.Weights > 1 || h.Groups > 1 {
+	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, h.Targets, 1) || h.Weights > 1 || h.Groups > 1 || h.Weighted > 1 {
 		return h, errCorruptTable
 	}
 	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
@@ -214,6 +224,9 @@ func Map(content []byte) (*Table, error) {
 	}
 	if h.Bags > 0 {
 		t.bagOffsets = valuesIn[uint32](section(bagsSection))
+	}
+	if h.Weighted > 0 {
+		t.listWeights = valuesIn[float32](section(listWeightsSection))
 	}
 	if h.Weights > 0 {
 		t.weights = valuesIn[float32](section(weightsSection))

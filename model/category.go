@@ -1,6 +1,8 @@
 package model
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,49 +17,104 @@ import (
 //	weekday(date)
 //	origin * hour(date)
 //	each(genres)
+//	sum(each(genres))             the sum of the list's rows instead of their mean
+//	mean(each(history), ratings)  weighted by the numbers of a parallel list; also for sum
+//	each(history) as item         the rows of the category item
 //
 // See Term for the functions. A row's key depends only on the category's definition and the record, and only this
 // package computes it, so training, evaluation and serving find the same row. Distinct values have distinct keys,
 // barring 64-bit hash collisions.
 type Category struct {
+	// Terms ends with the column of the weights if the category IsWeighted.
 	Terms []Term
-	salt  uint64 // separates equal values of different categories
+	// Sums pools a list by the sum of its rows.
+	Sums bool
+	// Shares is the canonical definition of the category whose rows this one uses, if any.
+	Shares string
+	salt   uint64 // separates equal values of different categories
 }
 
 // maxTerms is the maximum number of terms in a feature cross.
 const maxTerms = 8
 
 // ParseCategory parses the definition of a category.
-func ParseCategory(text string) (Category, error) {
-	var c Category
+func ParseCategory(text string) (c Category, err error) {
+	if definition, other, isShared := cutShared(text, false); isShared {
+		c, err = parseShared(definition, other)
+	} else {
+		c, err = parsePooled(text)
+	}
+	if err != nil {
+		if !errors.As(err, new(crossError)) {
+			err = fmt.Errorf("category %q: %w", text, err)
+		}
+		return Category{}, err
+	}
+	c.salt = xxhash.Sum64String(cmp.Or(c.Shares, c.String()))
+	return c, nil
+}
+
+// crossError is an error that already quotes its feature cross.
+type crossError struct{ error }
+
+// parseCross parses terms that are joined by *.
+func parseCross(text string) (c Category, err error) {
 	parts := splitText(text, '*')
 	if len(parts) > maxTerms {
-		return Category{}, fmt.Errorf("feature cross %q has too many terms: got %d, the limit is %d", text, len(parts), maxTerms)
+		return c, crossError{fmt.Errorf("feature cross %q has too many terms: got %d, the limit is %d", text, len(parts), maxTerms)}
 	}
 	for _, part := range parts {
 		term, err := parseTerm(strings.TrimSpace(part))
 		if err != nil {
-			return Category{}, fmt.Errorf("category %q: %w", text, err)
+			return c, err
 		}
 		if term.IsList() && c.IsList() {
-			return Category{}, fmt.Errorf("feature cross %q has two lists; at most one term can be a list", text)
+			return c, crossError{fmt.Errorf("feature cross %q has two lists; at most one term can be a list", text)}
 		}
 		c.Terms = append(c.Terms, term)
 	}
-	c.salt = xxhash.Sum64String(c.String())
 	return c, nil
 }
 
 // IsList reports whether a record can have any number of values for the category.
 func (c Category) IsList() bool { return slices.ContainsFunc(c.Terms, Term.IsList) }
 
+// IsWeighted reports whether the category is a list whose values have weights.
+func (c Category) IsWeighted() bool {
+	return len(c.Terms) > 0 && c.Terms[len(c.Terms)-1].Function == weightFunction
+}
+
+// keyTerms returns the terms from which keys derive.
+func (c Category) keyTerms() []Term {
+	if c.IsWeighted() {
+		return c.Terms[:len(c.Terms)-1]
+	}
+	return c.Terms
+}
+
 // String returns the canonical definition of the category.
 func (c Category) String() string {
-	values := make([]string, len(c.Terms))
-	for i, t := range c.Terms {
-		values[i] = t.String()
+	var values []string
+	for _, t := range c.keyTerms() {
+		values = append(values, t.String())
 	}
-	return strings.Join(values, " * ")
+	text := strings.Join(values, " * ")
+	if c.IsWeighted() {
+		text += ", " + c.Terms[len(values)].Column
+	}
+	switch {
+	case c.Sums:
+		text = sumFunction + "(" + text + ")"
+	case c.IsWeighted():
+		text = meanFunction + "(" + text + ")"
+	}
+	if c.Shares == "" {
+		return text
+	}
+	if !strings.HasSuffix(text, ")") {
+		text = "(" + text + ")"
+	}
+	return text + " " + asKeyword + " " + c.Shares
 }
 
 // mix64 is a bijective 64-bit mixer: the finalizer of MurmurHash3 (Austin Appleby, public domain).

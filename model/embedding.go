@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -94,7 +95,7 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 	if index < 0 {
 		var matches []int
 		for i, c := range categories {
-			if len(c.Terms) == 1 && c.Terms[0].Column == e.Category {
+			if c.Shares = ""; len(c.keyTerms()) == 1 && c.Terms[0].Column == e.Category || c.String() == target.String() {
 				matches = append(matches, i)
 			}
 		}
@@ -102,6 +103,9 @@ func (e Embedding) find(schema Schema, categories []Category) (int, error) {
 			return 0, missingCategory(e, categories, len(matches))
 		}
 		index = matches[0]
+	}
+	if c := categories[index]; c.Sums || c.IsWeighted() {
+		return 0, fmt.Errorf("%s is pooled, but a module receives every row of a list; use each() alone, and pool in forward()", c)
 	}
 	if e.Length == 0 && categories[index].IsList() {
 		return 0, fmt.Errorf("%s can have several values per record; set the maximum list length, such as length=50", categories[index])
@@ -129,7 +133,7 @@ func missingCategory(e Embedding, categories []Category, numMatches int) error {
 }
 
 // Reading returns the schema without the categories that no embedding uses, so that their rows are never stored or
-// transferred.
+// transferred. From edition 3 on, its lists keep the positions of missing values.
 func (s Schema) Reading(embeddings []Embedding) Schema {
 	categories, err := s.ParseCategories(s.Categories)
 	if err != nil {
@@ -145,6 +149,7 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 	for i := range categories {
 		if used[i] {
 			values = append(values, s.Categories[i])
+			s.ListGaps = s.ListGaps || categories[i].IsList() && s.Edition.Has(edition.ListGaps)
 		}
 	}
 	s.Categories = values
@@ -173,6 +178,15 @@ func (m *Model) rowIndices(e *boundEmbedding, b *Batch, record int) []uint32 {
 	return all[max(len(all)-e.Rows(), 0):]
 }
 
+// isGap reports whether the j-th of the n values that rowIndices returns is a missing value.
+func (m *Model) isGap(e *boundEmbedding, b *Batch, record, j, n int) bool {
+	if len(b.ListWeights) == 0 {
+		return false
+	}
+	weights := b.bagWeights(record*m.categories + e.category)
+	return weights[len(weights)-n+j] == 0
+}
+
 // Shorten returns b without the list values that no embedding uses, so that training neither pulls nor counts their
 // rows. The result uses the slices of memory.
 func (m *Model) Shorten(b Batch, memory *Batch) Batch {
@@ -185,18 +199,24 @@ func (m *Model) Shorten(b Batch, memory *Batch) Batch {
 		limits[e.category] = max(limits[e.category], e.Rows())
 	}
 	memory.Categories, memory.Bags = memory.Categories[:0], append(memory.Bags[:0], 0)
+	memory.ListWeights = memory.ListWeights[:0]
 	for i := range b.Rows * m.categories {
 		all := b.bag(i)
-		memory.Categories = append(memory.Categories, all[max(len(all)-limits[i%m.categories], 0):]...)
+		first := max(len(all)-limits[i%m.categories], 0)
+		if memory.Categories = append(memory.Categories, all[first:]...); b.ListWeights != nil {
+			memory.ListWeights = append(memory.ListWeights, b.bagWeights(i)[first:]...)
+		}
 		memory.Bags = append(memory.Bags, uint32(len(memory.Categories)))
 	}
-	b.Categories, b.Bags = memory.Categories, memory.Bags
+	if b.Categories, b.Bags = memory.Categories, memory.Bags; b.ListWeights != nil {
+		b.ListWeights = memory.ListWeights
+	}
 	return b
 }
 
 // Embed writes the output of embedding i for the records of b to values, which has Rows × Embedding.Rows × Dimension
-// elements. Short lists are left-padded with zeros. mask gets 1 for each real row and 0 for padding; it is unused for
-// an embedding without Length.
+// elements. Short lists are left-padded with zeros. mask gets 1 for each real row and 0 for padding and missing values;
+// it is unused for an embedding without Length.
 func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 	e := &m.embeddings[i]
 	length, d, width := e.Rows(), e.Dimension, m.dimension()
@@ -216,7 +236,10 @@ func (m *Model) Embed(i int, b Batch, values, mask []float32) {
 		clear(present[:padding])
 		for j, index := range indices {
 			copy(to[(padding+j)*d:(padding+j+1)*d], b.Table[int(index)*width:])
-			present[padding+j] = 1
+			if present[padding+j] = 1; m.isGap(e, &b, r, j, len(indices)) {
+				clear(to[(padding+j)*d : (padding+j+1)*d])
+				present[padding+j] = 0
+			}
 		}
 	}
 }
@@ -249,7 +272,9 @@ func (m *Model) EmbedGradient(ws *Workspace, i int, b Batch, gradient []float32)
 		indices := m.rowIndices(e, &b, r)
 		from := gradient[((r+1)*length-len(indices))*d:]
 		for j, index := range indices {
-			kernel.Add(ws.table[int(index)*width:int(index)*width+d], from[j*d:(j+1)*d])
+			if !m.isGap(e, &b, r, j, len(indices)) {
+				kernel.Add(ws.table[int(index)*width:int(index)*width+d], from[j*d:(j+1)*d])
+			}
 		}
 	}
 }

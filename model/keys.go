@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -17,6 +18,15 @@ type Keys struct {
 	columns    []keyColumn // the columns that categories read, in order of first use
 	categories []boundCategory
 	markers    Markers
+	weighted   []weightedList // for Check
+	hasGaps    bool           // a term keeps gaps
+}
+
+// weightedList is a category with weights.
+type weightedList struct {
+	category int    // index in Keys.categories
+	place    int    // field index of the weights
+	column   string // of the values
 }
 
 // keyColumn holds the distinct terms that read a column, and their values for the current record.
@@ -44,6 +54,7 @@ type boundCategory struct {
 	// A list term reads element, which Append sets to each value of list in turn.
 	list    *[]uint64 // nil if no term is a list
 	element *uint64
+	weights *[]uint64 // parallel to list; nil unless the category is weighted
 }
 
 // ParseCategories parses category definitions, which must be distinct.
@@ -88,8 +99,13 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 			}
 		}
 	}
-	for _, c := range categories {
+	for i, c := range categories {
 		k.categories = append(k.categories, k.bind(c))
+		k.hasGaps = k.hasGaps || slices.ContainsFunc(c.Terms, Term.KeepsGaps)
+		if c.IsWeighted() {
+			place, _ := column(c.Terms[len(c.Terms)-1].Column) // It has succeeded above.
+			k.weighted = append(k.weighted, weightedList{i, place, c.Terms[slices.IndexFunc(c.Terms, Term.IsList)].Column})
+		}
 	}
 	return k, nil
 }
@@ -131,6 +147,8 @@ func (k *Keys) bind(c Category) boundCategory {
 			j := column.find(&term)
 			switch {
 			case j < 0:
+			case term.Function == weightFunction:
+				b.weights = &column.lists[j]
 			case term.IsList():
 				b.list, b.element = &column.lists[j], new(uint64)
 				b.terms = append(b.terms, b.element)
@@ -221,15 +239,21 @@ func (k *Keys) countSpellings(b *keyColumn, field string) {
 	}
 }
 
-// setList parses the elements of list term j. It trims spaces and skips missing values.
+// setList parses the elements of list term j. It trims spaces, and skips missing values unless the term keeps gaps.
 func (k *Keys) setList(b *keyColumn, j int, field string) error {
 	list := b.lists[j][:0]
 	for text := range b.terms[j].elements(field) {
-		if text = strings.TrimSpace(text); k.markers.Missing(text, b.isQuantity) {
+		text = strings.TrimSpace(text)
+		isMissing := k.markers.Missing(text, b.isQuantity)
+		if isMissing && (!b.terms[j].keepsGaps || len(text) == len(field)) { // A missing field is an empty list.
 			continue
 		}
 		if len(list) == MaxListValues {
 			return fmt.Errorf("the list %.40q… has more than %d values", field, MaxListValues)
+		}
+		if isMissing {
+			list = append(list, missingValue)
+			continue
 		}
 		value, err := b.terms[j].Text(text)
 		if err != nil {
@@ -313,6 +337,52 @@ func (k *Keys) AppendCounts(dst []uint32) []uint32 {
 	return dst
 }
 
+// HasWeights reports whether AppendWeights can yield anything but 1.
+func (k *Keys) HasWeights() bool { return k.hasGaps }
+
+// Check returns an error, with the field index of the weights, unless every value of the current record's weighted
+// lists has a weight.
+func (k *Keys) Check() (index int, err error) {
+	for _, w := range k.weighted {
+		values, weights := *k.categories[w.category].list, *k.categories[w.category].weights
+		if len(values) != len(weights) && (len(values) > 0 || len(weights) > 1) { // A list of one missing value is empty.
+			return w.place, fmt.Errorf("%d weights for the %d values of column %s; list one weight per value", len(weights), len(values), w.column)
+		}
+		for i, value := range values {
+			if value != missingValue && weights[i] == missingValue {
+				return w.place, fmt.Errorf("value %d of column %s has no weight; list one weight per value", i+1, w.column)
+			}
+		}
+	}
+	return 0, nil
+}
+
+// AppendWeights appends the Batch.ListWeights of the current record to dst, in the order of Append, or nothing
+// unless HasWeights. They are meaningless if Check fails.
+func (k *Keys) AppendWeights(dst []float32) []float32 {
+	if !k.hasGaps {
+		return dst
+	}
+	for i := range k.categories {
+		c := &k.categories[i]
+		if c.list == nil {
+			dst = append(dst, 1)
+			continue
+		}
+		for j, value := range *c.list {
+			switch {
+			case value == missingValue:
+				dst = append(dst, 0)
+			case c.weights != nil && j < len(*c.weights):
+				dst = append(dst, math.Float32frombits(uint32((*c.weights)[j])))
+			default:
+				dst = append(dst, 1)
+			}
+		}
+	}
+	return dst
+}
+
 // Read sets all columns from a record and appends its keys to dst. On error, it also returns the index of the invalid
 // field.
 func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, index int, err error) {
@@ -321,6 +391,9 @@ func (k *Keys) Read(dst []uint64, fields []string) (keys []uint64, index int, er
 		if err := k.Set(i, fields[index]); err != nil {
 			return dst, index, err
 		}
+	}
+	if index, err := k.Check(); err != nil {
+		return dst, index, err
 	}
 	return k.Append(dst), 0, nil
 }

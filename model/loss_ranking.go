@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -38,6 +40,12 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 	if spec.Group == "" {
 		return nil
 	}
+	if spec.Group == schema.Group && spec.groupIsColumn(schema) {
+		return nil
+	}
+	if spec.Program != nil {
+		return fmt.Errorf("model: the group of %s must be a column; set 'group: %s' in the split step instead", spec.Title(), spec.Group)
+	}
 	if m.classes != 2 {
 		return fmt.Errorf("model: 'group' requires a label with 2 classes, but column %q has %d", schema.Label, m.classes)
 	}
@@ -57,6 +65,23 @@ func (m *Model) setGroup(spec Spec, schema Schema) error {
 		return fmt.Errorf("model: group %q is not one of the data's categories %q; add it to 'categories'", spec.Group, schema.Categories)
 	}
 	return nil
+}
+
+// groupIsColumn reports whether the model's group is a column that is read as Schema.Group, rather than as an input.
+func (s Spec) groupIsColumn(schema Schema) bool {
+	isInput := s.Program == nil && !schema.IsNumber() && slices.ContainsFunc(schema.Categories, func(text string) bool {
+		return strings.TrimSpace(text) == strings.TrimSpace(s.Group)
+	})
+	return s.Group != "" && schema.Edition.Has(edition.RankingMetrics) && !isInput && !strings.ContainsAny(s.Group, "(*")
+}
+
+// GroupColumn returns the Schema.Group with which the model's data must be read: that of the data, or else the model's
+// group if that is not one of the inputs in schema.
+func (s Spec) GroupColumn(schema Schema, dataGroup string) string {
+	if dataGroup == "" && s.groupIsColumn(schema) {
+		return s.Group
+	}
+	return dataGroup
 }
 
 // RankedWithin reports whether the loss compares records within groups, and returns the category that defines them, or

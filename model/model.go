@@ -32,9 +32,10 @@ type Model struct {
 	features       int // numeric features per record
 	inputs         int // of the first layer: the features, plus the factors of all categories if there are layers
 	classes        int
-	target         *Feature // nil for classification
-	outputs        int      // of the last layer
-	categories     int      // per record; 0 for a model without an embedding table
+	target         *Feature  // nil for classification
+	outputs        int       // of the last layer
+	categories     int       // per record; 0 for a model without an embedding table
+	pooling        []pooling // by category
 	factors        int
 	pairs          bool // add pairwise products of factors (factorization machine)
 	loss           *Loss
@@ -109,6 +110,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		categories: len(schema.Categories), factors: spec.Factors, loss: spec.lossFor(schema),
 	}
 	if err := m.setTasks(spec, schema); err != nil {
+		return nil, err
+	}
+	if err := m.setPooling(spec, schema); err != nil {
 		return nil, err
 	}
 	if err := m.setGroup(spec, schema); err != nil {

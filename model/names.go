@@ -28,7 +28,7 @@ type ValueName struct {
 func (c Category) AppendNames(dst []ValueName, fields []string) ([]ValueName, error) {
 	columns := Columns([]Category{c})
 	names := []ValueName{{}}
-	for i, term := range c.Terms {
+	for i, term := range c.keyTerms() {
 		values, err := term.names(fields[slices.Index(columns, term.Column)])
 		if err != nil {
 			return dst, err

@@ -197,7 +197,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 // lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
 // before end if there are too many rows.
 func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first, end int) (int, error) {
-	c.rowKeys, c.counts = c.rowKeys[:0], c.counts[:0]
+	c.rowKeys, c.counts, c.batch.ListWeights = c.rowKeys[:0], c.counts[:0], c.batch.ListWeights[:0]
 	for i := first; i < end; i++ {
 		for j, column := range r.Columns[:len(p.Columns)] {
 			c.fields[j] = column[i]
@@ -207,7 +207,7 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 		if c.rowKeys, column, err = c.keys.Read(c.rowKeys, c.fields); err != nil {
 			return i, &RecordError{Record: i, Column: p.Columns[column], Err: err}
 		}
-		c.counts = c.keys.AppendCounts(c.counts)
+		c.counts, c.batch.ListWeights = c.keys.AppendCounts(c.counts), c.keys.AppendWeights(c.batch.ListWeights)
 		if len(c.rowKeys) >= maxNamedRows {
 			end = i + 1
 		}

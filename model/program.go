@@ -106,14 +106,12 @@ func (p *Program) validate(s Spec) error {
 		return fmt.Errorf("model: 'factors' and 'pairs' apply only to built-in models; %s declares its own embeddings", p.Title())
 	case loss != nil && !loss.inPrograms:
 		return errBuiltInOnly(loss, p)
-	case s.Group != "":
-		return errBuiltInOnly(ranking, p)
 	}
 	return nil
 }
 
 func errBuiltInOnly(l *Loss, p *Program) error {
-	return fmt.Errorf("model: 'group' and the %s loss apply only to built-in models; define a custom loss in %s", l.Name, p.Title())
+	return fmt.Errorf("model: the %s loss applies only to built-in models; define a custom loss in %s", l.Name, p.Title())
 }
 
 // validate checks the invariants that New relies on, since a layout comes from user code.

@@ -185,6 +185,8 @@ type Schema struct {
 	Threshold *float32 `json:"threshold,omitempty"`
 	// Categories are the categorical features, in the syntax of ParseCategory.
 	Categories []string `json:"categories,omitempty"`
+	// ListGaps makes a missing value keep its position in a list, with a weight of 0 in Batch.ListWeights; see Reading.
+	ListGaps bool `json:"list_gaps,omitempty"`
 	// Raw are the columns that a program receives unparsed: text, or the content of files.
 	Raw []RawColumn `json:"raw,omitempty"`
 	// MissingValues, if non-nil, replaces the default missing-value markers; see Markers.
@@ -267,6 +269,9 @@ type Batch struct {
 	// ascending offsets: list i is Categories[Bags[i]-Bags[0] : Bags[i+1]-Bags[0]]. Since offsets are relative to
 	// Bags[0], a subslice is also valid.
 	Bags []uint32
+	// ListWeights is parallel to Categories: the weight of each value of a weighted list, 0 for a missing value that keeps
+	// its position, and 1 for any other. It may be nil if no list is weighted and no value is missing.
+	ListWeights []float32
 	// Table holds concatenated embedding rows, including all that Categories refers to.
 	Table []float32
 	// Draws is the key of the random stream for dropout. It differs for every training step and replica.

@@ -52,6 +52,8 @@ type Term struct {
 	known      []uint64
 	// equalValues merges all spellings of a value; see PlainValue.
 	equalValues bool
+	// keepsGaps makes a missing value keep its position in a list, which aligns parallel lists.
+	keepsGaps bool
 }
 
 // eachFunction is the function that splits a field into a list, and eachSeparator is its default separator.
@@ -68,6 +70,8 @@ const (
 	hashFunction       = "hash"
 	vocabularyFunction = "vocabulary"
 	exactFunction      = "exact"
+	// weightFunction yields the bits of a list's float32 weights. No definition can spell it.
+	weightFunction = "(weight)"
 )
 
 // maxSlots exceeds the size of any embedding table.
@@ -78,6 +82,9 @@ const otherValue = 0xd6e8feb86659fd93
 
 // IsList reports whether a field can have any number of values for the term.
 func (t Term) IsList() bool { return t.Separator != "" }
+
+// KeepsGaps reports whether a missing value keeps its position in the term's list.
+func (t Term) KeepsGaps() bool { return t.keepsGaps }
 
 // TakesTimes reports whether the term requires a time, or a list of times.
 func (t Term) TakesTimes() bool { return slices.Contains(timeFunctions, t.Function) }
@@ -107,8 +114,14 @@ func (t *Term) useEdition(e edition.Edition) {
 
 // equivalent reports whether two terms map fields to the same values.
 func (t *Term) equivalent(other *Term) bool {
-	return t.Column == other.Column && t.Separator == other.Separator && t.Words == other.Words && t.Function == other.Function && t.Width == other.Width &&
-		t.Slots == other.Slots && t.Order == other.Order && slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
+	return t.Column == other.Column && t.Separator == other.Separator && t.Words == other.Words && t.Order == other.Order &&
+		t.keepsGaps == other.keepsGaps && t.hasSameValues(*other)
+}
+
+// hasSameValues reports whether two terms apply the same function, to whichever columns.
+func (t Term) hasSameValues(other Term) bool {
+	return t.Function == other.Function && t.Width == other.Width && t.Slots == other.Slots &&
+		slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
 }
 
 // splitText splits text at the separators outside parentheses and quotes. A quote is recognized only after a comma, so
@@ -160,6 +173,8 @@ func parseTerm(text string) (Term, error) {
 		t.Function = ""
 		err := t.readSeparator(text, arguments)
 		return t, err
+	case sumFunction, meanFunction:
+		return Term{}, fmt.Errorf("%s pools a whole category; put the feature cross inside it, as in %[1]s(each(genres) * city)", t.Function)
 	case words:
 		if len(arguments) > 0 || strings.ContainsAny(t.Column, "(*") {
 			return Term{}, fmt.Errorf("%q expects a single column, as in words(message)", text)
@@ -315,6 +330,12 @@ func (t *Term) Text(field string) (uint64, error) {
 			return otherValue, nil
 		}
 		return value, nil
+	case weightFunction:
+		x, err := parseFinite(field)
+		if err != nil || math.Abs(x) > math.MaxFloat32 {
+			return 0, fmt.Errorf("the weight %.40q is not a number", field)
+		}
+		return uint64(math.Float32bits(float32(x))), nil
 	case binFunction, bucketFunction, logFunction:
 		x, err := parseFinite(field)
 		if err != nil {

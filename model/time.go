@@ -33,6 +33,9 @@ func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
 		for i := range category.Terms {
 			category.Terms[i].parser = parser
 			category.Terms[i].useEdition(s.Edition)
+			if term := &category.Terms[i]; s.ListGaps && term.IsList() && !term.Words {
+				term.keepsGaps = true
+			}
 		}
 	}
 	return categories, nil

@@ -92,6 +92,13 @@ func DecodeConfig(settings string) (Config, error) {
 	if c.Catalog != nil {
 		c.Model.Catalog = &c.Catalog.CatalogSpec
 	}
+	c.Data.Schema.Group = c.Model.GroupColumn(c.Data.Schema, c.Data.Schema.Group)
+	if v := c.Validation; v != nil {
+		v.Schema.Group = c.Model.GroupColumn(c.Data.Schema, v.Schema.Group)
+	}
+	if p := c.Model.Program; p != nil && p.Class == "" && c.Data.Selection.Downsamples() {
+		return c, fmt.Errorf("model: downsampled records have weights, which %s cannot receive; remove 'downsample' from the split step", p.Title())
+	}
 	if plan := c.Plan(0); plan.Validate() == nil {
 		for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
 			o.Schedule = o.Schedule.Over(plan.Steps())

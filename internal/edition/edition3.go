@@ -158,3 +158,18 @@ const BooleanNumbers Edition = 3
 // SeveralLabels lets a split have a list of labels, for multi-task models. It also lets a PyTorch module return a
 // dictionary, and its loss take a batch.
 const SeveralLabels Edition = 3
+
+// Rules for ranking data.
+const (
+	// ListPooling adds the categories sum(), mean() and "as".
+	ListPooling Edition = 3
+
+	// ListGaps makes a missing value keep its position in a list that a program receives. Earlier editions drop it.
+	ListGaps Edition = 3
+
+	// Downsampling adds the setting downsample of split.
+	Downsampling Edition = 3
+
+	// RankingMetrics adds the setting metrics of evaluate, the same metrics to compare, and groups that are not inputs.
+	RankingMetrics Edition = 3
+)

@@ -13,7 +13,7 @@ const minProbability = 0x1p-52
 
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool {
-	return slices.Contains([]string{"loss", "log_loss", "rmse", "mae", "calibration_error", PinballLoss, PoissonDeviance}, metric)
+	return slices.Contains([]string{"loss", "log_loss", "rmse", "mae", "calibration_error", NormalizedEntropy, PinballLoss, PoissonDeviance}, metric)
 }
 
 // mainMetric returns the metric by which the baseline and the importance of columns are judged.
@@ -43,6 +43,11 @@ func (r *Records) measure() (metrics map[string]float64, curves []Curves) {
 	if ndcg, ok := r.ndcg(); ok {
 		metrics["ndcg"] = ndcg
 	}
+	for _, m := range r.Requested {
+		if score, err := r.Score(m); err == nil {
+			metrics[m.String()] = score
+		}
+	}
 	if r.Task == Regression {
 		r.addRegressionMetrics(metrics)
 		return metrics, nil
@@ -65,9 +70,13 @@ func (r *Records) measure() (metrics map[string]float64, curves []Curves) {
 func (r *Records) logLoss() float64 {
 	var loss mean
 	for _, record := range r.list {
-		loss.add(-formula.Log(min(max(record.likelihood, minProbability), 1-minProbability)), record.Weight)
+		loss.add(record.logLoss(), record.Weight)
 	}
 	return loss.value()
+}
+
+func (r Record) logLoss() float64 {
+	return -formula.Log(min(max(r.likelihood, minProbability), 1-minProbability))
 }
 
 // meanTarget returns the mean label, and whether the labels differ.

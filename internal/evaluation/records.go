@@ -2,6 +2,7 @@ package evaluation
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,8 @@ type Records struct {
 	Classes   []string
 	HasGroups bool
 	Loss      Loss
+	// Requested are further metrics to compute.
+	Requested []Metric
 
 	list []Record
 	// scores has width() values per record: the predicted number, the probability of the second of two classes, or the
@@ -48,8 +51,14 @@ func (r *Records) width() int {
 	return 0
 }
 
-// Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 100 MB.
-func (r *Records) Capacity() int { return 8_000_000 / (7 + max(r.width(), 1)) }
+// Capacity returns the number of records that a report is computed from at most. It bounds the memory to about 100 MB,
+// unless metrics are requested: a sample of the records would break up their groups.
+func (r *Records) Capacity() int {
+	if len(r.Requested) > 0 {
+		return math.MaxInt32
+	}
+	return 8_000_000 / (7 + max(r.width(), 1))
+}
 
 // Memory estimates the bytes that the report of a dataset needs.
 func Memory(records int) int64 { return min(100*int64(records), 100<<20) }
@@ -77,7 +86,7 @@ func (r *Records) All() []Record { return r.list }
 
 // Empty returns records of the same task.
 func (r *Records) Empty() *Records {
-	return &Records{Task: r.Task, Classes: r.Classes, HasGroups: r.HasGroups, Loss: r.Loss}
+	return &Records{Task: r.Task, Classes: r.Classes, HasGroups: r.HasGroups, Loss: r.Loss, Requested: r.Requested}
 }
 
 // Select returns the records with the given values of Index. Records must have been added by ascending Index.

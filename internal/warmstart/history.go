@@ -95,6 +95,10 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		if skip[i] = min(l[digestOf(f)], f.Records); skip[i] > 0 {
 			seen = append(seen, path.Base(f.Path))
 		}
+		if skip[i] > 0 && skip[i] < f.Records && f.Dropped > 0 && !config.Again {
+			return fmt.Errorf("the model was trained on a part of %s, and 'downsample' can skip only whole files; "+
+				"pass only the new files to the split step, or hold out separate files with 'test'", path.Base(f.Path))
+		}
 	}
 	switch {
 	case config.Again:

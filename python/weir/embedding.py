@@ -33,7 +33,7 @@ class Embedding(torch.nn.Module):
         category: An entry of the `split` step's `categories`, or the column that the entry reads.
         dimension: The size of each embedding vector.
         length: For a list column, the number of values to keep from the end of each list, in order. Shorter lists are
-            padded with zeros on the left; see `mask`.
+            padded with zeros on the left, and a missing value keeps its position; see `mask`.
 
     Raises:
         ValueError: `dimension` or `length` is less than 1.
@@ -49,6 +49,8 @@ class Embedding(torch.nn.Module):
         self.rows: torch.nn.Parameter | None = None
         self._places: dict[int, int] = {}
         self._learned = False  # In a trained model, unknown values get a zero row.
+        self._shared: dict[str, str] = {}  # In a trained model, the category whose rows each category with `as` uses.
+        self._keeps_gaps = True
 
     def forward(self, *keys: object) -> torch.Tensor:
         """Return the embeddings of the current batch. Call the module without arguments."""
@@ -60,7 +62,7 @@ class Embedding(torch.nn.Module):
         return self._current_lookup()[0]
 
     def mask(self) -> torch.Tensor:
-        """Return a boolean tensor of shape `[records, length]` that is true for values and false for padding.
+        """Return a boolean tensor of shape `[records, length]` that is true for values, and false for padding and missing values.
 
         Raises:
             TypeError: The embedding has no `length`.
@@ -96,6 +98,10 @@ class Embedding(torch.nn.Module):
 
     def _look_up(self, records: Mapping[str, Sequence[Any]]) -> Lookup:
         column, category, separator = self._column()
+        if self._learned and self.length and self.category == column:  # The split may specify another separator.
+            category = next((name for name in self._shared if name.startswith(f"each({column},")), category)
+            separator = category.split('"')[1] if '"' in category else separator
+        category = self._shared.get(category, category)
         try:
             fields = records[column]
         except KeyError:
@@ -105,15 +111,20 @@ class Embedding(torch.nn.Module):
         mask = torch.zeros(len(fields), length)
         for i, field in enumerate(fields):
             values = _values(field, separator) if self.length else [_to_string(field)]
-            values = values[-length:]
+            values = [value for value in values if value is not None or self._keeps_gaps or not self.length][-length:]
             for j, value in enumerate(values, length - len(values)):
-                indices[i, j], mask[i, j] = self._row_index(rowhash.key(category, value)), 1
+                indices[i, j], mask[i, j] = self._row_index(rowhash.key(category, value)), float(value is not None or not self.length)
         table = self._grow_table()
         lookup = table[indices] * mask[:, :, None]
         return (lookup, mask) if self.length else (lookup[:, 0], None)
 
-    def load_rows(self, keys: Sequence[int], values: torch.Tensor) -> None:
-        """Load the rows of a trained model. See `weir.load`."""
+    def load_rows(self, keys: Sequence[int], values: torch.Tensor, schema: Mapping[str, Any] | None = None) -> None:
+        """Load the rows of a trained model, given the schema of its data. See `weir.load`."""
+        if schema is not None:
+            self._keeps_gaps = bool(schema.get("list_gaps"))
+            for text in schema.get("categories") or []:
+                if shared := re.fullmatch(r"\s*(?:\((.*)\)|(.*\)))\s+as\s+(.*?)\s*", text):
+                    self._shared[shared[1] or shared[2]] = shared[3]
         self._places, self._learned = {key: index for index, key in enumerate(keys)}, True
         self.rows = torch.nn.Parameter(values[:, : self.dimension].clone())
 
@@ -192,10 +203,10 @@ def _to_string(field: object) -> str | None:
     return text
 
 
-def _values(field: Any, separator: str) -> list[str]:
-    """Return the items of a list, or of a delimited string, as strings."""
+def _values(field: Any, separator: str) -> list[str | None]:
+    """Return the items of a list, or of a delimited string, as strings. A missing item is None."""
     if isinstance(field, str):
         field = field.split(separator)
     elif not isinstance(field, Sequence) and not hasattr(field, "__array__"):
         field = [field]
-    return [text for value in field if (text := _to_string(value)) is not None]
+    return [_to_string(value) for value in field]

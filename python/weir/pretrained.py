@@ -59,7 +59,7 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     keys, values = tensors.pop("categories/keys", None), tensors.pop("categories/rows", None)
     if keys is not None and values is not None:
         for embedding in embeddings(module).values():
-            embedding.load_rows([key & 2**64 - 1 for key in keys.tolist()], values)
+            embedding.load_rows([key & 2**64 - 1 for key in keys.tolist()], values, schema)
     expected = module.state_dict()
     if mismatched := [name for name, tensor in tensors.items() if name not in expected or expected[name].shape != tensor.shape]:
         raise ValueError(f"{kind.__name__}: does not match the trained model; tensor {mismatched[0]} is missing or has a different shape")

@@ -61,6 +61,9 @@ type Proposal struct {
 	// Warnings describe issues with the columns that a user should review before trusting the model.
 	Warnings []string
 
+	// Ratings is set if users rate items, for which Training is a matrix factorization.
+	Ratings bool
+
 	// FixedMemory is set if the default memory of a step does not grow to fit its model.
 	FixedMemory bool
 
@@ -101,8 +104,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	profile.Columns = slices.DeleteFunc(profile.Columns, func(c dataloader.Column) bool { return slices.Contains(o.Text, c.Name) })
 	for i := range profile.Columns {
 		c := &profile.Columns[i]
-		isTime := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // Its parts generalize; its values do not.
-		c.Categorical = (c.Categorical || slices.Contains(o.Categorical, c.Name)) && !isTime
+		isDate := c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate // Its parts generalize; its values do not.
+		c.Categorical = (c.Categorical || slices.Contains(o.Categorical, c.Name)) && !isDate
 	}
 	if profile.Records == 0 {
 		return nil, fmt.Errorf("%s: %s", data, explainNoRecords(profile))
@@ -136,7 +139,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		emptyLabelError += " or listed in missing_values; if that value is a class, remove it from the list"
 	}
 	p.allowBadRecords(target.Missing, emptyLabelError)
-	if isRegression(target, profile.Records) {
+	pair := findRatings(profile, labelIndex)
+	if p.Ratings = pair != nil; p.Ratings || isRegression(target, profile.Records) {
 		p.Deviation = target.Numbers.Deviation
 		p.allowBadRecords(target.Odd, target.FirstOdd)
 		if target.Outlier != nil {
@@ -163,6 +167,10 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 		if c.Foreign {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: ignored; it is missing from %s", oneLine(c.Name), oneLine(c.Without)))
+			continue
+		}
+		if c.Categorical = c.Categorical || slices.Contains(pair, i); p.Ratings && isTime(c) {
+			p.Ignore = append(p.Ignore, Decision{c.Name, "Matrix factorization uses only the user and the item."})
 			continue
 		}
 		// R writes a missing value as NA. If the table also has another marker or real nulls, NA is probably a code.
@@ -195,6 +203,9 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		return nil, fmt.Errorf("%s: no usable feature columns besides the label %s%s", data, target.Name, strings.Join(reasons, ""))
 	}
 	p.Training = p.chooseTraining(profile.Records, p.effectiveRecords(target, profile.Records), values)
+	if p.Ratings {
+		p.Training = Shape{Records: float64(profile.Records) * (1 - holdout)}.Factorization()
+	}
 	p.Bar = p.baseline(target, profile.Records, o.Edition)
 	p.warnOfRareClass(target, profile.Records)
 	p.warnOfTrend(target, p.timeColumns, numeric)

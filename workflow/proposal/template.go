@@ -97,6 +97,8 @@ const descentTemplate = `{{define "descent"}}
 {{- range .Units}}
           - {type: dense, units: {{.}}, activation: relu}
 {{- end}}
+{{- else if .Factors}}
+      model: {factors: {{.Factors}}} # Embedding size of each user and item.
 {{- end}}
 {{- if .Optimizer}}
       optimizer: {{.Optimizer}}

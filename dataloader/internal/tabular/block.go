@@ -19,6 +19,8 @@ type Block struct {
 	Classes  []int32   // class indexes from Layout.Classify; empty if the label is numeric
 	Weights  []float32 // empty without Layout.Weight
 	Groups   []uint64  // empty without Layout.Group
+
+	ListWeights []float32 // parallel to Keys; empty unless model.Keys.HasWeights
 }
 
 // Filter removes, in place, the records for which keep returns false.
@@ -44,6 +46,9 @@ func (b *Block) Filter(keep func(row int) bool) {
 				copyRow(b.Weights, kept, row, numWeights)
 				copyRow(b.Groups, kept, row, numGroups)
 				copy(b.Keys[to:to+numKeys], b.Keys[from:])
+				if len(b.ListWeights) > 0 {
+					copy(b.ListWeights[to:to+numKeys], b.ListWeights[from:])
+				}
 			}
 			kept++
 			to += numKeys
@@ -51,6 +56,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 		from += numKeys
 	}
 	b.Rows, b.Features, b.Keys = kept, b.Features[:kept*width], b.Keys[:to]
+	b.ListWeights = b.ListWeights[:min(to, len(b.ListWeights))]
 	b.Counts, b.Classes = b.Counts[:kept*numCounts], b.Classes[:kept*numClasses]
 	b.Weights, b.Groups = b.Weights[:kept*numWeights], b.Groups[:kept*numGroups]
 }
@@ -82,7 +88,7 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 	l := r.Columns()
 	width := len(l.Features)
 	b.Rows, b.Features, b.Keys, b.Classes = 0, slices.Grow(b.Features[:0], BlockRows*width), b.Keys[:0], b.Classes[:0]
-	b.Counts = b.Counts[:0]
+	b.Counts, b.ListWeights = b.Counts[:0], b.ListWeights[:0]
 	hasLists := l.Categories.HasLists()
 	for !r.done && b.Rows < BlockRows {
 		b.Features = b.Features[:(b.Rows+1)*width]
@@ -91,7 +97,11 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 			r.done, b.Features = true, b.Features[:b.Rows*width]
 			break
 		}
-		r.count++
+		if r.count++; err == nil && hasLists {
+			if column, problem := l.Categories.Check(); problem != nil {
+				err = r.WrapError(column, problem)
+			}
+		}
 		if err != nil {
 			if err := l.Bad.Skip(r.count-1, err); err != nil {
 				return err
@@ -116,6 +126,7 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 		b.Keys = append(b.Keys, l.Keys...)
 		if hasLists {
 			b.Counts = l.Categories.AppendCounts(b.Counts)
+			b.ListWeights = l.Categories.AppendWeights(b.ListWeights)
 		}
 		b.Rows++
 	}

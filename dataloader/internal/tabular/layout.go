@@ -180,7 +180,7 @@ func anyTerm(categories []model.Category, column string, match func(model.Term) 
 func needsParsing(t model.Term) bool { return t.Function != "" }
 
 // needsWholeField reports whether a term needs the whole field, rather than the elements between each ListSeparator.
-func needsWholeField(t model.Term) bool { return t.Separator != ListSeparator }
+func needsWholeField(t model.Term) bool { return t.Separator != ListSeparator || t.KeepsGaps() }
 
 // SetCategoryCached is SetCategory with a cache, for columns that are expensive to parse.
 func (l *Layout) SetCategoryCached(i int, field string) error {

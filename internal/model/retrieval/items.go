@@ -46,7 +46,7 @@ func Encode(c *model.Catalog, m *model.Model) (*Items, error) {
 			return nil, fmt.Errorf("catalog: item %q: column %s: %w", name, columns[invalid], err)
 		}
 		if reader.HasLists() {
-			counts = reader.AppendCounts(counts)
+			counts, it.all.ListWeights = reader.AppendCounts(counts), reader.AppendWeights(it.all.ListWeights)
 		}
 	}
 	if counts != nil {
@@ -109,7 +109,7 @@ func (it *Items) Vectors(ctx context.Context, w Weights) ([]float32, error) {
 
 // reset empties a batch and keeps its buffers.
 func reset(b *model.Batch) {
-	*b = model.Batch{Features: b.Features[:0], Categories: b.Categories[:0], Bags: b.Bags[:0]}
+	*b = model.Batch{Features: b.Features[:0], Categories: b.Categories[:0], Bags: b.Bags[:0], ListWeights: b.ListWeights[:0]}
 }
 
 // appendRecord appends the inputs of a record of src, which has the given number of categories, except for the category
@@ -127,6 +127,9 @@ func appendRecord(dst, src *model.Batch, record, categories, skip int) {
 		}
 		first, end := span(src, record*categories+category)
 		dst.Categories = append(dst.Categories, src.Categories[first:end]...)
+		if src.ListWeights != nil {
+			dst.ListWeights = append(dst.ListWeights, src.ListWeights[first:end]...)
+		}
 		if src.Bags != nil {
 			dst.Bags = append(dst.Bags, uint32(len(dst.Categories)))
 		}

@@ -9,6 +9,8 @@ const known = new Map<string, { title: string; better: number }>([
   ['ndcg', { title: 'NDCG@10', better: 1 }],
   ['average_precision', { title: 'Average precision', better: 1 }],
   ['log_loss', { title: 'Log loss', better: -1 }],
+  ['normalized_entropy', { title: 'Normalized entropy', better: -1 }],
+  ['mrr', { title: 'MRR', better: 1 }],
   ['precision', { title: 'Precision', better: 1 }],
   ['recall', { title: 'Recall', better: 1 }],
   ['f1', { title: 'F1', better: 1 }],
@@ -22,7 +24,13 @@ const known = new Map<string, { title: string; better: number }>([
   ['unknown_share', { title: 'Unseen categories', better: 0 }],
 ])
 
-export const titleOf = (metric: string): string => known.get(metric)?.title ?? metric
+/** describe also knows the ranking metrics with a cutoff, such as recall@10. */
+function describe(metric: string): { title: string; better: number } | undefined {
+  if (!/^(ndcg|recall|mrr)@\d+$/.test(metric)) return known.get(metric)
+  return { title: metric.toUpperCase().replace('RECALL', 'Recall'), better: 1 }
+}
+
+export const titleOf = (metric: string): string => describe(metric)?.title ?? metric
 
 /** metricNames returns the names that occur in any of the sets, the known ones first. */
 export function metricNames(sets: readonly Metrics[]): string[] {
@@ -32,7 +40,7 @@ export function metricNames(sets: readonly Metrics[]): string[] {
 
 /** judge reports whether a difference in a metric is an improvement, or returns '' if that is not defined. */
 export function judge(metric: string, difference: number): 'better' | 'worse' | '' {
-  const gain = difference * (known.get(metric)?.better ?? 0)
+  const gain = difference * (describe(metric)?.better ?? 0)
   return gain > 0 ? 'better' : gain < 0 ? 'worse' : ''
 }
 

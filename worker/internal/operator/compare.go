@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -20,11 +21,13 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	if config.Model.IsImported() && config.Against != nil && !config.Against.IsImported() {
 		config.Data = config.Data.WithSchema(config.Against.Schema) // An imported model adopts the label and classes of the other.
 	}
+	config.Metric = cmp.Or(config.RankingMetric, config.Metric)
+	config.Data.Schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, config.Data.Schema.Group)
 	candidate, err := scoreForComparison(ctx, step, &config, config.Model, nil)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
 	}
-	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unlabeled, "score": candidate.evaluation.Metrics()[config.Metric]}
+	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unlabeled, "score": candidate.score}
 	if config.Against == nil {
 		outputs["better"] = true
 		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
@@ -44,8 +47,8 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	if err := cmp.Or(checkSameTask(candidate.data.Schema, baseline.data.Schema), checkSameRecords(candidate.labels, baseline.labels)); err != nil {
 		return nil, Permanent(err)
 	}
-	outputs["score_against"] = baseline.evaluation.Metrics()[config.Metric]
-	result, err := candidate.evaluation.Compare(baseline.evaluation, config.Confidence)
+	outputs["score_against"] = baseline.score
+	result, err := candidate.compare(baseline, config.Metric, config.Confidence)
 	if err != nil {
 		return nil, Permanent(err)
 	}
@@ -69,7 +72,11 @@ type scoredModel struct {
 	evaluation *model.Evaluation
 	data       dataloader.Dataset
 	labels     []float32
-	unlabeled  int
+	score      float64
+	// samples and the positive class are set only for a metric of package evaluation.
+	samples   []evaluation.Sample
+	positive  string
+	unlabeled int
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
@@ -85,13 +92,17 @@ func scoreForComparison(ctx context.Context, step Step, config *workflow.Compare
 	}
 	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unlabeled: s.unlabeled}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
+	v.labels = canonicalLabels(s.Table, data.Schema)
+	if m, err := evaluation.ParseMetric(config.Metric); err == nil && (m.Kind != evaluation.GroupAUC || data.Schema.IsNumber()) {
+		return v, v.scoreSamples(ctx, s, data, m, candidate)
+	}
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)
 	}
 	if err := s.evaluateAll(ctx, v.evaluation, data); err != nil {
 		return nil, err
 	}
-	v.labels = canonicalLabels(s.Table, data.Schema)
+	v.score = v.evaluation.Metrics()[config.Metric]
 	return v, nil
 }
 

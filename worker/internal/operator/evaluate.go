@@ -31,6 +31,7 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	} else if config.Seen != nil {
 		return nil, Permanent(errors.New("'seen' applies only to a model with a catalog; remove it"))
 	}
+	schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, schema.Group)
 	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	records := s.Table.Records() - s.unlabeled
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.Reports) {
 		s.collect(data)
-		if err := s.choosePositive(config.Positive); err != nil {
+		if err := cmp.Or(s.request(config.Metrics), s.choosePositive(config.Positive)); err != nil {
 			return nil, err
 		}
 	}
@@ -55,6 +56,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
 	}
 	s.correctCalibration(outputs, s.collected)
+	if err := s.addRequested(step, outputs); err != nil {
+		return nil, err
+	}
 	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
 		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
 	}

@@ -132,6 +132,12 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	}
 	step.Logger.Info("data split", "files", len(files), "train", train.Records, "test", test.Records, "bad", bad,
 		"features", len(train.Schema.Features), "classes", len(train.Schema.Classes))
+	if len(config.Downsample) > 0 {
+		if train, err = train.Downsampled(ctx, step.files().Open, config.Downsample, step.Spec.GetSeed()); err != nil {
+			return nil, DataError(err)
+		}
+		step.Logger.Info("training set downsampled", "records", train.Records)
+	}
 	outputs := map[string]any{"train": train, "test": test, "records": all, "bad_records": bad, "merged_values": merged}
 	if parts.Validation != nil {
 		outputs["validation"] = parts.Validation

@@ -17,6 +17,8 @@ type CompareConfig struct {
 	Against *model.Trained `json:"against,omitempty"`
 	// Metric names a metric of package model. If it is empty, the model's main metric is used.
 	Metric string `json:"metric,omitempty"`
+	// RankingMetric stands for a Metric that earlier releases lack, like SplitConfig.Robust.
+	RankingMetric string `json:"ranking_metric,omitempty"`
 	// Confidence is the confidence level of the interval, in (0, 1).
 	Confidence float64 `json:"confidence,omitempty"`
 	// AtLeast is the minimum improvement, and Tolerance the non-inferiority margin. At most one of them is set.
@@ -34,7 +36,7 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "New model."},
 		Setting{Name: "against", Type: Type{Kind: Model}, Doc: "Baseline model. If there is no baseline yet, the new model counts as better."},
-		Setting{Name: "metric", Type: OneOf(model.Accuracy, model.LogLoss, model.AreaROC, model.GroupROC, model.RMSE), Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss or poisson_deviance for the quantile or poisson loss, and auc or group_auc for ranking."},
+		Setting{Name: "metric", Type: comparedMetricType, Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss or poisson_deviance for the quantile or poisson loss, and auc or group_auc for ranking."},
 		Setting{Name: "confidence", Default: 0.95, Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: "Confidence level of the interval that the outputs 'low' and 'high' report."},
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
@@ -52,6 +54,7 @@ var _ = register(Operator{
 	},
 	Gang: oneWorker, Retries: 1,
 	rule: func(config map[string]any, _ *syntax.Node) (setting, problem string) {
+		moveRankingMetric(config)
 		if config["at_least"] != nil && config["tolerance"] != nil {
 			return "tolerance", "'at_least' requires an improvement, but 'tolerance' allows a regression; remove one of them"
 		}

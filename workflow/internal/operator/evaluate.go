@@ -14,6 +14,8 @@ type EvaluateConfig struct {
 	Label string `json:"label,omitempty"`
 	// Slices are categorical features (see model.ParseCategory) whose values are also scored separately.
 	Slices []string `json:"slices,omitempty"`
+	// Metrics are further metrics; see evaluation.ParseMetric.
+	Metrics []string `json:"metrics,omitempty"`
 	// Importance turns permutation importance on or off. If it is nil, the cost decides.
 	Importance *bool `json:"importance,omitempty"`
 	// Positive names the positive class of a binary classifier.
@@ -34,6 +36,7 @@ var _ = register(Operator{
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
+		metricsSetting,
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
 		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
 		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class."},
@@ -70,5 +73,5 @@ var _ = register(Operator{
 		{Name: "items", Kind: Integer, Doc: "For a model with a catalog: number of items that were ranked."},
 		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 	},
-	Gang: oneWorker, Retries: 1, rule: categoryRule("slices"),
+	Gang: oneWorker, Retries: 1, rule: evaluateRule, moreOutputs: requestedOutputs,
 })

@@ -48,6 +48,8 @@ type Operator struct {
 	warn func(step syntax.Field, p *syntax.Reporter)
 	// checkColumns, if set, reports columns that the compiled settings name but the tables do not have.
 	checkColumns func(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string)
+	// moreOutputs, if set, returns the outputs whose names the settings of a step determine.
+	moreOutputs func(with *syntax.Node) []Output
 	// position orders the operators in lists and documentation. Those without one follow, sorted by name.
 	position int
 }
@@ -104,6 +106,9 @@ func (o *Operator) ForStep(settings *syntax.Node) *Operator {
 	step.Outputs = slices.DeleteFunc(slices.Clone(o.Outputs), func(output Output) bool {
 		return output.Needs != "" && settings.Get(output.Needs) == nil
 	})
+	if o.moreOutputs != nil {
+		step.Outputs = append(step.Outputs, o.moreOutputs(settings)...)
+	}
 	return &step
 }
 

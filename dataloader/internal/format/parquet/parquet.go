@@ -135,7 +135,7 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 			b.Classes = append(b.Classes, int32(class))
 		}
 	}
-	b.Keys, b.Counts = b.Keys[:0], b.Counts[:0]
+	b.Keys, b.Counts, b.ListWeights = b.Keys[:0], b.Counts[:0], b.ListWeights[:0]
 	if r.Categories.HasLists() {
 		r.appendListKeys(b)
 		return
@@ -154,6 +154,11 @@ func (r *Reader) appendListKeys(b *tabular.Block) {
 		}
 		b.Keys = r.Categories.Append(b.Keys)
 		b.Counts = r.Categories.AppendCounts(b.Counts)
+		b.ListWeights = r.Categories.AppendWeights(b.ListWeights)
+		if index, err := r.Categories.Check(); err != nil {
+			c := r.termColumns[slices.IndexFunc(r.termColumns, func(c *columnReader) bool { return c.index == index })]
+			c.reject(row-c.done, err)
+		}
 	}
 }
 

@@ -1,0 +1,106 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The functions that pool a list, and the keyword that shares the rows of another category.
+const (
+	sumFunction  = "sum"
+	meanFunction = "mean"
+	asKeyword    = "as"
+)
+
+// cutShared splits "definition as other". A definition must end in a parenthesis unless isBare is set, because the name
+// of a column may contain " as ".
+func cutShared(text string, isBare bool) (definition, other string, found bool) {
+	words := splitText(text, ' ')
+	for i, word := range words {
+		if word != asKeyword {
+			continue
+		}
+		if definition = strings.TrimSpace(strings.Join(words[:i], " ")); isBare || strings.HasSuffix(definition, ")") {
+			return definition, strings.Join(words[i+1:], " "), true
+		}
+	}
+	return text, "", false
+}
+
+// parseShared parses the category "definition as other".
+func parseShared(definition, other string) (Category, error) {
+	if strings.HasPrefix(definition, "(") {
+		definition = definition[1 : len(definition)-1]
+	}
+	c, err := parsePooled(definition)
+	if err != nil {
+		return c, err
+	}
+	owner, err := parsePooled(other)
+	if err != nil {
+		return c, err
+	}
+	if !slices.EqualFunc(c.keyTerms(), owner.keyTerms(), Term.hasSameValues) {
+		return c, fmt.Errorf("%s and %s apply different functions, so equal values would not share a row; "+
+			"apply the same to both, as in hash(each(history), 1000) as hash(item, 1000)", c, owner)
+	}
+	c.Shares = owner.String()
+	return c, nil
+}
+
+// parsePooled parses a feature cross, which may be the argument of sum or mean.
+func parsePooled(text string) (Category, error) {
+	function, rest, _ := strings.Cut(strings.TrimSpace(text), "(")
+	inner, isCall := strings.CutSuffix(rest, ")")
+	if function = strings.TrimSpace(function); !isCall || function != sumFunction && function != meanFunction || len(splitText(text, '*')) > 1 {
+		return parseCross(text)
+	}
+	arguments := splitText(inner, ',')
+	c, err := parseCross(arguments[0])
+	if err != nil {
+		return c, err
+	}
+	list := slices.IndexFunc(c.Terms, Term.IsList)
+	if c.Sums = function == sumFunction; list < 0 || len(arguments) > 2 {
+		return c, fmt.Errorf("%s expects a list and optionally a column of weights, as in %[1]s(each(history), ratings)", function)
+	}
+	if len(arguments) == 1 {
+		return c, nil
+	}
+	weights, err := parseTerm(strings.TrimSpace(arguments[1]))
+	if err != nil || weights.Function != "" || weights.IsList() || c.Terms[list].Words {
+		return c, fmt.Errorf("weighted pooling expects each() and the name of a column that lists one number per value, as in %s(each(history), ratings)", function)
+	}
+	weights.Function, weights.Separator, weights.keepsGaps = weightFunction, c.Terms[list].Separator, true
+	c.Terms[list].keepsGaps = true
+	c.Terms = append(c.Terms, weights)
+	return c, nil
+}
+
+// ResolveShared checks that every category with "as" names another of the definitions. It returns them in the form that
+// ParseCategory reads, in which "previous as item" is "(previous) as item", unless isColumn reports that a column has
+// that very name.
+func ResolveShared(definitions []string, isColumn func(name string) bool) ([]string, error) {
+	categories, err := ParseCategories(definitions)
+	if err != nil {
+		return nil, err
+	}
+	isOwner := func(text string) bool {
+		return slices.ContainsFunc(categories, func(c Category) bool { return c.String() == text })
+	}
+	resolved := slices.Clone(definitions)
+	for i, c := range categories {
+		if c.Shares != "" && !isOwner(c.Shares) {
+			return nil, fmt.Errorf("category %q: %s is not one of the categories; add it, or name a category that has rows of its own", definitions[i], c.Shares)
+		}
+		definition, other, found := cutShared(definitions[i], true)
+		if owner, err := ParseCategory(other); !found || c.Shares != "" || err != nil || !isOwner(owner.String()) ||
+			!slices.ContainsFunc(c.Terms, func(t Term) bool { return strings.Contains(t.Column, " "+asKeyword+" ") && !isColumn(t.Column) }) {
+			continue
+		}
+		resolved[i] = fmt.Sprintf("(%s) %s %s", definition, asKeyword, other)
+	}
+	_, err = ParseCategories(resolved)
+	return resolved, err
+}

@@ -1,0 +1,62 @@
+package proposal
+
+import (
+	"regexp"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+)
+
+// Column names that indicate interaction data.
+var (
+	userName   = regexp.MustCompile(`(?i)^(user|customer|member|visitor|reviewer|listener|account)[_ -]?(id)?$|^uid$`)
+	itemName   = regexp.MustCompile(`(?i)^(item|product|movie|book|song|track|article|video|game|business|recipe)[_ -]?(id)?$|^(iid|sku|isbn|asin)$`)
+	ratingName = regexp.MustCompile(`(?i)(^|[_ -])(rating|stars|score)$`)
+)
+
+const (
+	// minRatings is the mean number of ratings per user and per item from which factors can be learned.
+	minRatings = 5
+	// ratingPenalty, divided by the global batch size, is the L2 strength of the factors. The gradient of a row is divided
+	// by that size, and its penalty is not.
+	ratingPenalty = 0.4
+)
+
+// findRatings returns the indexes of the user and the item column, or nil unless the table is essentially a matrix of
+// ratings: a table with other features than times is left to the general rules.
+func findRatings(profile *dataloader.Profile, label int) (pair []int) {
+	if target := profile.Columns[label]; target.Numbers == nil || target.Categorical || target.Distinct < 3 || !ratingName.MatchString(target.Name) {
+		return nil
+	}
+	for _, name := range []*regexp.Regexp{userName, itemName} {
+		i := slices.IndexFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
+		if i < 0 || profile.Columns[i].Distinct*minRatings > profile.Records {
+			return nil
+		}
+		pair = append(pair, i)
+	}
+	for i, c := range profile.Columns {
+		if i != label && !slices.Contains(pair, i) && !isTime(c) && !c.IsRowNumber() {
+			return nil
+		}
+	}
+	return pair
+}
+
+func isTime(c dataloader.Column) bool {
+	return c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate || c.Stamps
+}
+
+// Factorization proposes matrix factorization with biases.
+func (s Shape) Factorization() Training {
+	const batch, epochs = 1024, 20
+	t := s.schedule(minSteps, epochs)
+	if s.Records >= batch*minSteps/epochs {
+		t.Batch = max(t.Batch, batch/replicas)
+	}
+	t.Why = "Matrix factorization, because users rate items. Without l2, the factors would overfit."
+	t.Factors = 16
+	t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.1}
+	t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: ratingPenalty / float64(t.Batch*replicas)}
+	return t
+}
