@@ -31,6 +31,9 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
+	if config.Catalog != nil {
+		return nil, errors.New("single-process training does not support a catalog")
+	}
 	if config.Model.Trees != nil {
 		return nil, errors.New("single-process training does not support trees")
 	}
