@@ -147,6 +147,9 @@ steps:
 		if (compileErr == nil) != test.valid {
 			t.Errorf("%s instead of %s: valid is %v for Compile: %v", test.new, test.old, !test.valid, compileErr)
 		}
+		if test.old == "label: 5, " {
+			continue // Only the compiler knows whether the split trains a model with a catalog, which needs no label.
+		}
 		if err := validate(t, schema, source); (err == nil) != test.valid && !strings.Contains(test.new, "inputs.n") && !strings.Contains(test.new, "steps.split.records") {
 			t.Errorf("%s instead of %s: valid is %v for the schema: %v", test.new, test.old, !test.valid, err)
 		}

@@ -129,11 +129,13 @@ if TYPE_CHECKING:
         image: Sequence[int]
         """For image layers: height and width of an image, followed by the number of channels if there is more than one."""
         factors: int
-        """Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions."""
+        """Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions. With a catalog, it is the size of the query and item vectors."""
         pairs: bool
         """Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."""
-        loss: Literal["cross_entropy", "mse", "ranking", "poisson", "quantile"]
-        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Trees also accept 'poisson' for counts, and 'quantile'. Default: cross_entropy or mse, depending on the label."""
+        loss: Literal["cross_entropy", "mse", "ranking", "softmax", "poisson", "quantile"]
+        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Trees also accept 'poisson' for counts, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."""
+        label_weights: Mapping[str, float]
+        """With several labels: factor of each label's loss, such as {buy: 5}. Default: 1."""
         trees: TrainModelTrees
         """Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."""
         command: Sequence[str]
@@ -144,6 +146,26 @@ if TYPE_CHECKING:
         """Directory that contains the code for 'class' or 'command', relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."""
         group: str
         """Binary classification: a categorical feature that groups the records, such as user. The ranking loss compares records only within a group, and the evaluate operator reports group_auc."""
+
+    class TrainCatalog(TypedDict, total=False):
+        by: str
+        """Categorical column that names the item. All other inputs of the data form the query."""
+        data: File
+        """Table with one record per item: the column 'by' and the item's features. Default: the items of the training set, and those of the earlier model in a warm start."""
+        categories: Sequence[str]
+        """Categorical features of an item in 'data', written as in the split step."""
+        numbers: Sequence[str]
+        """Numeric columns of 'data' to use as features. They are standardized, and a missing value is replaced by the mean."""
+        repeats: bool
+        """Whether users choose the same item again. By default, the items that a user chose in training are neither negatives nor candidates in an evaluation."""
+
+    class TrainNegatives(TypedDict, total=False):
+        samples: int
+        """Number of items to sample for each record. Default: 32."""
+        power: float
+        """An item is sampled in proportion to this power of its frequency in the training set, so 0 is uniform. Default: 0.5."""
+        batch: bool
+        """In-batch negatives: use the items of the other records in the replica's batch instead of samples."""
 
     class TrainOptimizerSchedule(TypedDict, total=False):
         name: Literal["constant", "step", "cosine", "inverse_sqrt"]
@@ -283,6 +305,12 @@ if TYPE_CHECKING:
         promote: Literal["never", "better", "equal"]
         """When to promote the candidate automatically: 'better' promotes it if it is better, and 'equal' also promotes it if the difference is within 'margin'. In both cases, a worse candidate is rolled back automatically. Default: never."""
 
+    class DeployLabels(TypedDict, total=False):
+        window: str
+        """How long after a request its feedback counts, from 1s to 24h."""
+        otherwise: float
+        """Label of a record that receives no feedback. Default: missing; a record without any label is left out."""
+
     class PredictRead(TypedDict, total=False):
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
@@ -382,8 +410,9 @@ def split(
     data: File,
     header: Sequence[str] | None = None,
     read: SplitRead | None = None,
-    label: str,
-    predict: Literal["class", "number"] | None = None,
+    label: str | Sequence[str] | None = None,
+    positives: bool | None = None,
+    predict: Literal["class", "number"] | Mapping[str, Literal["class", "number"]] | None = None,
     classes: Sequence[str] | None = None,
     test: File | None = None,
     holdout: float | None = None,
@@ -413,8 +442,9 @@ def split(
     data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
     header: Column names, for CSV files without a header row. Default: the first line of the file.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
-    label: Target column to predict. All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories.
-    predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. Default: class.
+    label: Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'.
+    positives: The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set.
+    predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class.
     classes: Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data.
     test: Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted.
     holdout: Fraction of the records to hold out as the test set. With 0, the test set is empty. Default: 0.2.
@@ -473,11 +503,13 @@ def train(
     validation: Any | None = None,
     validate_every: int | None = None,
     patience: int | None = None,
-    score: Literal["log_loss", "accuracy", "auc", "group_auc", "rmse"] | None = None,
+    score: Literal["log_loss", "accuracy", "auc", "group_auc", "rmse", "ndcg@10", "recall@10", "recall@100", "mrr"] | None = None,
     from_: Model | str | None = None,
     optimizer_state: bool | None = None,
     again: bool | None = None,
     model: TrainModel | type[Any] | None = None,
+    catalog: TrainCatalog | None = None,
+    negatives: TrainNegatives | None = None,
     environment: Mapping[str, str] | None = None,
     optimizer: TrainOptimizer | None = None,
     table: TrainTable | None = None,
@@ -509,11 +541,13 @@ def train(
     validation: Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'.
     validate_every: Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does.
     patience: Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping.
-    score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking.
+    score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog.
     from_: Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns.
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
     again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
     model: Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label.
+    catalog: Train a retrieval model, which finds the best items of a catalog for a query. The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.
+    negatives: For 'catalog': the items with which the chosen item of a record is compared.
     environment: Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.
     optimizer: Optimizer and its hyperparameters. Required unless the model has 'trees'.
     table: Embedding table for categorical features.
@@ -544,7 +578,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -578,7 +612,7 @@ class Evaluate(graph.Outputs):
     poisson_deviance: float
     """For the poisson loss: mean Poisson deviance."""
     baseline: float
-    """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking."""
+    """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."""
     beats_baseline: bool
     """Whether the model is better than the baseline."""
     report: Table
@@ -589,6 +623,12 @@ class Evaluate(graph.Outputs):
     """For a model with categorical features: fraction of the categorical values in the data that were not seen in training. The model has no information about these values."""
     records: int
     """Number of records."""
+    labels: list[Any]
+    """For a model with several labels: the metrics of each, over the records that have it."""
+    queries: int
+    """For a model with a catalog: number of queries over which ndcg@10, recall@10 and mrr are averaged."""
+    items: int
+    """For a model with a catalog: number of items that were ranked."""
     slices: list[Any]
     """The same metrics for each value of each slice."""
 
@@ -600,8 +640,10 @@ def evaluate(
     slices: Sequence[str] | None = None,
     importance: bool | None = None,
     positive: str | None = None,
+    seen: Any | None = None,
     weight: str | None = None,
     group: str | None = None,
+    label: str | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
     """Compute metrics and an evaluation report for a model on held-out data.
@@ -611,8 +653,10 @@ def evaluate(
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
     importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
     positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class.
+    seen: For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files.
     weight: Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns.
     group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
+    label: For a model with several labels: the label that the outputs and the report describe. Default: the first.
     """
     return _add(Evaluate, "evaluate", locals())
 
@@ -666,6 +710,7 @@ def deploy(
     model: Model | str,
     name: str | None = None,
     replicas: int | str | None = None,
+    shards: int | None = None,
     isolated: bool | None = None,
     memory: int | str | None = None,
     traffic: float | None = None,
@@ -676,6 +721,7 @@ def deploy(
     log: float | bool | None = None,
     keep: Sequence[str] | None = None,
     keep_columns: Sequence[str] | None = None,
+    labels: Mapping[str, DeployLabels] | None = None,
     metrics: Mapping[str, str] | None = None,
     slices: Sequence[str] | None = None,
     follow: bool | None = None,
@@ -688,6 +734,7 @@ def deploy(
     model: Model version to serve. A trained model that is not registered yet is exported first, under the name of the deployment or of the workflow.
     name: Name of the deployment. Default: the name of the model.
     replicas: Number of processes that keep the model loaded. A range such as 1..8 enables autoscaling. With 0 (scale to zero), the model is loaded when a request arrives. Default: unchanged, or 1 for a new deployment.
+    shards: Number of processes among which each replica divides the embedding table. More than 1 gives the deployment replicas × shards dedicated processes. The number grows if no node has the memory for a shard. Default: unchanged, or 1 for a new deployment.
     isolated: Run the deployment in dedicated processes. By default, models share processes unless the step sets 'resources'.
     memory: Memory for each process, such as 2GiB. Setting it gives the deployment dedicated processes. Default: as much as its models need.
     traffic: Fraction of the requests to send to the candidate until it is promoted or rolled back manually.
@@ -698,6 +745,7 @@ def deploy(
     log: Fraction of the requests to store with their predictions in the request log, for training or inspection. Default: unchanged, or 0 for a new deployment.
     keep: Columns of a request, such as an order ID, that the request log stores although the model does not read them. An empty list removes all. Default: unchanged.
     keep_columns: Same as keep, which is the preferred name.
+    labels: Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.
     metrics: Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged.
     slices: Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged.
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
@@ -774,6 +822,7 @@ def compare(
     confidence: float | None = None,
     at_least: float | None = None,
     tolerance: float | None = None,
+    label: str | None = None,
     **options: Unpack[Options],
 ) -> Compare:
     """Test whether a model is significantly better than a baseline. Both models are scored on the same records.
@@ -785,6 +834,7 @@ def compare(
     confidence: Confidence level of the interval that the outputs 'low' and 'high' report. Default: 0.95.
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
+    label: For a model with several labels: the label by which the models are compared. Default: the first.
     """
     return _add(Compare, "compare", locals())
 

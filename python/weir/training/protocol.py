@@ -63,7 +63,7 @@ class Handlers:
         text, _, seed = line.rpartition(_SEED)
         text, _, number = text.partition(_STEP)
         trained = self._require_module()
-        step = self.steps.get(text)
+        step: Any = self.steps.get(text)  # Its type matches that of the module.
         if step is None:
             if len(self.steps) == _MAX_CACHED_STEPS:
                 self.steps.clear()

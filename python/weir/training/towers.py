@@ -122,7 +122,7 @@ class TowerModule:
     def _find_towers(self) -> int:
         """Find the embeddings that each method uses, and return the size of the vectors."""
         self.module.eval()
-        sizes = []
+        sizes: list[int] = []
         for name in _NAMES:
             features, *embedded = self.samples[name].inputs(self.embeddings)
             with torch.no_grad(), _calls(self.embeddings) as called:

@@ -37,12 +37,15 @@ func TestSettingsMatchConfigTypes(t *testing.T) {
 }
 
 // internalSettings are filled in by coordinators and tasks, and cannot be written in a spec.
-var internalSettings = []string{"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock"}
+var internalSettings = []string{
+	"train.model.catalog", "train.catalog.features", "train.catalog.digest", "train.catalog.items",
+	"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock",
+}
 
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 	fields := make(map[string]reflect.Type)
 	for _, field := range reflect.VisibleFields(typ) {
-		if field.Anonymous || field.Tag.Get("json") == "-" {
+		if field.Anonymous || !field.IsExported() || field.Tag.Get("json") == "-" {
 			continue
 		}
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
