@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -84,7 +85,7 @@ func TestMappedTableMatchesInMemoryTable(t *testing.T) {
 // compareTables compares random batches and blocks of two tables.
 func compareTables(t *testing.T, a, b *Table, random *rand.Rand) {
 	t.Helper()
-	if a.Records() != b.Records() || a.NumCategories() != b.NumCategories() || !reflect.DeepEqual(a.Keys(), b.Keys()) {
+	if a.Records() != b.Records() || a.NumCategories() != b.NumCategories() || !slices.Equal(a.Keys(), b.Keys()) {
 		t.Fatalf("%d and %d records, %d and %d keys", a.Records(), b.Records(), len(a.Keys()), len(b.Keys()))
 	}
 	var copiedA, copiedB model.Batch
