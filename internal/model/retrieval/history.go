@@ -65,6 +65,9 @@ func (in interactions) query(b *model.Batch, record int) uint64 {
 		}
 		first, end := span(b, record*categories+category)
 		write(binary.LittleEndian.AppendUint64(buffer[:0], uint64(end-first)))
+		if b.ListWeights != nil {
+			write(raw.Bytes(b.ListWeights[first:end]))
+		}
 		for _, index := range b.Categories[first:end] {
 			write(binary.LittleEndian.AppendUint64(buffer[:0], in.table.Keys()[index]))
 		}

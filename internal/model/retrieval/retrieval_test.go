@@ -44,10 +44,10 @@ func must[T any](value T, err error) T {
 
 func newFixture(t testing.TB, spec model.Spec, negatives training.Negatives) *fixture {
 	rng := rand.New(rand.NewPCG(1, 2))
-	text := "user,item,age,tags,w\n"
+	text := "user,item,age,tags,shares,w\n"
 	for user := range numUsers {
 		for range 8 {
-			text += fmt.Sprintf("u%d,i%d,%d,a|t%d,%d\n", user, min(rng.IntN(numItems), rng.IntN(numItems)), 20+user, user%2, 1+user%3)
+			text += fmt.Sprintf("u%d,i%d,%d,a|t%d,0.5|2,%d\n", user, min(rng.IntN(numItems), rng.IntN(numItems)), 20+user, user%2, 1+user%3)
 		}
 	}
 	open := func(context.Context, string) (dataloader.Input, error) {
@@ -55,11 +55,11 @@ func newFixture(t testing.TB, spec model.Spec, negatives training.Negatives) *fi
 	}
 	parts := must(dataloader.Divide(t.Context(), open, dataloader.Description{
 		Edition: edition.Newest, Files: []dataloader.File{{Path: "clicks.csv"}}, Positives: true, Holdout: 0.25,
-		Categories: []string{"user", "item", "each(tags)"}, Weight: "w", Group: "user", GroupSplit: "within",
+		Categories: []string{"user", "item", "mean(each(tags), shares)"}, Weight: "w", Group: "user", GroupSplit: "within",
 	}))
-	b := must(NewBuilder(model.CatalogSpec{By: "item", Categories: []string{"each(genres)"}, Numbers: []string{"price"}}, parts.Train.Schema))
+	b := must(NewBuilder(model.CatalogSpec{By: "item", Categories: []string{"sum(each(genres), fits)"}, Numbers: []string{"price"}}, parts.Train.Schema))
 	for i := range numItems {
-		if err := b.Describe(fmt.Sprint("i", i), []float32{float32(i % 7)}, []string{fmt.Sprintf("g%d|g%d", i%2, i%5)}); err != nil {
+		if err := b.Describe(fmt.Sprint("i", i), []float32{float32(i % 7)}, []string{fmt.Sprintf("g%d|g%d", i%2, i%5), "1|0.5"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -192,7 +192,7 @@ func TestRankerAgreesWithSortedPredictions(t *testing.T) {
 		repeat := func(text string) []string { return slices.Repeat([]string{text}, len(names)) }
 		records := model.Records{
 			Count: len(names), Features: slices.Repeat([]float32{float32(20 + user)}, len(names)),
-			Columns: [][]string{repeat(fmt.Sprint("u", user)), names, repeat(fmt.Sprint("a|t", user%2))},
+			Columns: [][]string{repeat(fmt.Sprint("u", user)), names, repeat(fmt.Sprint("a|t", user%2)), repeat("0.5|2")},
 		}
 		scores, unknown := make([]float32, len(names)), []int(nil)
 		if err := predictor.Predict(t.Context(), records, scores, func(_ []uint32, indices []int) { unknown = append(unknown, indices...) }); err != nil {

@@ -19,11 +19,7 @@ var errCatalogModel = errors.New("the model has a catalog and no label, which th
 
 // evaluateCatalog is the evaluate operator for a model with a catalog.
 func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateConfig) (map[string]any, error) {
-	settings, err := decodeSettings[struct{ Metrics []string }](step)
-	if err != nil {
-		return nil, err
-	}
-	requested, err := evaluation.ParseMetrics(settings.Metrics)
+	requested, err := evaluation.ParseMetrics(config.Metrics)
 	switch {
 	case err != nil:
 		return nil, Permanent(err)
