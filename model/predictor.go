@@ -45,6 +45,8 @@ type Records struct {
 	Features []float32
 	// Columns holds, for each of Predictor.Columns and then each of Predictor.Raw, the value of every record.
 	Columns [][]string
+	// Shared lists indices of Columns whose value is the same in all records, so that their rows are read only once.
+	Shared []int
 }
 
 // RecordError identifies an invalid value in a record.

@@ -78,11 +78,11 @@ func newJob(ctx context.Context, s servable, r *mux.Request) *job {
 
 // release returns the job to the pool, unless its buffers were grown by a large request.
 func (j *job) release() {
-	if j.Flow.isLarge {
+	if j.Flow.isLarge || j.query.RepeatedBytes() > maxPooledBytes {
 		return
 	}
 	j.ctx, j.model, j.request, j.response, j.Flow = nil, servable{}, nil, nil, flow{}
-	j.result.Tensors, j.result.Explanation, j.observed = nil, nil, observation{}
+	j.result.Tensors, j.result.Explanation, j.result.Items, j.observed = nil, nil, nil, observation{}
 	j.query.Reset()
 	jobPool.Put(j)
 }
@@ -99,6 +99,8 @@ type timings struct {
 const (
 	// smallBytes is the size of the largest request that is batched with others.
 	smallBytes = 16 << 10
+	// maxPooledBytes is the size of the broadcast values beyond which a job's buffers are not reused.
+	maxPooledBytes = 1 << 20
 	// maxBatchSize is the maximum number of requests in a batch. Larger batches are not faster.
 	maxBatchSize = 64
 	// maxWaiting bounds the estimated queued work per slot. minWaiting requests may queue regardless of their cost.

@@ -5,15 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // compute decodes, predicts and encodes a batch of requests for one model. Batching changes no response (Z3).
 func compute(batch []*item, maxBytes int) {
 	var buffer [maxBatchSize]*job
-	ready := buffer[:0]
+	ready, repeatedBytes := buffer[:0], 0
 	for _, item := range batch {
 		j := item.Value
 		j.times.startedAt = time.Now()
@@ -22,6 +24,9 @@ func compute(batch []*item, maxBytes int) {
 		}
 		if j.err = recoverPanic(func() error { return j.model.codec().Decode(j.request, maxBytes, &j.query) }); j.err == nil {
 			j.err = checkExplanation(j)
+		}
+		if repeatedBytes += j.query.RepeatedBytes(); j.err == nil && j.query.RepeatedBytes() > 0 && repeatedBytes > 4*maxBytes {
+			j.err, j.query = errBusy, protocol.Query{} // The queue admitted the batch by the size of its bodies.
 		}
 		if j.err == nil {
 			ready = append(ready, j)
@@ -42,6 +47,11 @@ func compute(batch []*item, maxBytes int) {
 		if j.err == nil {
 			start := time.Now()
 			j.err = recoverPanic(func() (err error) {
+				if top := j.query.Top(); top.Count > 0 && !top.SearchesCatalog {
+					if err := rank(j, maxBytes); err != nil {
+						return err
+					}
+				}
 				j.response, err = j.model.codec().Encode(j.request, &j.query, &j.result)
 				return err
 			})
@@ -52,7 +62,9 @@ func compute(batch []*item, maxBytes int) {
 
 // predictBatch predicts the jobs in one call and reports whether it succeeded. If not, the caller retries each alone.
 func predictBatch(jobs []*job) bool {
-	if len(jobs) < 2 || jobs[0].model.noBatching {
+	// A request with broadcast inputs is a batch already, and joining it with others would repeat its lookups.
+	broadcasts := func(j *job) bool { return len(j.query.Records.Shared) > 0 && !j.query.Top().SearchesCatalog }
+	if len(jobs) < 2 || jobs[0].model.noBatching || slices.ContainsFunc(jobs, broadcasts) {
 		return false
 	}
 	predict(jobs)

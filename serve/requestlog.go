@@ -46,6 +46,7 @@ type logEntry struct {
 	inputs, outputs []protocol.Tensor
 	// request is set if columns are kept.
 	request *protocol.Request
+	origins protocol.Origins
 	bytes   int64
 }
 
@@ -92,7 +93,7 @@ func (entry *logEntry) fill(j *job) {
 	if entry.keep != "" { // The columns are decoded later, so that the response does not wait for them.
 		request := *j.request
 		request.Body = bytes.Clone(request.Body)
-		entry.request = &request
+		entry.request, entry.origins = &request, j.query.Origins()
 	}
 }
 
@@ -253,9 +254,7 @@ func (t *logTable) rows(entry *logEntry, visit func(record []string) error) erro
 	}
 	kept := make([][]string, len(t.kept))
 	for i, name := range t.kept {
-		if kept[i] = t.model.protocol.Column(entry.request, name, maxQueuedLogBytes); len(kept[i]) != entry.records.Count {
-			kept[i] = make([]string, entry.records.Count)
-		}
+		kept[i] = protocol.Spread(t.model.protocol.Column(entry.request, name, maxQueuedLogBytes), entry.origins, entry.records.Count)
 	}
 	signature := t.model.protocol.Signature()
 	for i := range entry.records.Count {

@@ -35,6 +35,9 @@ func Dot(x, y []float32) float32 {
 // Sum returns the sum of x over 32 virtual lanes.
 func Sum(x []float32) float32 { return sum(x) }
 
+// Max returns the largest element of x, which must not be empty. If x contains a NaN, it may return any element.
+func Max(x []float32) float32 { return maximum(x) }
+
 // Finite reports whether x contains no infinity or NaN.
 func Finite(x []float32) bool { return finite(x) }
 

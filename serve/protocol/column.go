@@ -3,7 +3,7 @@ package protocol
 import "github.com/weir-ml/weir/model"
 
 // Column returns the values of a request's column as strings, whether or not the model reads it. It returns nil if the
-// request does not have one value of that name per record.
+// request has no such column. See Spread for how the values relate to the records.
 func (m *Model) Column(r *Request, name string, maxBytes int) []string {
 	reader := New(&model.Signature{Inputs: []model.Port{{Name: name, Datatype: model.DatatypeText}}, Outputs: m.signature.Outputs}, nil)
 	reader.byName, reader.sole = true, nil

@@ -25,11 +25,12 @@ func (q *Query) decodeGRPC(body []byte) error {
 		}
 		q.options.explain = p.GetBoolParam()
 	}
+	if err := q.options.top.readGRPC(r.GetParameters()); err != nil {
+		return err
+	}
 	for _, output := range r.GetOutputs() {
-		w := outputRequest{classes: int(output.GetParameters()["classification"].GetInt64Param())}
-		if err := q.requestOutput(output.GetName(), w); err != nil {
-			return err
-		}
+		w := outputRequest{name: output.GetName(), classes: int(output.GetParameters()["classification"].GetInt64Param())}
+		q.options.outputs = append(q.options.outputs, w)
 	}
 	if len(raw) > 0 && len(raw) != len(inputs) {
 		return Errorf(codeBadRequest, "the request has %d inputs and %d raw_input_contents", len(inputs), len(raw))

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -62,20 +64,30 @@ func keyInJSON(body []byte, jsonBytes int, input string) *value {
 		next := s.peek()
 		switch {
 		case string(name) == "parameters" && next == '{':
-			s.parameter, err = s.member()
+			found, err := s.member()
+			s.parameter = cmp.Or(s.parameter, found)
 			return err
 		case string(name) == "inputs" && next == '[':
 			return s.list(s.tensor)
+		case string(name) == "context" && next == '{':
+			found, err := s.member()
+			s.parameter = cmp.Or(found, s.parameter)
+			return err
 		case string(name) == "inputs" && next == '{':
 			s.found, err = s.member()
 			return err
 		case string(name) == "instances" && next == '[':
-			return s.list(func() (err error) {
+			start, depth := s.pos, s.depth
+			err = s.list(func() (err error) {
 				if s.peek() == '{' {
 					s.found, err = s.member()
 				}
 				return errors.Join(err, errStopScan)
 			})
+			if s.found != nil || !bytes.Contains(s.text[start:], []byte(`"context"`)) {
+				return err
+			}
+			s.pos, s.depth = start, depth // The key may be in a context that follows.
 		}
 		return s.skip()
 	})

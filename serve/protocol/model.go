@@ -29,7 +29,9 @@ type Model struct {
 	packed     *group // all numeric features; nil if there are none
 	sole       *group // the group that covers all inputs, or nil if the model needs several tensors
 	classes    []class
-	interned   map[string]string // input and datatype names, for interning
+	// catalogInput is the input that names an item of the model's catalog, if it has one.
+	catalogInput string
+	interned     map[string]string // input and datatype names, for interning
 }
 
 // group is a range of model inputs that one request tensor can supply: a single input, or several numeric features.

@@ -15,6 +15,8 @@ type responseOptions struct {
 	format  responseFormat
 	binary  bool // default for outputs that do not set binary_data
 	explain bool
+	top     Top
+	origins Origins
 	// outputs lists the requested outputs in order. Empty means all.
 	outputs []outputRequest
 }
@@ -34,7 +36,8 @@ const (
 
 // outputRequest holds the options for one output.
 type outputRequest struct {
-	output int // index in the signature
+	name   string
+	output int // index in Query.ports
 	// isBinarySet is true if the client set binary for this output, overriding the default.
 	binary, isBinarySet bool
 	// classes is the number of top classes to return instead of the values, or 0 for the values.
@@ -50,16 +53,16 @@ func (q *Query) readParameter(name string) (err error) {
 		q.options.explain, err = q.reader.boolField("parameter explain")
 		return err
 	}
-	return q.reader.skip()
+	return q.options.top.read(&q.reader, name)
 }
 
 // readOutputRequest reads one element of the request's "outputs" list.
 func (q *Query) readOutputRequest() error {
-	r, name, w := &q.reader, "", outputRequest{}
+	r, w := &q.reader, outputRequest{}
 	err := r.fields("each output", func(field string) (err error) {
 		switch field {
 		case "name":
-			name, err = r.stringField("the name of an output")
+			w.name, err = r.stringField("the name of an output")
 		case "parameters":
 			err = r.fields("the parameters of an output", func(field string) (err error) {
 				switch field {
@@ -81,15 +84,14 @@ func (q *Query) readOutputRequest() error {
 		}
 		return err
 	})
-	if err != nil {
-		return err
-	}
-	return q.requestOutput(name, w)
+	q.options.outputs = append(q.options.outputs, w)
+	return err
 }
 
-// requestOutput validates and adds an output that the client requested by name.
-func (q *Query) requestOutput(name string, w outputRequest) error {
-	all := q.model.signature.Outputs
+// resolveOutput looks up and validates the i-th output that the client requested by name.
+func (q *Query) resolveOutput(i int) error {
+	all, w := q.ports(), &q.options.outputs[i]
+	name := w.name
 	w.output = slices.IndexFunc(all, func(p model.Port) bool { return p.Name == name })
 	switch {
 	case w.output < 0:
@@ -98,20 +100,25 @@ func (q *Query) requestOutput(name string, w outputRequest) error {
 			names[i] = strconv.Quote(p.Name)
 		}
 		return Errorf(codeBadRequest, "unknown output %q in the request; the model has %s", name, strings.Join(names, " and "))
-	case slices.ContainsFunc(q.options.outputs, func(other outputRequest) bool { return other.output == w.output }):
+	case slices.ContainsFunc(q.options.outputs[:i], func(other outputRequest) bool { return other.output == w.output }):
 		return Errorf(codeBadRequest, "the request lists output %q twice", name)
 	case w.classes > 0 && all[w.output].Datatype != model.DatatypeFloat:
 		return Errorf(codeBadRequest, "output %q has no scores, so the 'classification' parameter cannot be used with it", name)
 	}
-	q.options.outputs = append(q.options.outputs, w)
 	return nil
 }
 
-// applyDefaults requests all outputs if the client named none, and resolves the encoding of each.
-func (q *Query) applyDefaults() {
+// resolveOutputs requests all outputs if the client named none, and resolves the encoding of each. The outputs depend
+// on the parameters, which may come last in a request.
+func (q *Query) resolveOutputs() error {
 	w := &q.options
+	for i := range w.outputs {
+		if err := q.resolveOutput(i); err != nil {
+			return err
+		}
+	}
 	if len(w.outputs) == 0 {
-		for i := range q.model.signature.Outputs {
+		for i := range q.ports() {
 			w.outputs = append(w.outputs, outputRequest{output: i})
 		}
 	}
@@ -120,4 +127,5 @@ func (q *Query) applyDefaults() {
 			w.outputs[i].binary = w.binary
 		}
 	}
+	return nil
 }

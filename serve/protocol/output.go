@@ -32,6 +32,8 @@ type Result struct {
 	Unknown Unknown
 	// Explanation is set if Query.Explains.
 	Explanation *Explanation
+	// Items is set by Query.KeepItems.
+	Items []Item
 }
 
 // output is a response tensor. Its values are in one of floats, labels, strings and data.
@@ -69,10 +71,12 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 	m := q.model
 	outputs := make([]output, len(q.options.outputs))
 	for i, w := range q.options.outputs {
-		port := &m.signature.Outputs[w.output]
+		port := &q.ports()[w.output]
 		o := &outputs[i]
 		*o = output{name: port.Name, datatype: port.Datatype, binary: w.binary, classes: m.classes}
 		switch {
+		case q.options.top.Count > 0:
+			o.setItems(result.Items)
 		case m.isImported:
 			t := &result.Tensors[w.output]
 			if o.datatype, o.shape = t.Datatype, t.Shape; t.Datatype == model.DatatypeText {

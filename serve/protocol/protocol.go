@@ -37,8 +37,10 @@ func (m *Model) Decode(r *Request, maxBytes int, q *Query) error {
 	if err != nil {
 		return err
 	}
-	q.applyDefaults()
-	return q.finish()
+	if err := q.resolveOutputs(); err != nil {
+		return err
+	}
+	return q.finish(maxBytes)
 }
 
 // Encode builds the response to r, which Decode has decoded into q. Any error is a *StatusError.

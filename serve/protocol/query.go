@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -29,6 +30,9 @@ type Query struct {
 	// unknownInputs are the tensors that match no model input.
 	unknownInputs []tensorHead
 	stringData    []byte // all string values, concatenated
+	// contextRecords is the number of records if every input has one. It differs from 1 only with a V1 context.
+	contextRecords int
+	repeatedBytes  int
 }
 
 // inputTensor holds the decoded values of one request tensor.
@@ -50,7 +54,7 @@ type span struct{ start, end int }
 // start resets the query for a request to m.
 func (q *Query) start(m *Model) {
 	q.model, q.inputs, q.stringData, q.Tensors = m, q.inputs[:0], q.stringData[:0], q.Tensors[:0]
-	q.unknownInputs = q.unknownInputs[:0]
+	q.unknownInputs, q.contextRecords, q.repeatedBytes = q.unknownInputs[:0], 1, 0
 	q.supplied = sparse.Resize(q.supplied, len(m.signature.Inputs))
 	clear(q.supplied)
 	q.options = responseOptions{outputs: q.options.outputs[:0]}
@@ -212,20 +216,22 @@ func errCount(name string, got, want int) error {
 }
 
 // finish checks that the inputs are complete and consistent, and assembles Records or Tensors.
-func (q *Query) finish() error {
+func (q *Query) finish(maxBytes int) (err error) {
+	if err := q.prepareTop(); err != nil {
+		return err
+	}
 	if err := q.checkComplete(); err != nil {
 		return err
 	}
-	first := q.inputs[0]
-	for _, t := range q.inputs {
-		if t.count != first.count {
-			return Errorf(codeBadRequest, "input %q has %d records, but %q has %d", t.name, t.count, first.name, first.count)
-		}
+	if q.Records.Count, err = q.countRecords(); err != nil {
+		return err
 	}
 	m := q.model
-	q.Records.Count = first.count
 	if m.public != m.signature {
 		q.replaceSplit()
+	}
+	if err := cmp.Or(q.checkExclude(), q.broadcast(maxBytes)); err != nil {
+		return err
 	}
 	if m.isImported {
 		q.Tensors = sparse.Resize(q.Tensors, len(m.signature.Inputs))

@@ -13,7 +13,7 @@ func (q *Query) decodeV1(body []byte) error {
 	if r.peek() != '{' {
 		return r.mustBe("the body", "an object")
 	}
-	found := false
+	found, context, rows := false, -1, 0
 	err := r.object(func(name []byte) error {
 		switch string(name) {
 		case "instances":
@@ -21,12 +21,16 @@ func (q *Query) decodeV1(body []byte) error {
 				return r.mustBe("instances", "a list of records")
 			}
 			q.options.format = asRows
-			return q.readRows(-1)
+			return q.readRows(&rows)
+		case "context":
+			if r.peek() == '{' {
+				context = r.pos
+			}
 		case "inputs":
 			found, q.options.format = true, asColumns
 			switch r.peek() {
 			case '[':
-				return q.readRows(-1)
+				return q.readRows(&rows)
 			case '{':
 				return r.object(q.readColumn)
 			}
@@ -39,6 +43,9 @@ func (q *Query) decodeV1(body []byte) error {
 	}
 	if err == nil && !found {
 		err = errPlainRecord
+	}
+	if err == nil && context >= 0 && q.options.format == asRows {
+		err = q.readContext(context, rows)
 	}
 	for _, t := range q.inputs {
 		if t.isImported && len(t.shape) > 0 {
@@ -121,23 +128,22 @@ func (q *Query) decodeExamples(body []byte) error {
 		return Errorf(codeBadRequest, `the request needs "examples", a list of objects`)
 	}
 	r.pos = examples
-	return q.readRows(context)
+	rows := 0
+	if err := q.readRows(&rows); err != nil || context < 0 {
+		return err
+	}
+	return q.readContext(context, rows)
 }
 
-// readRows reads a list of records. context is the offset of an object whose members are added to each record, or -1.
-func (q *Query) readRows(context int) error {
+// readRows reads a list of records, and sets *count to their number.
+func (q *Query) readRows(count *int) error {
 	r, rows := &q.reader, 0
+	defer func() { *count = rows }()
 	byName := make(map[string]*inputTensor) // nil for names that the model lacks
 	var inOrder []*inputTensor
 	return r.list(func() (err error) {
 		if rows++; r.peek() == '{' && !r.isBase64() {
-			member := func(name []byte) error { return q.readMember(byName, name) }
-			if err = r.object(member); err == nil && context >= 0 {
-				end := r.pos
-				r.pos = context
-				err = r.object(member)
-				r.pos = end
-			}
+			err = r.object(func(name []byte) error { return q.readMember(byName, name) })
 		} else {
 			if inOrder == nil {
 				if inOrder, err = q.addPositionalInputs(); err != nil {
