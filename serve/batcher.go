@@ -35,10 +35,10 @@ type batcher struct {
 }
 
 // flow is the unit of fair queuing. Each model has one for small requests and one for large requests, and the same for
-// explanations, which cost far more than predictions.
+// explanations and for searches of a catalog, which cost far more than predictions.
 type flow struct {
-	model             *loadedModel
-	isLarge, explains bool
+	model                       *loadedModel
+	isLarge, explains, searches bool
 }
 
 type item = queue.Item[flow, *job]
@@ -56,6 +56,8 @@ type job struct {
 	memory int64
 	// isSlow is set for large requests, explanations, and requests expected to take longer than fastThreshold.
 	isSlow bool
+	// cores is the number of slots that were free when the job's batch started, including its own.
+	cores  int
 	query  protocol.Query
 	result protocol.Result
 	values []float32 // backs result.Values if the job was batched with others
@@ -110,7 +112,7 @@ const (
 	fastThreshold = 5 * time.Millisecond
 	// initialCostPerByte is the estimate, in nanoseconds per request byte, until the first measurement.
 	initialCostPerByte = 20
-	// initialExplanationCost is the same for explanations. It amounts to a few milliseconds per record.
+	// initialExplanationCost is the same for explanations and searches. It amounts to a few milliseconds per record.
 	initialExplanationCost = 1000 * initialCostPerByte
 	// memoryPerByte estimates the working memory of a large request per byte of its body.
 	memoryPerByte = 6
@@ -126,7 +128,8 @@ func newBatcher(slots, maxBodyBytes int, cache *modelCache) *batcher {
 func (b *batcher) do(j *job) error {
 	bytes := uncompressedSize(j.request, b.maxBodyBytes)
 	explains := j.model.explainer != nil && protocol.MayExplain(j.request, b.maxBodyBytes)
-	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes, explains}
+	searches := j.model.hasCatalog && protocol.MayRank(j.request, b.maxBodyBytes)
+	j.Value, j.Bytes, j.Flow = j, bytes, flow{j.model.loadedModel, bytes > smallBytes, explains, searches}
 	if j.Flow.isLarge {
 		j.memory = memoryPerByte * bytes
 	}
@@ -210,6 +213,7 @@ func (b *batcher) hasSlot(j *job) bool {
 
 // acquire takes one slot for a batch of count jobs like j. The caller holds mu.
 func (b *batcher) acquire(j *job, count int) {
+	j.cores = max(b.slots-b.activeSlots, 1)
 	b.activeSlots++
 	j.model.activeSlots++
 	b.jobs += count
@@ -260,7 +264,7 @@ func (b *batcher) runBatch(batch []*item) {
 				return 0
 			case first.Flow.isLarge, first.Flow.explains:
 				return 1
-			case first.Value.model.isSerial:
+			case first.Value.model.isSerial, first.Flow.searches: // One scan serves many queries in little more time than one.
 				return min(waiting, maxBatchSize)
 			}
 			return min((waiting+b.slots-1)/b.slots, maxBatchSize)
@@ -303,7 +307,7 @@ func (f flow) estimate() *costEstimate {
 	if f.isLarge {
 		index++
 	}
-	if f.explains {
+	if f.explains || f.searches { // No model does both.
 		index += 2
 	}
 	return &f.model.cost[index]
@@ -314,7 +318,7 @@ func (f flow) costPerByte() float64 {
 	switch measured := *f.estimate(); {
 	case measured != 0:
 		return float64(measured)
-	case f.explains:
+	case f.explains, f.searches:
 		return initialExplanationCost
 	}
 	return initialCostPerByte

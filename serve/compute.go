@@ -18,7 +18,7 @@ func compute(batch []*item, maxBytes int) {
 	ready, repeatedBytes := buffer[:0], 0
 	for _, item := range batch {
 		j := item.Value
-		j.times.startedAt = time.Now()
+		j.times.startedAt, j.cores = time.Now(), batch[0].Value.cores
 		if j.err = j.ctx.Err(); j.err != nil {
 			continue
 		}
@@ -47,7 +47,7 @@ func compute(batch []*item, maxBytes int) {
 		if j.err == nil {
 			start := time.Now()
 			j.err = recoverPanic(func() (err error) {
-				if top := j.query.Top(); top.Count > 0 && !top.SearchesCatalog {
+				if j.query.Top().Count > 0 {
 					if err := rank(j, maxBytes); err != nil {
 						return err
 					}
@@ -63,8 +63,11 @@ func compute(batch []*item, maxBytes int) {
 // predictBatch predicts the jobs in one call and reports whether it succeeded. If not, the caller retries each alone.
 func predictBatch(jobs []*job) bool {
 	// A request with broadcast inputs is a batch already, and joining it with others would repeat its lookups.
-	broadcasts := func(j *job) bool { return len(j.query.Records.Shared) > 0 && !j.query.Top().SearchesCatalog }
-	if len(jobs) < 2 || jobs[0].model.noBatching || slices.ContainsFunc(jobs, broadcasts) {
+	isAlone := func(j *job) bool {
+		searches := j.query.Top().SearchesCatalog
+		return searches != jobs[0].query.Top().SearchesCatalog || !searches && len(j.query.Records.Shared) > 0
+	}
+	if len(jobs) < 2 || jobs[0].model.noBatching || slices.ContainsFunc(jobs, isAlone) {
 		return false
 	}
 	predict(jobs)

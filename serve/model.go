@@ -47,6 +47,8 @@ type loadedModel struct {
 	arranged atomic.Pointer[arrangedProtocol]
 	// isRanking is set if only the order of the predictions is meaningful.
 	isRanking bool
+	// hasCatalog is set if requests can search the model's catalog.
+	hasCatalog bool
 	// isSerial is set if the model computes one batch at a time.
 	isSerial bool
 	// noBatching is set if requests must not share a batch, because its records affect each other.

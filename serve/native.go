@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -17,7 +18,8 @@ import (
 // nativeModel is the engine for a model that Weir trained.
 type nativeModel struct {
 	predictor *model.Predictor
-	program   io.Closer // the external process that runs the model, or nil if Weir runs it
+	retriever *retrieval.Retriever // nil without a catalog
+	program   io.Closer            // the external process that runs the model, or nil if Weir runs it
 }
 
 // maxOutputValues bounds the number of output values in one batch.
@@ -55,8 +57,15 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 		return nil, err
 	}
 	signature.Decision = bundle.Decision
+	native, codec := &nativeModel{predictor: p}, protocol.New(signature, p)
+	if p.Query != nil {
+		if native.retriever, err = retrieval.NewRetriever(p); err != nil {
+			return nil, err
+		}
+		codec.WithCatalog(bundle.Spec.Catalog.By)
+	}
 	return &loadedModel{
-		engine: &nativeModel{predictor: p}, digest: bundle.Digest, protocol: protocol.New(signature, p),
+		engine: native, digest: bundle.Digest, protocol: codec, hasCatalog: p.Query != nil,
 		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly(), explainer: nativeExplainer(p, signature),
 		noBatching: m.Prepares(), // Padding to the longest record would make a response depend on other requests.
 	}, nil
@@ -83,6 +92,9 @@ func (m *nativeModel) predict(ctx context.Context, jobs []*job) error {
 	all, memory := &jobs[0].query.Records, &jobs[0].batch
 	if len(jobs) > 1 {
 		all = memory.join(jobs, count)
+	}
+	if jobs[0].query.Top().SearchesCatalog {
+		return m.search(ctx, jobs, *all)
 	}
 	memory.values = sparse.Resize(memory.values, count*outputs)
 	s := unknownCounter{jobs: jobs, categories: len(m.predictor.Categories)}

@@ -132,7 +132,9 @@ func (s *versionStats) recordValues(j *job, series *series) {
 			series.unknown.Add(float64(n))
 		}
 	}
-	s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, values)
+	if j.query.Top().Count == 0 { // The best items always differ from the training data.
+		s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, values)
+	}
 	s.custom.sync(j.model.loadedModel, s.name, series)
 	for i := 0; i < records.Count; i += 1 + records.Count/maxScores {
 		record := recordOf(records, values, i)

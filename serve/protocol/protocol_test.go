@@ -113,7 +113,7 @@ func TestDecodeV2(t *testing.T) {
 		{numbers, "a missing column that cannot be null", `{"inputs":[{"name":"area","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "rooms" is missing; the model expects`},
 		{numbers, "a misspelled name", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]},{"name":"Area","shape":[1],"datatype":"FP32","data":[3]}]}`, `input "area" is missing, and "Area" is unknown`},
 		{numbers, "no inputs", `{}`, `input "features" is missing`},
-		{numbers, "columns of different lengths", `{"inputs":[{"name":"rooms","shape":[1],"datatype":"FP32","data":[3]},{"name":"area","shape":[2],"datatype":"FP32","data":[3,4]}]}`, `input "area" has 2 records, but "rooms" has 1`},
+		{numbers, "columns of different lengths", `{"inputs":[{"name":"rooms","shape":[3],"datatype":"FP32","data":[3,4,5]},{"name":"area","shape":[2],"datatype":"FP32","data":[3,4]}]}`, `input "area" has 2 records, but "rooms" has 3`},
 		{numbers, "a non-numeric string", `{"inputs":[{"name":"features","shape":[2,2],"datatype":"FP32","data":[1,2,3,"many"]}]}`, `input "features", record 2, area: "many" is not a number`},
 		{numbers, "a number that is too large", `{"inputs":[{"name":"features","shape":[1,2],"datatype":"FP64","data":[1,1e39]}]}`, `input "features", record 1, area: 1e39 is out of range for a 32-bit number`},
 		{numbers, "a missing value that the model needs", `{"inputs":[{"name":"rooms","shape":[2],"datatype":"FP32","data":[3,null]},{"name":"area","shape":[2],"datatype":"FP32","data":[3,4]}]}`, `input "rooms", record 2: the value is missing`},
