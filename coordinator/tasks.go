@@ -210,6 +210,9 @@ func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 		}
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: current.Spec}})
 	}
+	if current.Stream != nil && !proto.Equal(current.Stream, c.sent.Stream) { // It precedes the assignment that needs it.
+		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stream{Stream: current.Stream}})
+	}
 	if current.Assignment != nil && !proto.Equal(current.Assignment, c.sent.Assignment) {
 		order := proto.CloneOf(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
@@ -262,6 +265,10 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Copy{Copy: r.Copy}})
 		return err
+	case *weirv1.TaskReport_AppendSegments:
+		return c.appendSegments(ctx, r.AppendSegments)
+	case *weirv1.TaskReport_ListSource:
+		return c.sendSourceFiles(ctx, r.ListSource)
 	case *weirv1.TaskReport_Accusation:
 		c.liveness.ReportLinkFailure(c.taskID, r.Accusation)
 		return nil

@@ -34,6 +34,8 @@ type Dataset struct {
 	Records int `json:"records"`
 	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.
 	BadRecords int `json:"bad_records,omitempty"`
+	// Stream is nil unless the dataset grows.
+	Stream *Stream `json:"stream,omitempty"`
 }
 
 // TableBytes returns the memory that Open needs for the records.

@@ -121,6 +121,9 @@ func (c *Config) SetData(data dataloader.Dataset) {
 
 // Plan returns the assignment of records to replicas and training steps.
 func (c *Config) Plan(seed uint64) dataloader.Plan {
+	if c.Data.Stream != nil { // Only the size of a step is known in advance; see stream.Layout.
+		return dataloader.Plan{Records: endlessRecords, Replicas: c.Replicas, Batch: c.Batch, Epochs: 1, Seed: seed, EarlierEpochs: c.EarlierEpochs}
+	}
 	return dataloader.Plan{
 		Records: c.Data.Records, Replicas: c.Replicas, Batch: c.Batch, Epochs: c.Epochs,
 		Seed: seed, InOrder: c.Order == "file", Chunk: c.Data.Chunk(), EarlierEpochs: c.EarlierEpochs,
@@ -141,6 +144,9 @@ const (
 const (
 	// maxPoints is the approximate number of loss values that a job records, which is enough for a chart of any width.
 	maxPoints = 2000
+	// endlessRecords stands for the length of a stream, which records a loss value every streamPointEvery versions.
+	endlessRecords   = 1 << 56
+	streamPointEvery = 50
 	// maxValidations is the default number of validations. There are fewer if they would read more than
 	// 1/validationWork as many records as training does.
 	maxValidations = 20
@@ -178,6 +184,9 @@ func (c *Config) VersionsOf(fraction uint32) uint64 {
 
 // PointEvery returns the number of versions between recorded loss values: 1, 2, 5, 10 and so on.
 func (c *Config) PointEvery() uint64 {
+	if c.Data.Stream != nil {
+		return streamPointEvery
+	}
 	for unit := uint64(1); ; unit *= 10 {
 		for _, factor := range [...]uint64{1, 2, 5} {
 			if every := factor * unit; c.Versions() <= every*maxPoints {

@@ -89,6 +89,9 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 		outputs["model"], outputs["digest"], outputs["rows"] = best, best.Digest, rows
 		outputs["score"], outputs["best"] = t.validator.score, t.stepOf(t.validator.best)
 	}
+	if t.feed != nil {
+		t.finishStream(outputs)
+	}
 	t.cfg.Faults.At(fault.OutputsMade, last)
 	return outputs, nil
 }
@@ -117,6 +120,9 @@ func (t *trainer) history(version uint64) model.History {
 		return model.History{} // Readers of this edition's outputs may not support the field.
 	}
 	steps := t.stepOf(version)
+	if t.feed != nil && t.config.Data.Stream.Window > 0 { // Each window is shuffled as an epoch.
+		return t.warmStart.After(version, steps, (steps-1)/t.feed.layout.WindowSteps+1)
+	}
 	return t.warmStart.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/retrieval"
+	"github.com/weir-ml/weir/internal/stream"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/codec"
@@ -44,6 +45,9 @@ type objective struct {
 	model    *model.Model
 	division *model.Division
 	table    *dataloader.Table
+	// feed is nil unless the data is a stream. Each replicaSet then has a copy of the objective, whose table holds span.
+	feed *streamFeed
+	span *stream.Span
 	// release frees the table.
 	release func()
 	plan    dataloader.Plan
@@ -103,6 +107,15 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		}
 		o.end = config.VersionsOf(fraction)
 	}
+	if follow := config.Data.Stream; follow != nil {
+		if _, isRanking := o.model.RankedWithin(); isRanking && follow.Window > 0 {
+			return o, Permanent(errors.New("window: shuffling would separate the records that the ranking loss compares; remove it from the split"))
+		}
+		first := config.Data // The first file provides an estimate for the size of buffers.
+		first.Stream, o.feed = nil, &streamFeed{layout: stream.NewLayout(o.plan, follow.Window)}
+		o.table, o.release, err = operator.OpenTable(ctx, step, first)
+		return o, err
+	}
 	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
 		return o, err
 	}
@@ -114,6 +127,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 
 // recordsOf returns the indices of a replica's records in training step t. It reuses r.records.
 func (o *objective) recordsOf(r *replica, t uint64) []int {
+	if o.span != nil {
+		return o.span.Draw(r.records, t, r.index)
+	}
 	if o.groups != nil {
 		return o.groups.Draw(o.plan, r.records, t, r.index)
 	}
@@ -191,6 +207,7 @@ type replicaSet struct {
 	coverFrom     uint64                     // first training step that sends cover; before it, some partitions lack some replicas
 	contributions []paramserver.Contribution // one per subtree of cover
 	prefetch      *prefetcher                // nil for a model without an embedding table
+	starved       bool                       // the stream lacked the records of the last prepared step
 	interrupt     context.CancelCauseFunc    // cancels the exchanges between shards
 }
 
@@ -390,5 +407,8 @@ func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...param
 		}
 		return r.loss, true
 	}, func(left, right float64) float64 { return left + right })
+	if span := s.objective.span; span != nil {
+		return sum / float64(span.Count(t)), failure
+	}
 	return sum / float64(o.plan.Count(t)), failure
 }

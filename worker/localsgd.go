@@ -83,6 +83,9 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 
 // versions returns the last version of the job, or of this round of successive halving.
 func (o *objective) versions() uint64 {
+	if o.feed != nil {
+		return o.feed.last()
+	}
 	if o.end > 0 {
 		return o.end
 	}

@@ -21,6 +21,8 @@ type orderState struct {
 	spec         *weirv1.TaskSpec
 	assignment   *weirv1.Assignment
 	checkpoint   *weirv1.Checkpoint
+	stream       *weirv1.Stream
+	sourceFiles  *weirv1.SourceFiles
 	checkpointAt time.Time     // when checkpoint was received
 	changed      chan struct{} // closed and replaced at every change
 }
@@ -55,6 +57,10 @@ func (o *orderState) apply(order *weirv1.TaskOrder) {
 		o.assignment = order.Assignment
 	case *weirv1.TaskOrder_Checkpoint:
 		o.checkpoint, o.checkpointAt = order.Checkpoint, time.Now()
+	case *weirv1.TaskOrder_Stream:
+		o.stream = order.Stream
+	case *weirv1.TaskOrder_SourceFiles:
+		o.sourceFiles = order.SourceFiles
 	case *weirv1.TaskOrder_Yield:
 		o.preempted.Store(true)
 	default:
@@ -107,6 +113,13 @@ func (o *orderState) latest() *weirv1.Assignment {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.assignment
+}
+
+// latestStream returns the newest state of the job's stream, or nil.
+func (o *orderState) latestStream() *weirv1.Stream {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.stream
 }
 
 // awaitAssignment waits for an assignment that is newer than old.

@@ -91,13 +91,14 @@ func (s *replicaSet) useRowBuffers(buffers [][]float32) {
 // current batches untouched, because their gradients may be in flight. After the last step it draws no records. It
 // returns nil for a model without an embedding table.
 func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
+	exists := s.seek(t) && t < s.objective.plan.Steps()
 	a := s.prefetch
 	if a == nil {
 		return nil
 	}
 	for _, r := range s.replicas {
 		r.records = r.records[:0]
-		if t < s.objective.plan.Steps() {
+		if exists {
 			r.records = s.objective.recordsOf(r, t)
 		}
 		if s.objective.sampler != nil {

@@ -80,11 +80,15 @@ func (p *progressReporter) recordVersion(client *paramserver.Client, version uin
 	if s.Records > 0 {
 		p.loss = s.Loss / float64(s.Records)
 	}
-	if !p.isDue(version >= p.objective.versions()) {
+	total := p.objective.versions()
+	if feed := p.objective.feed; feed != nil {
+		total = feed.steps()
+	}
+	if !p.isDue(version >= total) {
 		return nil
 	}
 	return p.send(client, &weirv1.Progress{
-		Version: version, TotalVersions: p.objective.versions(), Epoch: uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1,
+		Version: version, TotalVersions: total, Epoch: uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1,
 	})
 }
 

@@ -161,7 +161,7 @@ func (sp *speculator) computeMissing(client *paramserver.Client, version uint64,
 		}
 		index := missing[sp.offset%len(missing)]
 		s := newReplicaSet(&t.objective, []uint32{index})
-		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil {
+		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil || s.starved { // A stream has moved on.
 			return err
 		}
 		if len(adopted) > 0 {

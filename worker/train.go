@@ -64,6 +64,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
+	if err := checkStream(step, &t.config); err != nil {
+		return nil, Permanent(err)
+	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrIncompatible) {
 		return nil, Permanent(err)
 	} else if err != nil {
@@ -145,6 +148,9 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	// After success or failure, pending reports concern only checkpoints that are no longer needed.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if t.feed != nil {
+		t.reports.Go(func() { t.ingest(ctx) })
+	}
 	return t.run(ctx)
 }
 
@@ -236,6 +242,11 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	isLeadWorker, moves, joined := s.isLead(), client.Moves(), version
 	start := time.Now()
 	for t.last = t.versions(); version < t.last; version++ {
+		if err := t.awaitRecords(ctx, taskCtx, client, s, version, joined); err != nil {
+			return err
+		} else if version == t.last {
+			break
+		}
 		if err := t.membership.beginStep(); err != nil {
 			return err
 		}
@@ -262,6 +273,14 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			return err
 		}
 		t.cfg.Faults.At(fault.Computed, version)
+		if t.feed != nil {
+			if _, err := t.loadRecords(ctx, version+1); err != nil {
+				return err
+			}
+			if err := t.scoreBatch(s); err != nil {
+				return err
+			}
+		}
 		computeEnd := time.Now()
 		wanted, err := t.wantsCheckpoint(s, version+1, computeEnd)
 		if err != nil {
@@ -297,6 +316,9 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if summary.Frozen || t.async && freeze {
 			t.requestedCheckpoint = version + 1
 			t.timer.recordRequest(computeEnd)
+			if err := t.logScores(client, version+1); err != nil {
+				return err
+			}
 			if isLead && !t.isScored(version+1) {
 				if err := t.digestCheckpoint(taskCtx, client, version+1, isLeadWorker); err != nil {
 					return err
@@ -368,6 +390,9 @@ func (t *trainer) loadMetrics(ctx context.Context, version uint64) error {
 func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) (bool, error) {
 	if version == t.versions() {
 		return !t.async, nil // In async modes, paramserver.Client.Last requests it.
+	}
+	if t.feed != nil && t.feed.find(version) == nil {
+		return true, nil // The stream pauses here, and may end here (SG4).
 	}
 	if t.isScored(version) {
 		return true, nil // It may be the best one.

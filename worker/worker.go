@@ -155,7 +155,7 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	} else if op == nil {
 		return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", spec.GetOperator()))
 	}
-	return operator.Run(ctx, op, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files})
+	return operator.Run(ctx, op, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o}})
 }
 
 // trainingOperators are the operators that need the session, because they follow assignments and report progress.

@@ -309,6 +309,7 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	if c.signatures == nil {
 		c.signatures = c.signaturesOf(section)
 	}
+	checkStreams(section, c.Reporter)
 	section = markPositives(keepMissingForTrees(c.addImplicitExports(section)))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)

@@ -46,6 +46,10 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		next.Attempt, next.Preemptions = step.Attempt, step.Preemptions
 		next.MaxAttempts += step.Attempt
 		next.Tasks, next.Assignment, next.Checkpoint = step.Tasks, step.Assignment, step.Checkpoint
+		// Segments were checked against the step's data. With a checkpoint, the state drops them if that data changes.
+		if step.Stream != nil && (step.Checkpoint != nil || !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] })) {
+			next.Stream = proto.CloneOf(step.Stream)
+		}
 		if step.Checkpoint != nil { // Its result will also depend on the software that computed the checkpoint.
 			next.Software = step.Software
 		}
@@ -147,17 +151,20 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	return &weirv1.Step{
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
-		Python: step.Python, Image: step.Image, Software: before.Software, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
+		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
 	}
 }
 
 // Reproduce prepares a new run to recompute the results of the run from. Steps with side effects, such as export and
-// deploy, are not repeated but take their earlier outputs.
+// deploy, are not repeated but take their earlier outputs. So does the split of a stream, whose recorded segments are
+// replayed.
 func Reproduce(run, from *weirv1.Run) {
 	for i, step := range run.Steps {
 		before, err := findStep(from, step.Name)
-		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && TraitsOf(step.Operator).SideEffects {
+		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && (TraitsOf(step.Operator).SideEffects || follows(before)) {
 			run.Steps[i] = reusedStep(from, before, step)
+		} else if before.GetStream() != nil {
+			step.Stream = replayOf(before.Stream)
 		}
 	}
 }

@@ -234,7 +234,7 @@ func (c *compiler) compileConfig(op *Operator, f syntax.Field) (map[string]any, 
 		c.Report(with.At, "'with' must be %s, got %s", op.Settings.Expectation(), with)
 		return nil, false
 	}
-	value, ok := c.checker.Check(withStepHints(op.Settings), with, operator.Location{At: at})
+	value, ok := c.checker.Check(withStepHints(op.SettingsFor(with)), with, operator.Location{At: at})
 	if !ok {
 		return nil, false
 	}

@@ -51,6 +51,8 @@ var routes = []route{
 	{"DELETE", "/runs/{run}", "RemoveRun", "Removes a finished run with its child runs, logs, checkpoints, metrics and files."},
 	{"POST", "/runs/{run}/retry", "RetryRun", "Resumes a failed or cancelled run."},
 	{"POST", "/runs/{run}/labels", "LabelRun", "Updates the tags and the note of a run."},
+	{"GET", "/runs/{run}/segments", "ListSegments", "Lists the files that a streaming training job reads, in order."},
+	{"POST", "/runs/{run}/end", "EndStream", "Makes a streaming training job finish with the files that exist now."},
 	{"POST", "/runs/{run}/scale", "ScaleRun", "Changes the number of workers or parameter servers of a running training job."},
 	{"POST", "/runs/{run}/faults", "PlanFaults", "Injects faults into a running training job to test fault tolerance."},
 	{"GET", "/models", "ListModels", "Lists the versions of all models."},

@@ -87,7 +87,8 @@ func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
 		current, isPoint = model.ParsePoint(d.Trial.Version.Point)
 	}
 	now, _ := model.ParsePoint(found.Point)
-	return isPoint && current.Run == now.Run && current.Step == now.Step && found.Version <= current.Version
+	return isPoint && current.Run == now.Run && current.Step == now.Step && found.Version <= current.Version &&
+		!mayHaveRemovedSegments(step, current)
 }
 
 // checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.

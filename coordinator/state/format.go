@@ -188,6 +188,8 @@ const (
 	// RuleCommandProgress: only progress resets the restart count of a command, and a shared checkpoint that may be
 	// incomplete is skipped once. It added Step.command_progress, Checkpoint.shared and committed_step.
 	RuleCommandProgress Rule = 6
+	// RuleStreams: a training job can read a growing list of files. It added everything in stream.proto.
+	RuleStreams Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

@@ -294,6 +294,14 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleJobs) {
 			return "", c.changeJobs(command.ChangeJobs)
 		}
+	case *weirv1.Entry_AppendSegments:
+		if c.Has(RuleStreams) {
+			return "", c.appendSegments(command.AppendSegments)
+		}
+	case *weirv1.Entry_EndStream:
+		if c.Has(RuleStreams) {
+			return command.EndStream.GetRunId(), c.endStream(command.EndStream)
+		}
 	case *weirv1.Entry_TrainingFailure:
 		return "", c.failTraining(command.TrainingFailure)
 	case *weirv1.Entry_Coordinators:

@@ -49,6 +49,9 @@ func (c change) compareSettings(run *weirv1.Run) {
 			continue
 		}
 		step.Checkpoint, step.Furthest, step.CommandProgress = nil, 0, nil
+		if slices.Contains(changed, "data") || slices.Contains(changed, "from") {
+			step.Stream = nil
+		}
 		trainingID := run.Id + "/" + step.Name
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID })
 		c.emit(run, &weirv1.Event{

@@ -165,6 +165,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
 		c.rememberSettings(oldSteps, run.Steps)
+		c.rewindStream(run, retry)
 		return nil
 	})
 }

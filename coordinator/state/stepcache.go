@@ -58,7 +58,7 @@ func isUntouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.C
 // cacheable.
 func (m *Machine) CacheableResult(run, name string) (StepResult, bool) {
 	step := m.step(run, name)
-	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" {
+	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" || step.Stream != nil {
 		return StepResult{}, false
 	}
 	r := m.result(run, step)

@@ -56,6 +56,8 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 		changes(KindRun, command.Retry.GetRunId())
 	case *weirv1.Entry_Scale:
 		changes(KindRun, command.Scale.GetRunId())
+	case *weirv1.Entry_EndStream:
+		changes(KindRun, command.EndStream.GetRunId())
 	case *weirv1.Entry_SetPriority:
 		changes(KindRun, command.SetPriority.GetRun())
 	case *weirv1.Entry_Labels:

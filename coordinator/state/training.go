@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -123,6 +124,9 @@ func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }
 	kept := KeepCheckpoints(cloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
 	served := c.servedCheckpoints(trainingID)
+	if step.Stream != nil {
+		maps.Copy(served, spacedVersions(cloneMatching(c.state.Checkpoints, ofTraining)))
+	}
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		return ofTraining(c) && c.Version < kept[0].Version && !c.Best && !served[c.Version]
 	})

@@ -284,6 +284,8 @@ type Task struct {
 	Checkpoint *weirv1.Checkpoint
 	// Yield is set for the workers of a training job that is being preempted.
 	Yield *weirv1.Yield
+	// Stream is set for the workers of a streaming training job.
+	Stream *weirv1.Stream
 	// Deployment is set for a process that can serve only one deployment, like those of the first release. Other
 	// processes get their models through routes; see Served.
 	Deployment *weirv1.Deployment
@@ -337,6 +339,9 @@ func (m *Machine) Task(taskID string) (Task, error) {
 	}
 	if o.id.Role == weirv1.Role_ROLE_WORKER && o.step.Yield != nil {
 		task.Yield = proto.CloneOf(o.step.Yield)
+	}
+	if o.id.Role == weirv1.Role_ROLE_WORKER && o.step.Stream != nil {
+		task.Stream = proto.CloneOf(o.step.Stream)
 	}
 	if assignment := o.step.Assignment; assignment != nil && isMember(assignment, taskID) {
 		task.Assignment = proto.CloneOf(assignment)

@@ -151,6 +151,9 @@ const (
 	Folds Edition = 3
 )
 
+// Streams lets a training job follow a source that gains files.
+const Streams Edition = 3
+
 // BooleanNumbers reads the text true and false as 1 and 0 in a numeric column. Earlier editions reject such records, or
 // skip them as bad records.
 const BooleanNumbers Edition = 3

@@ -89,6 +89,10 @@ func (l seenRecords) encode() []string {
 // selectNew removes the records that the base model was trained on from the job, and adds the rest to the history.
 func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	data := config.Data
+	if data.Stream != nil { // See KnownRecords and DataAfter.
+		w.History.Data = w.base.History.Data
+		return nil
+	}
 	l := decodeHistory(w.base.History.Data, data.Files)
 	skip, seen := make([]int, len(data.Files)), []string(nil)
 	for i, f := range data.Files {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
@@ -260,16 +260,32 @@ class Run(Mapping[str, Any]):
         """Delete a finished run with its child runs, logs, checkpoints, metrics and files. This cannot be undone."""
         self.cluster.call("DELETE", f"/runs/{self.id}")
 
-    def retry(self, step: str = "") -> Run:
+    def retry(self, step: str = "", without: Sequence[int] = ()) -> Run:
         """Resume a failed or canceled run. Steps that succeeded keep their results.
 
         Args:
             step: A step to run again even if it succeeded, along with the steps that depend on it.
+            without: The numbers of segments to remove from a stream, and hence from its model.
 
         Returns:
             The run.
         """
-        self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", {"step": step})["run"])
+        request = {"step": step, "without": list(without)} if without else {"step": step}
+        self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", request)["run"])
+        return self
+
+    def segments(self, step: str = "") -> list[dict[str, Any]]:
+        """Return the files that a streaming training job reads, in order. A broken file has a `problem`."""
+        found: list[dict[str, Any]] = []
+        while True:
+            stream = self.cluster.call("GET", f"/runs/{self.id}/segments", step=step, after=len(found))["stream"]
+            found += [{**s, "removed": s["number"] in stream.get("removed", [])} for s in stream.get("segments", [])]
+            if len(found) >= stream.get("count", 0):
+                return found
+
+    def end(self, step: str = "") -> Run:
+        """End a stream, and return the run. The job trains on the files that exist now, and then succeeds."""
+        self.cluster.call("POST", f"/runs/{self.id}/end", {"step": step})
         return self
 
     def label(self, note: str | None = None, **tags: str) -> Run:

@@ -35,7 +35,7 @@ var areas = []area{
 	{"inference", `internal/serve/... serve/door serve/feedback serve/measure serve/protocol serve/queue serve/route
 		serve/traffic`, "platform model"},
 	{"workflow", "workflow/...", "model data training slurm inference"},
-	{"runtime", "internal/model/... internal/checkpoint/... internal/warmstart", "platform model data checkpoint training inference workflow"},
+	{"runtime", "internal/model/... internal/checkpoint/... internal/stream internal/warmstart", "platform model data checkpoint training inference workflow"},
 	{"state", `coordinator/state coordinator/schedule/... coordinator/runs/... internal/explain/...
 		internal/slurm/format`, "platform model training slurm inference workflow"},
 

@@ -67,10 +67,16 @@ type Point struct {
 	Time time.Time
 }
 
+// keptPoints bounds the loss curve of a stream. The lead worker fetches it at every checkpoint.
+const keptPoints = MaxPointsBytes / PointBytes
+
 // recordPoint adds the latest version to the loss curve if a point is due.
 func (p *Partition) recordPoint() {
 	version, interval := p.state.Version(), p.cfg.PointEvery
 	if p.index() == 0 && interval > 0 && version%interval == 0 {
+		if len(p.points) == 2*keptPoints {
+			p.points = slices.Delete(p.points, 0, keptPoints)
+		}
 		records, loss := p.state.Totals()
 		p.points = append(p.points, Point{Version: version, Records: uint64(records), Loss: loss, Time: p.cfg.Now()})
 	}

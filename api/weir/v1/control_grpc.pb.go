@@ -31,6 +31,8 @@ const (
 	Control_CancelRun_FullMethodName          = "/weir.v1.Control/CancelRun"
 	Control_RetryRun_FullMethodName           = "/weir.v1.Control/RetryRun"
 	Control_ScaleRun_FullMethodName           = "/weir.v1.Control/ScaleRun"
+	Control_ListSegments_FullMethodName       = "/weir.v1.Control/ListSegments"
+	Control_EndStream_FullMethodName          = "/weir.v1.Control/EndStream"
 	Control_PlanFaults_FullMethodName         = "/weir.v1.Control/PlanFaults"
 	Control_LabelRun_FullMethodName           = "/weir.v1.Control/LabelRun"
 	Control_ShowTimes_FullMethodName          = "/weir.v1.Control/ShowTimes"
@@ -146,6 +148,10 @@ type ControlClient interface {
 	RetryRun(ctx context.Context, in *RetryRunRequest, opts ...grpc.CallOption) (*RetryRunResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(ctx context.Context, in *ScaleRunRequest, opts ...grpc.CallOption) (*ScaleRunResponse, error)
+	// ListSegments returns the files that a streaming training job reads, in order.
+	ListSegments(ctx context.Context, in *ListSegmentsRequest, opts ...grpc.CallOption) (*ListSegmentsResponse, error)
+	// EndStream makes a streaming training job finish with the files that exist now.
+	EndStream(ctx context.Context, in *EndStreamRequest, opts ...grpc.CallOption) (*EndStreamResponse, error)
 	// Injects faults into a running training job.
 	PlanFaults(ctx context.Context, in *PlanFaultsRequest, opts ...grpc.CallOption) (*PlanFaultsResponse, error)
 	// Updates the tags and the note of a run, including a finished one.
@@ -418,6 +424,26 @@ func (c *controlClient) ScaleRun(ctx context.Context, in *ScaleRunRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ScaleRunResponse)
 	err := c.cc.Invoke(ctx, Control_ScaleRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListSegments(ctx context.Context, in *ListSegmentsRequest, opts ...grpc.CallOption) (*ListSegmentsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListSegmentsResponse)
+	err := c.cc.Invoke(ctx, Control_ListSegments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) EndStream(ctx context.Context, in *EndStreamRequest, opts ...grpc.CallOption) (*EndStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndStreamResponse)
+	err := c.cc.Invoke(ctx, Control_EndStream_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1383,6 +1409,10 @@ type ControlServer interface {
 	RetryRun(context.Context, *RetryRunRequest) (*RetryRunResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error)
+	// ListSegments returns the files that a streaming training job reads, in order.
+	ListSegments(context.Context, *ListSegmentsRequest) (*ListSegmentsResponse, error)
+	// EndStream makes a streaming training job finish with the files that exist now.
+	EndStream(context.Context, *EndStreamRequest) (*EndStreamResponse, error)
 	// Injects faults into a running training job.
 	PlanFaults(context.Context, *PlanFaultsRequest) (*PlanFaultsResponse, error)
 	// Updates the tags and the note of a run, including a finished one.
@@ -1581,6 +1611,12 @@ func (UnimplementedControlServer) RetryRun(context.Context, *RetryRunRequest) (*
 }
 func (UnimplementedControlServer) ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScaleRun not implemented")
+}
+func (UnimplementedControlServer) ListSegments(context.Context, *ListSegmentsRequest) (*ListSegmentsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSegments not implemented")
+}
+func (UnimplementedControlServer) EndStream(context.Context, *EndStreamRequest) (*EndStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndStream not implemented")
 }
 func (UnimplementedControlServer) PlanFaults(context.Context, *PlanFaultsRequest) (*PlanFaultsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanFaults not implemented")
@@ -2033,6 +2069,42 @@ func _Control_ScaleRun_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ScaleRun(ctx, req.(*ScaleRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListSegments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSegmentsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListSegments(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListSegments_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListSegments(ctx, req.(*ListSegmentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_EndStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).EndStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_EndStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).EndStream(ctx, req.(*EndStreamRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3596,6 +3668,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ScaleRun",
 			Handler:    _Control_ScaleRun_Handler,
+		},
+		{
+			MethodName: "ListSegments",
+			Handler:    _Control_ListSegments_Handler,
+		},
+		{
+			MethodName: "EndStream",
+			Handler:    _Control_EndStream_Handler,
 		},
 		{
 			MethodName: "PlanFaults",

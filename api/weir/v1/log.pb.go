@@ -101,6 +101,8 @@ type Entry struct {
 	//	*Entry_RemoveRuns
 	//	*Entry_RunsPurged
 	//	*Entry_SetStoreQuota
+	//	*Entry_AppendSegments
+	//	*Entry_EndStream
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -716,6 +718,24 @@ func (x *Entry) GetSetStoreQuota() *SetStoreQuotaRequest {
 	return nil
 }
 
+func (x *Entry) GetAppendSegments() *StreamAppend {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_AppendSegments); ok {
+			return x.AppendSegments
+		}
+	}
+	return nil
+}
+
+func (x *Entry) GetEndStream() *StreamEnd {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_EndStream); ok {
+			return x.EndStream
+		}
+	}
+	return nil
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -980,6 +1000,14 @@ type Entry_SetStoreQuota struct {
 	SetStoreQuota *SetStoreQuotaRequest `protobuf:"bytes,382,opt,name=set_store_quota,json=setStoreQuota,proto3,oneof"`
 }
 
+type Entry_AppendSegments struct {
+	AppendSegments *StreamAppend `protobuf:"bytes,810,opt,name=append_segments,json=appendSegments,proto3,oneof"`
+}
+
+type Entry_EndStream struct {
+	EndStream *StreamEnd `protobuf:"bytes,811,opt,name=end_stream,json=endStream,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -1097,6 +1125,10 @@ func (*Entry_RemoveRuns) isEntry_Command() {}
 func (*Entry_RunsPurged) isEntry_Command() {}
 
 func (*Entry_SetStoreQuota) isEntry_Command() {}
+
+func (*Entry_AppendSegments) isEntry_Command() {}
+
+func (*Entry_EndStream) isEntry_Command() {}
 
 // Recovery resumes a cluster from a state that may lack the latest commits: a backup, or the state of the only
 // surviving coordinator.
@@ -1867,7 +1899,9 @@ type RunRetry struct {
 	// Replaces Run.names unless it is empty. Since log format 6.
 	Names []*NameUse `protobuf:"bytes,270,rep,name=names,proto3" json:"names,omitempty"`
 	// Sets Run.fresh. Since log format 6.
-	Fresh         bool `protobuf:"varint,520,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	Fresh bool `protobuf:"varint,520,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// Applies to the stream of step.
+	Rewind        *StreamRewind `protobuf:"bytes,810,opt,name=rewind,proto3" json:"rewind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1977,6 +2011,13 @@ func (x *RunRetry) GetFresh() bool {
 		return x.Fresh
 	}
 	return false
+}
+
+func (x *RunRetry) GetRewind() *StreamRewind {
+	if x != nil {
+		return x.Rewind
+	}
+	return nil
 }
 
 // RunScale changes the number of processes of a training job. See ScaleRunRequest for the fields.
@@ -3885,7 +3926,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\"\x96\x1b\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x8f\x1c\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -3968,7 +4009,10 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"removeRuns\x127\n" +
 	"\vruns_purged\x18\xfd\x02 \x01(\v2\x13.weir.v1.RunsPurgedH\x00R\n" +
 	"runsPurged\x12H\n" +
-	"\x0fset_store_quota\x18\xfe\x02 \x01(\v2\x1d.weir.v1.SetStoreQuotaRequestH\x00R\rsetStoreQuotaB\t\n" +
+	"\x0fset_store_quota\x18\xfe\x02 \x01(\v2\x1d.weir.v1.SetStoreQuotaRequestH\x00R\rsetStoreQuota\x12A\n" +
+	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x124\n" +
+	"\n" +
+	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStreamB\t\n" +
 	"\acommand\"\xe9\x02\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
@@ -4023,7 +4067,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\fCoordinators\x128\n" +
 	"\fcoordinators\x18\x01 \x03(\v2\x14.weir.v1.CoordinatorR\fcoordinators\x12\x19\n" +
 	"\btls_only\x18d \x01(\bR\atlsOnly\x12%\n" +
-	"\x0efounded_format\x18e \x01(\rR\rfoundedFormat\"\xb4\x03\n" +
+	"\x0efounded_format\x18e \x01(\rR\rfoundedFormat\"\xe4\x03\n" +
 	"\bRunRetry\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12#\n" +
@@ -4036,7 +4080,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\vspec_sha256\x183 \x01(\tR\n" +
 	"specSha256\x12'\n" +
 	"\x05names\x18\x8e\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\x12\x15\n" +
-	"\x05fresh\x18\x88\x04 \x01(\bR\x05fresh\x1a9\n" +
+	"\x05fresh\x18\x88\x04 \x01(\bR\x05fresh\x12.\n" +
+	"\x06rewind\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamRewindR\x06rewind\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8d\x01\n" +
@@ -4309,28 +4354,31 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunRemoval)(nil),              // 75: weir.v1.RunRemoval
 	(*RunsPurged)(nil),              // 76: weir.v1.RunsPurged
 	(*SetStoreQuotaRequest)(nil),    // 77: weir.v1.SetStoreQuotaRequest
-	(*Coordinator)(nil),             // 78: weir.v1.Coordinator
-	(*Layout)(nil),                  // 79: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 80: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 81: weir.v1.Step
-	(*InputFile)(nil),               // 82: weir.v1.InputFile
-	(*Content)(nil),                 // 83: weir.v1.Content
-	(*NameUse)(nil),                 // 84: weir.v1.NameUse
-	(*Resources)(nil),               // 85: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 86: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 87: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 88: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 89: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 90: weir.v1.ModelVersion
-	(*Access)(nil),                  // 91: weir.v1.Access
-	(*LogArchive)(nil),              // 92: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 93: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 94: weir.v1.StoreState
-	(RunState)(0),                   // 95: weir.v1.RunState
-	(*LoggedData)(nil),              // 96: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 97: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 98: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 99: weir.v1.LoggedMetric
+	(*StreamAppend)(nil),            // 78: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 79: weir.v1.StreamEnd
+	(*Coordinator)(nil),             // 80: weir.v1.Coordinator
+	(*Layout)(nil),                  // 81: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 82: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 83: weir.v1.Step
+	(*InputFile)(nil),               // 84: weir.v1.InputFile
+	(*Content)(nil),                 // 85: weir.v1.Content
+	(*NameUse)(nil),                 // 86: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 87: weir.v1.StreamRewind
+	(*Resources)(nil),               // 88: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 89: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 90: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 91: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 92: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 93: weir.v1.ModelVersion
+	(*Access)(nil),                  // 94: weir.v1.Access
+	(*LogArchive)(nil),              // 95: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 96: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 97: weir.v1.StoreState
+	(RunState)(0),                   // 98: weir.v1.RunState
+	(*LoggedData)(nil),              // 99: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 100: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 101: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 102: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4391,75 +4439,78 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	75,  // 55: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
 	76,  // 56: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
 	77,  // 57: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	78,  // 58: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 59: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	63,  // 60: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 61: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 62: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	79,  // 63: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	80,  // 64: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 65: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 66: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 67: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 68: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 69: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	78,  // 70: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	81,  // 71: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 72: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	82,  // 73: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	83,  // 74: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	84,  // 75: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	85,  // 76: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 77: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 78: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 79: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	85,  // 80: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	85,  // 81: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 82: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	86,  // 83: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	87,  // 84: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	88,  // 85: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 86: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	89,  // 87: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	90,  // 88: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 89: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 90: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 91: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	89,  // 92: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	78,  // 93: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 94: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 95: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 96: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 97: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	89,  // 98: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	91,  // 99: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	92,  // 100: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	64,  // 101: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	93,  // 102: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	67,  // 103: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	68,  // 104: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	69,  // 105: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	94,  // 106: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 107: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 108: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 109: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	95,  // 110: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 111: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 112: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 113: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 114: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	96,  // 115: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	97,  // 116: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 117: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	98,  // 118: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 119: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 120: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	99,  // 121: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	122, // [122:122] is the sub-list for method output_type
-	122, // [122:122] is the sub-list for method input_type
-	122, // [122:122] is the sub-list for extension type_name
-	122, // [122:122] is the sub-list for extension extendee
-	0,   // [0:122] is the sub-list for field type_name
+	78,  // 58: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	79,  // 59: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	80,  // 60: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 61: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	63,  // 62: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	44,  // 63: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	3,   // 64: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	81,  // 65: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	82,  // 66: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 67: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 68: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 69: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 70: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 71: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	80,  // 72: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	83,  // 73: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 74: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	84,  // 75: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	85,  // 76: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	86,  // 77: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	87,  // 78: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	88,  // 79: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 80: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 81: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 82: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	88,  // 83: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	88,  // 84: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 85: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	89,  // 86: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	90,  // 87: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	91,  // 88: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 89: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	92,  // 90: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	93,  // 91: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 92: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 93: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 94: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	92,  // 95: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	80,  // 96: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 97: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 98: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 99: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 100: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	92,  // 101: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	94,  // 102: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	95,  // 103: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	64,  // 104: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	96,  // 105: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	67,  // 106: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	68,  // 107: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	69,  // 108: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	97,  // 109: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	39,  // 110: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 111: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 112: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	98,  // 113: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 114: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 115: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 116: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 117: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	99,  // 118: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	100, // 119: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 120: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	101, // 121: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 122: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 123: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	102, // 124: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	125, // [125:125] is the sub-list for method output_type
+	125, // [125:125] is the sub-list for method input_type
+	125, // [125:125] is the sub-list for extension type_name
+	125, // [125:125] is the sub-list for extension extendee
+	0,   // [0:125] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4486,6 +4537,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_task_proto_init()
 	file_weir_v1_trust_proto_init()
 	file_weir_v1_teams_proto_init()
+	file_weir_v1_stream_proto_init()
 	file_weir_v1_log_proto_msgTypes[0].OneofWrappers = []any{
 		(*Entry_Submit)(nil),
 		(*Entry_Cancel)(nil),
@@ -4546,6 +4598,8 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_RemoveRuns)(nil),
 		(*Entry_RunsPurged)(nil),
 		(*Entry_SetStoreQuota)(nil),
+		(*Entry_AppendSegments)(nil),
+		(*Entry_EndStream)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),

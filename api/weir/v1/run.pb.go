@@ -1249,7 +1249,9 @@ type Step struct {
 	// A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field.
 	StallMs uint64 `protobuf:"varint,620,opt,name=stall_ms,json=stallMs,proto3" json:"stall_ms,omitempty"`
 	// The latest stalls and size changes of a command, oldest first. They outlast the run's events.
-	Notes         []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The files that a streaming training job reads.
+	Stream        *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1637,6 +1639,13 @@ func (x *Step) GetStallMs() uint64 {
 func (x *Step) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *Step) GetStream() *Stream {
+	if x != nil {
+		return x.Stream
 	}
 	return nil
 }
@@ -5429,7 +5438,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5512,7 +5521,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xdc\x0f\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\x86\x10\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5574,7 +5583,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
-	"\x05notes\x18\xed\x04 \x03(\tR\x05notes\x1a:\n" +
+	"\x05notes\x18\xed\x04 \x03(\tR\x05notes\x12(\n" +
+	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamR\x06stream\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
@@ -6135,14 +6145,15 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*CachedResult)(nil),          // 67: weir.v1.CachedResult
 	(*CommandProgress)(nil),       // 68: weir.v1.CommandProgress
 	(*PythonEnvironment)(nil),     // 69: weir.v1.PythonEnvironment
-	(*Logged)(nil),                // 70: weir.v1.Logged
-	(*JobControl)(nil),            // 71: weir.v1.JobControl
-	(*Trial)(nil),                 // 72: weir.v1.Trial
-	(*ServedVersion)(nil),         // 73: weir.v1.ServedVersion
-	(*Layout)(nil),                // 74: weir.v1.Layout
-	(*Measures)(nil),              // 75: weir.v1.Measures
-	(*LabelWindow)(nil),           // 76: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 77: weir.v1.RemovedRun
+	(*Stream)(nil),                // 70: weir.v1.Stream
+	(*Logged)(nil),                // 71: weir.v1.Logged
+	(*JobControl)(nil),            // 72: weir.v1.JobControl
+	(*Trial)(nil),                 // 73: weir.v1.Trial
+	(*ServedVersion)(nil),         // 74: weir.v1.ServedVersion
+	(*Layout)(nil),                // 75: weir.v1.Layout
+	(*Measures)(nil),              // 76: weir.v1.Measures
+	(*LabelWindow)(nil),           // 77: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 78: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6181,101 +6192,102 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	67,  // 33: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
 	68,  // 34: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
 	69,  // 35: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	14,  // 36: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 37: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 38: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 39: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 40: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 41: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 42: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 43: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 44: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 45: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 46: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 47: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 48: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 49: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 50: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 51: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 52: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 53: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 54: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 55: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 56: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 57: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 58: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 59: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 60: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 61: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 62: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 63: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 64: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 65: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 66: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 67: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 68: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 69: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 70: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 71: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 72: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 73: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	70,  // 74: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 75: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	71,  // 76: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 77: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 78: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 79: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 80: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 81: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 82: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 83: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 84: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 85: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 86: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 87: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 88: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 89: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	72,  // 90: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	73,  // 91: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 92: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 93: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	74,  // 94: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 95: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	75,  // 96: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	76,  // 97: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 98: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	73,  // 99: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 100: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 101: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 102: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 103: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 104: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 105: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 106: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 107: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 108: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 109: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 110: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 111: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 112: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 113: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 114: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 115: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 116: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 117: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	77,  // 118: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 119: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 120: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 121: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 122: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 123: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 124: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 125: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	70,  // 36: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	14,  // 37: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 38: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 39: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 40: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 41: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 42: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 43: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 44: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 45: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 46: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 47: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 48: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 49: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 50: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 51: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 52: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 53: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 54: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 55: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 56: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 57: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 58: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 59: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 60: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 61: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 62: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 63: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 64: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 65: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 66: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 67: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 68: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 69: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 70: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 71: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 72: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 73: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 74: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	71,  // 75: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 76: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	72,  // 77: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 78: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 79: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 80: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 81: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 82: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 83: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 84: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 85: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 86: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 87: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 88: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 89: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 90: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	73,  // 91: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	74,  // 92: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 93: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 94: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	75,  // 95: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 96: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	76,  // 97: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	77,  // 98: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 99: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	74,  // 100: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 101: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 102: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 103: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 104: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 105: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 106: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 107: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 108: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 109: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 110: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 111: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 112: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 113: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 114: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 115: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 116: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 117: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 118: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	78,  // 119: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 120: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 121: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 122: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 123: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 124: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 125: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 126: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	127, // [127:127] is the sub-list for method output_type
+	127, // [127:127] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6294,6 +6306,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_software_proto_init()
 	file_weir_v1_stall_proto_init()
 	file_weir_v1_store_proto_init()
+	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[11].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[12].OneofWrappers = []any{}

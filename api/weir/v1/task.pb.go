@@ -1330,6 +1330,8 @@ type TaskReport struct {
 	//	*TaskReport_Copy
 	//	*TaskReport_Pong
 	//	*TaskReport_Yielded
+	//	*TaskReport_AppendSegments
+	//	*TaskReport_ListSource
 	Report        isTaskReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1496,6 +1498,24 @@ func (x *TaskReport) GetYielded() uint64 {
 	return 0
 }
 
+func (x *TaskReport) GetAppendSegments() *StreamAppend {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_AppendSegments); ok {
+			return x.AppendSegments
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetListSource() string {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_ListSource); ok {
+			return x.ListSource
+		}
+	}
+	return ""
+}
+
 type isTaskReport_Report interface {
 	isTaskReport_Report()
 }
@@ -1554,6 +1574,15 @@ type TaskReport_Yielded struct {
 	Yielded uint64 `protobuf:"varint,200,opt,name=yielded,proto3,oneof"`
 }
 
+type TaskReport_AppendSegments struct {
+	AppendSegments *StreamAppend `protobuf:"bytes,810,opt,name=append_segments,json=appendSegments,proto3,oneof"`
+}
+
+type TaskReport_ListSource struct {
+	// Requests the SourceFiles of "dataset:NAME" or "deployment:NAME".
+	ListSource string `protobuf:"bytes,811,opt,name=list_source,json=listSource,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1579,6 +1608,10 @@ func (*TaskReport_Copy) isTaskReport_Report() {}
 func (*TaskReport_Pong) isTaskReport_Report() {}
 
 func (*TaskReport_Yielded) isTaskReport_Report() {}
+
+func (*TaskReport_AppendSegments) isTaskReport_Report() {}
+
+func (*TaskReport_ListSource) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -2364,6 +2397,8 @@ type TaskOrder struct {
 	//	*TaskOrder_Ping
 	//	*TaskOrder_Fault
 	//	*TaskOrder_Yield
+	//	*TaskOrder_Stream
+	//	*TaskOrder_SourceFiles
 	Order         isTaskOrder_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2496,6 +2531,24 @@ func (x *TaskOrder) GetYield() *Yield {
 	return nil
 }
 
+func (x *TaskOrder) GetStream() *Stream {
+	if x != nil {
+		if x, ok := x.Order.(*TaskOrder_Stream); ok {
+			return x.Stream
+		}
+	}
+	return nil
+}
+
+func (x *TaskOrder) GetSourceFiles() *SourceFiles {
+	if x != nil {
+		if x, ok := x.Order.(*TaskOrder_SourceFiles); ok {
+			return x.SourceFiles
+		}
+	}
+	return nil
+}
+
 type isTaskOrder_Order interface {
 	isTaskOrder_Order()
 }
@@ -2550,6 +2603,14 @@ type TaskOrder_Yield struct {
 	Yield *Yield `protobuf:"bytes,200,opt,name=yield,proto3,oneof"`
 }
 
+type TaskOrder_Stream struct {
+	Stream *Stream `protobuf:"bytes,810,opt,name=stream,proto3,oneof"`
+}
+
+type TaskOrder_SourceFiles struct {
+	SourceFiles *SourceFiles `protobuf:"bytes,811,opt,name=source_files,json=sourceFiles,proto3,oneof"`
+}
+
 func (*TaskOrder_Spec) isTaskOrder_Order() {}
 
 func (*TaskOrder_Assignment) isTaskOrder_Order() {}
@@ -2569,6 +2630,10 @@ func (*TaskOrder_Ping) isTaskOrder_Order() {}
 func (*TaskOrder_Fault) isTaskOrder_Order() {}
 
 func (*TaskOrder_Yield) isTaskOrder_Order() {}
+
+func (*TaskOrder_Stream) isTaskOrder_Order() {}
+
+func (*TaskOrder_SourceFiles) isTaskOrder_Order() {}
 
 type StopTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2618,7 +2683,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\"\xa3\x04\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\"\xa3\x04\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2736,7 +2801,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x84\x05\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xeb\x05\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -2755,7 +2820,10 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bobstacle\x18\x14 \x01(\v2\x11.weir.v1.ObstacleH\x00R\bobstacle\x12*\n" +
 	"\x04copy\x18\xa0\x01 \x01(\v2\x13.weir.v1.CopyReportH\x00R\x04copy\x12\x15\n" +
 	"\x04pong\x18\xaa\x01 \x01(\x04H\x00R\x04pong\x12\x1b\n" +
-	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\b\n" +
+	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayielded\x12A\n" +
+	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x12\"\n" +
+	"\vlist_source\x18\xab\x06 \x01(\tH\x00R\n" +
+	"listSourceB\b\n" +
 	"\x06report\"\xc8\x01\n" +
 	"\n" +
 	"CopyReport\x12\x1a\n" +
@@ -2819,7 +2887,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12+\n" +
-	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\xad\x03\n" +
+	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\x95\x04\n" +
 	"\tTaskOrder\x12'\n" +
 	"\x04spec\x18\x01 \x01(\v2\x11.weir.v1.TaskSpecH\x00R\x04spec\x125\n" +
 	"\n" +
@@ -2836,7 +2904,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x04held\x18\x14 \x01(\v2\x13.weir.v1.HeldModelsH\x00R\x04held\x12\x15\n" +
 	"\x04ping\x18\xaa\x01 \x01(\x04H\x00R\x04ping\x12\x17\n" +
 	"\x05fault\x18\xb4\x01 \x01(\tH\x00R\x05fault\x12'\n" +
-	"\x05yield\x18\xc8\x01 \x01(\v2\x0e.weir.v1.YieldH\x00R\x05yieldB\a\n" +
+	"\x05yield\x18\xc8\x01 \x01(\v2\x0e.weir.v1.YieldH\x00R\x05yield\x12*\n" +
+	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamH\x00R\x06stream\x12:\n" +
+	"\fsource_files\x18\xab\x06 \x01(\v2\x14.weir.v1.SourceFilesH\x00R\vsourceFilesB\a\n" +
 	"\x05order\"\"\n" +
 	"\bStopTask\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason2E\n" +
@@ -2917,12 +2987,15 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*SoftwareCheck)(nil),         // 55: weir.v1.SoftwareCheck
 	(*StallCheck)(nil),            // 56: weir.v1.StallCheck
 	(*Progress)(nil),              // 57: weir.v1.Progress
-	(*Fence)(nil),                 // 58: weir.v1.Fence
-	(*HeldStatus)(nil),            // 59: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 60: weir.v1.Assignment
-	(*Deployment)(nil),            // 61: weir.v1.Deployment
-	(*HeldModels)(nil),            // 62: weir.v1.HeldModels
-	(*Yield)(nil),                 // 63: weir.v1.Yield
+	(*StreamAppend)(nil),          // 58: weir.v1.StreamAppend
+	(*Fence)(nil),                 // 59: weir.v1.Fence
+	(*HeldStatus)(nil),            // 60: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 61: weir.v1.Assignment
+	(*Deployment)(nil),            // 62: weir.v1.Deployment
+	(*HeldModels)(nil),            // 63: weir.v1.HeldModels
+	(*Yield)(nil),                 // 64: weir.v1.Yield
+	(*Stream)(nil),                // 65: weir.v1.Stream
+	(*SourceFiles)(nil),           // 66: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -2983,27 +3056,30 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	15, // 55: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
 	19, // 56: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
 	12, // 57: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	58, // 58: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 59: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	58, // 60: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	58, // 61: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	59, // 62: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 63: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	60, // 64: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	37, // 65: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	61, // 66: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 67: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	62, // 68: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	63, // 69: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	0,  // 70: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 71: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 72: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 73: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	72, // [72:74] is the sub-list for method output_type
-	70, // [70:72] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	58, // 58: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	59, // 59: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	26, // 60: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	59, // 61: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	59, // 62: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	60, // 63: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 64: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	61, // 65: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	37, // 66: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	62, // 67: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 68: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	63, // 69: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	64, // 70: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	65, // 71: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	66, // 72: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 73: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 74: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 75: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 76: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	75, // [75:77] is the sub-list for method output_type
+	73, // [73:75] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3023,6 +3099,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_software_proto_init()
 	file_weir_v1_stall_proto_init()
+	file_weir_v1_stream_proto_init()
 	file_weir_v1_task_proto_msgTypes[0].OneofWrappers = []any{
 		(*NodeReport_Hello)(nil),
 		(*NodeReport_Status)(nil),
@@ -3049,6 +3126,8 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Copy)(nil),
 		(*TaskReport_Pong)(nil),
 		(*TaskReport_Yielded)(nil),
+		(*TaskReport_AppendSegments)(nil),
+		(*TaskReport_ListSource)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[18].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[22].OneofWrappers = []any{
@@ -3062,6 +3141,8 @@ func file_weir_v1_task_proto_init() {
 		(*TaskOrder_Ping)(nil),
 		(*TaskOrder_Fault)(nil),
 		(*TaskOrder_Yield)(nil),
+		(*TaskOrder_Stream)(nil),
+		(*TaskOrder_SourceFiles)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

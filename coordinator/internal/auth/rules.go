@@ -107,6 +107,7 @@ var rules = map[string]Rule{
 	weirv1.Control_PreviewTable_FullMethodName:     readRule,
 	weirv1.Control_ReadFile_FullMethodName:         readRule,
 	weirv1.Control_ReadStep_FullMethodName:         userRule(rbac.Submitter, scopeOwnerTeam, false), // Viewers cannot read code and inputs.
+	weirv1.Control_ListSegments_FullMethodName:     readRule,
 	weirv1.Control_ListPoints_FullMethodName:       readRule,
 	weirv1.Control_ListCurves_FullMethodName:       readRule,
 	weirv1.Control_CompareRuns_FullMethodName:      readRule,
@@ -137,6 +138,7 @@ var rules = map[string]Rule{
 	weirv1.Control_GetCluster_FullMethodName:       selfRule,
 	weirv1.Control_ReadEvents_FullMethodName:       readRule,
 	weirv1.Control_RetryRun_FullMethodName:         changeRule(rbac.Submitter),
+	weirv1.Control_EndStream_FullMethodName:        changeRule(rbac.Submitter),
 	weirv1.Control_ScaleRun_FullMethodName:         changeRule(rbac.Submitter),
 	weirv1.Control_PlanFaults_FullMethodName:       changeRule(rbac.Submitter),
 	weirv1.Control_LabelRun_FullMethodName:         changeRule(rbac.Submitter),

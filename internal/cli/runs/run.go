@@ -35,7 +35,8 @@ import (
 func NewRunCommand() *cobra.Command {
 	return cmdline.NewGroup("run", "Inspect and manage runs: status, logs, metrics, cancel, retry",
 		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
-		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand())
+		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
+		newRunSegmentsCommand(), newRunEndCommand())
 }
 
 func newRunWatchCommand() *cobra.Command {
@@ -106,11 +107,13 @@ the workflow and use 'weir submit FILE --from-run RUN'.
 ` + cmdline.RunHelp,
 		Example: `  weir run retry 12 --watch
   weir run retry 12 -p epochs=20  # change an input
+  weir run retry 12 --without 14h.csv  # retrain a stream without a bad file
   weir run retry 12 --set train.resources.memory=8GiB
   weir run retry 12 --step evaluate  # also rerun evaluate and the steps that depend on it`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cmdline.Connected(opts.run),
 	}
+	cmd.Flags().StringArrayVar(&opts.without, "without", nil, "remove a `SEGMENT` of a stream from the model, by number, file name or glob; the run may be active (repeatable)")
 	cmd.Flags().StringVar(&opts.step, "step", "", "rerun this step even if it succeeded, and all steps that depend on it")
 	cmd.Flags().BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
@@ -123,6 +126,7 @@ type retryOptions struct {
 	watch      bool
 	parameters []string
 	settings   []string
+	without    []string
 }
 
 func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
@@ -136,6 +140,9 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 	}
 	files := &client.Submission{Request: &weirv1.SubmitRunRequest{Files: request.Files}}
 	if err := files.Store(ctx, control, transfer.UploadProgress()); err != nil {
+		return err
+	}
+	if err := prepareRewind(ctx, control, request, opts.without); err != nil {
 		return err
 	}
 	response, err := control.RetryRun(ctx, request)

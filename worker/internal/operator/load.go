@@ -98,6 +98,9 @@ const smallTableBytes = 4 << 20
 // reclaimable. Without a cache they are held in memory, and a dataset that exceeds the task's limit is rejected up
 // front rather than causing an OOM kill later. The caller must call release when it no longer uses the table.
 func OpenTable(ctx context.Context, step Step, data dataloader.Dataset) (table *dataloader.Table, release func(), err error) {
+	if data.Stream != nil {
+		return nil, nil, Permanent(errors.New("data: only a train step can read a stream; use a split without 'follow'"))
+	}
 	needed, allowed := data.TableBytes(), int64(step.Spec.GetResources().GetMemoryBytes())
 	var cacheErr *cache.Error
 	if step.Cache != nil && needed >= smallTableBytes {

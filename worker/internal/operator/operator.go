@@ -46,6 +46,8 @@ type Step struct {
 	Cache *cache.Folder
 	// Notes collects warnings for the user. If it is nil, they are discarded.
 	Notes *Notes
+	// Leader is needed only to follow a source.
+	Leader Leader
 }
 
 // Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a

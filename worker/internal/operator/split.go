@@ -21,6 +21,9 @@ const maxMeanWeight = 10.0
 var Split = define("split", runSplit)
 
 func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
+	if config.Follow {
+		return runFollow(ctx, step, config)
+	}
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
 	files, err := step.resolveRecords(ctx, config.Data, config.Label, preparation)
 	if err != nil {

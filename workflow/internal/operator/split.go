@@ -22,6 +22,9 @@ import (
 type SplitConfig struct {
 	// Data is a file, directory or glob; see dataloader.FormatOf.
 	Data string `json:"data"`
+	// Follow makes the training set a stream of the files that are added to Data. Window is dataloader.Stream.Window.
+	Follow bool `json:"follow,omitempty"`
+	Window int  `json:"window,omitempty"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
 	// Header names the columns of CSV files without a header row.
@@ -94,6 +97,8 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format."},
 		Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row. Default: the first line of the file."},
 		readSetting,
+		followSetting,
+		windowSetting,
 		Setting{Name: "label", requiredUnless: isPositivesOnly, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'."},
 		Setting{Name: "positives", Since: edition.Catalogs, Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
 		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},
@@ -162,6 +167,9 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	}
 	if config["classes"] != nil && (config["threshold"] != nil || config["predict"] == "number") {
 		return "classes", "'classes' cannot be combined with 'threshold' or 'predict: number'; remove one of them"
+	}
+	if setting, problem = followRule(config, with); problem != "" {
+		return setting, problem
 	}
 	if setting, problem = missingRule(config); problem != "" {
 		return setting, problem

@@ -62,6 +62,8 @@ var _ = register(Operator{
 		{Name: "lost", Kind: Integer, Doc: "In the 'ssp' and 'async' modes: number of updates that were recomputed after a parameter server failed."},
 		{Name: "score", Kind: Number, Doc: "Validation score of the model."},
 		{Name: "best", Kind: Integer, Doc: "Training step, or round of trees, with the best validation score. The output model is from this step."},
+		{Name: "segments", Kind: Integer, Doc: "For a stream: number of files."},
+		{Name: "broken_segments", Kind: Integer, Doc: "For a stream: number of files that were skipped because they could not be read."},
 		{Name: "rows", Kind: Integer, Doc: "Number of rows in the embedding table, one per learned categorical value."},
 	},
 	Gang:    []Place{{weirv1.Role_ROLE_WORKER, "workers"}, {weirv1.Role_ROLE_PS, "servers"}},

@@ -80,6 +80,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		return nil, err
 	}
 	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: c.dropMemoryGrowth(compiled.Steps())}
+	if err := c.planRewind(ctx, run, request, retry); err != nil {
+		return nil, err
+	}
 	if len(request.GetInputs())+len(request.GetSettings()) > 0 {
 		if run.Parent != "" {
 			return nil, errors.New("a child run gets its inputs and settings from its parent; retry the parent run")

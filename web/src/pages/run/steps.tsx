@@ -3,6 +3,7 @@ import { useEffect, useState } from 'react'
 import { Link } from 'wouter'
 import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
+import { Segments } from './segments'
 import type { Run, Step, Times } from './types'
 
 export interface StepsProps {
@@ -52,6 +53,7 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
                 </span>
               </button>
               {open && <Detail step={step} />}
+              {open && <Segments step={step} run={run.number} />}
             </li>
           )
         })}

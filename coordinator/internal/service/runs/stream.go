@@ -1,0 +1,58 @@
+package runs
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/stream"
+	"github.com/weir-ml/weir/workflow"
+)
+
+const maxListedSegments = 1000
+
+// ListSegments returns the files that a streaming training job reads, in order.
+func (h Handler) ListSegments(ctx context.Context, request *weirv1.ListSegmentsRequest) (*weirv1.ListSegmentsResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	step, err := workflow.StreamingStep(run, request.GetStep())
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	listed := proto.CloneOf(step.Stream)
+	first := listed.Count - uint64(len(listed.Segments))
+	if request.GetAfter() < first {
+		var log stream.Log
+		if err := log.Update(ctx, cas.New(ownership.StoreOfRun(c.Term, run)), step.Stream); err != nil {
+			return nil, err
+		}
+		listed.Segments, first = log.Segments, 0
+	}
+	listed.Segments = listed.Segments[min(request.GetAfter(), listed.Count)-first:]
+	listed.Segments = listed.Segments[:min(len(listed.Segments), maxListedSegments)]
+	return &weirv1.ListSegmentsResponse{Step: step.Name, Stream: listed}, nil
+}
+
+// EndStream makes a streaming training job finish with the files that exist now.
+func (h Handler) EndStream(ctx context.Context, request *weirv1.EndStreamRequest) (*weirv1.EndStreamResponse, error) {
+	c := h.newCall(ctx)
+	run, err := c.runs().Find(ctx, request.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	step, err := workflow.StreamingStep(run, request.GetStep())
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	end := &weirv1.StreamEnd{RunId: run.Id, Step: step.Name}
+	_, err = c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_EndStream{EndStream: end}})
+	return &weirv1.EndStreamResponse{}, err
+}

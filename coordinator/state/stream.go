@@ -1,0 +1,105 @@
+package state
+
+import (
+	"fmt"
+	"math/bits"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/model"
+)
+
+// The rules of this file are in internal/stream/DESIGN.md.
+
+// appendSegments extends the stream of a training job (SG1). An append that was prepared for another state of the
+// stream is ignored; its sender sees the winner in its next order.
+func (c change) appendSegments(change *weirv1.StreamAppend) error {
+	o, err := c.findTask(change.GetTaskId())
+	if err != nil {
+		return err
+	}
+	if o.step == nil || !o.isCurrent() {
+		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, change.TaskId)
+	}
+	if o.step.Stream.GetCount() != change.After || o.step.Stream.GetEnded() && len(change.Segments) > 0 {
+		return nil
+	}
+	return c.update(o.run, func() error {
+		if o.step.Stream == nil {
+			o.step.Stream = new(weirv1.Stream)
+		}
+		s := o.step.Stream
+		if change.Archive != "" {
+			s.Archive, s.Segments = change.Archive, nil
+		}
+		s.Ended, s.WindowRecords, s.WindowSteps = s.Ended || change.End, change.WindowRecords, change.WindowSteps
+		for _, segment := range change.Segments {
+			s.Count++
+			segment.Number, segment.AddedAt = s.Count, c.timestamp()
+			s.Segments, s.Records, s.BadRecords = append(s.Segments, segment), s.Records+segment.Records, s.BadRecords+segment.BadRecords
+			if segment.Problem != "" {
+				s.Broken++
+				c.emit(o.run, &weirv1.Event{
+					Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: o.step.Name,
+					Message: fmt.Sprintf("%s skips the broken segment %d: %s", o.step.Name, s.Count, segment.Problem),
+				})
+			}
+		}
+		return nil
+	})
+}
+
+// endStream requests the end of a stream. The training job confirms it with its last append.
+func (c change) endStream(end *weirv1.StreamEnd) error {
+	run, step, err := c.findTraining(end.GetRunId() + "/" + end.GetStep())
+	if err != nil {
+		return err
+	}
+	if step.Stream == nil {
+		return fmt.Errorf("%w: step %s has no stream", ErrInvalid, step.Name)
+	}
+	return c.update(run, func() error {
+		step.Stream.Ending = true
+		return nil
+	})
+}
+
+// rewindStream removes segments from the stream of a retried step, and discards the checkpoints that depend on them
+// (SG6).
+func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
+	step, rewind := findStep(run, retry.Step), retry.Rewind
+	if rewind == nil || step.GetStream() == nil || !c.Has(RuleStreams) {
+		return
+	}
+	s, trainingID := step.Stream, run.Id+"/"+step.Name
+	s.Removed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Removed, rewind.Segments))))
+	s.CleanLineage = step.Assignment.GetLineage()
+	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
+		return c.Training == trainingID && c.Version > rewind.Version
+	})
+	step.Checkpoint, step.Furthest = nil, 0
+	if kept := cloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }); len(kept) > 0 {
+		step.Checkpoint = kept[len(kept)-1]
+	}
+	c.emit(run, &weirv1.Event{
+		Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
+		Message: fmt.Sprintf("%s returns to step %d to train without the segments %v", step.Name, step.Checkpoint.GetVersion(), rewind.Segments),
+	})
+}
+
+// mayHaveRemovedSegments reports whether a checkpoint of a step predates the last removal of a segment.
+func mayHaveRemovedSegments(step *weirv1.Step, p model.Point) bool {
+	return p.Lineage < step.Stream.GetCleanLineage()
+}
+
+// spacedVersions returns the versions of the older checkpoints that a stream retains: the oldest one for each power of
+// two of the distance from the newest (SG7). checkpoints must be sorted by version and not empty.
+func spacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
+	kept, newest, last := make(map[uint64]bool), checkpoints[len(checkpoints)-1].Version, -1
+	for _, c := range checkpoints {
+		if class := bits.Len64(newest - c.Version); class != last {
+			kept[c.Version], last = true, class
+		}
+	}
+	return kept
+}

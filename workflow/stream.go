@@ -1,0 +1,73 @@
+package workflow
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// StreamingStep returns the step of a run that trains on a stream. name may be empty if there is only one.
+func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error) {
+	for _, step := range run.GetSteps() {
+		switch {
+		case step.Stream == nil || name != "" && step.Name != name:
+		case found != nil:
+			return nil, fmt.Errorf("run %d: the steps %s and %s both train on a stream; specify the step", run.Number, found.Name, step.Name)
+		default:
+			found = step
+		}
+	}
+	if found == nil {
+		return nil, fmt.Errorf("run %d: no such step has started to train on a stream; check that its split has 'follow: true' and a first file", run.GetNumber())
+	}
+	return found, nil
+}
+
+// follows reports whether a step is a split of a growing source. Its result depends on when it runs.
+func follows(step *weirv1.Step) bool {
+	if !TraitsOf(step.Operator).Splits {
+		return false
+	}
+	config, _ := syntax.DecodeJSON(step.Config) // The compiler wrote it.
+	settings, _ := config.(map[string]any)
+	return settings["follow"] == true
+}
+
+// replayOf returns a stream that has the segments of s, and ends with them.
+func replayOf(s *weirv1.Stream) *weirv1.Stream {
+	s = proto.CloneOf(s)
+	s.Ending, s.Ended, s.CleanLineage = true, true, 0
+	return s
+}
+
+// checkStreams reports the settings that conflict with a stream, in the steps that read one directly.
+func checkStreams(section *syntax.Node, p *syntax.Reporter) {
+	for _, f := range section.Fields {
+		with := f.Value.Get("with")
+		name, isTrainingSet := strings.CutSuffix(strings.TrimPrefix(with.Get("data").StringValue(), "${steps."), ".train}")
+		split := section.Get(name)
+		if follow := split.Get("with").Get("follow"); !isTrainingSet || follow == nil || follow.Text != "true" || !operator.OfStep(split).Splits {
+			continue
+		}
+		if !operator.OfStep(f.Value).BuiltInLoop() {
+			p.Report(with.Get("data").At, "data: only a train step can read a stream; use a split without 'follow'")
+			continue
+		}
+		for _, setting := range []string{"epochs", "order", "validation", "model_parallel", "catalog", "negatives"} {
+			if n := with.Get(setting); n != nil {
+				p.Report(n.At, "%s: not supported with a stream, whose records are used once and in order of arrival; remove it", setting)
+			}
+		}
+		if n := with.Get("model").Get("trees"); n != nil {
+			p.Report(n.At, "trees: cannot be trained on a stream; use a split without 'follow'")
+		}
+		if n := with.Get("mode"); n != nil && n.Text != ModeSync && !strings.Contains(n.Text, "${") {
+			p.Report(n.At, "mode: a stream requires 'sync'; remove the setting")
+		}
+	}
+}
