@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime/debug"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -80,7 +81,8 @@ func (c *FileCache) open(ctx context.Context, prefix string, t *rowfile.Table, i
 	if err != nil {
 		return nil, err
 	}
-	defer blob.Recycle(content)
+	// The garbage collector does not see the mapped files, and would let dead buffers take the memory reserved for them.
+	defer debug.FreeOSMemory()
 	file, err := os.CreateTemp(c.dir, "rows-*")
 	if err != nil {
 		return nil, err
