@@ -410,6 +410,8 @@ def split(
     data: File,
     header: Sequence[str] | None = None,
     read: SplitRead | None = None,
+    follow: bool | None = None,
+    window: int | None = None,
     label: str | Sequence[str] | None = None,
     positives: bool | None = None,
     predict: Literal["class", "number"] | Mapping[str, Literal["class", "number"]] | None = None,
@@ -425,6 +427,7 @@ def split(
     weight: str | None = None,
     group: str | None = None,
     group_split: Literal["together", "within", "none"] | None = None,
+    downsample: Mapping[str, float] | None = None,
     threshold: float | None = None,
     ignore: Sequence[str] | None = None,
     categories: Sequence[str] | None = None,
@@ -442,6 +445,8 @@ def split(
     data: File, directory or glob (days/*.csv.gz) to read. All files must have the same format, which is detected from their names: .csv, .tsv or .txt with a header, .xlsx, .json, .jsonl, .libsvm, .tfrecord, .npy, .npz, .parquet, .zip or IDX images. A directory can have key=value partitions or be a Delta Lake table. A directory of files such as cat/1.jpg has one record per file. The data can be in a bucket: s3://name/file.csv. See docs/guides/data.md for each format.
     header: Column names, for CSV files without a header row. Default: the first line of the file.
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
+    follow: Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.
+    window: With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling.
     label: Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'.
     positives: The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set.
     predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class.
@@ -457,9 +462,10 @@ def split(
     weight: Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1.
     group: Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid.
     group_split: How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together.
+    downsample: Share of the records of each listed class to train on, such as {"0": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete.
     threshold: Convert a numeric label into two classes: below the threshold, and at or above it.
     ignore: Columns to exclude from the features.
-    categories: Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. See docs/reference/expressions.md.
+    categories: Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md.
     text: Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md.
     zone: Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC.
     missing: Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which "*" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail, or keep if the split trains only trees.
@@ -474,7 +480,7 @@ def split(
 class Train(graph.Outputs):
     """Outputs of train."""
 
-    _kinds = {"model": "trained model", "digest": "string", "loss": "number", "versions": "integer", "rounds": "integer", "skipped": "integer", "lost": "integer", "score": "number", "best": "integer", "rows": "integer"}
+    _kinds = {"model": "trained model", "digest": "string", "loss": "number", "versions": "integer", "rounds": "integer", "skipped": "integer", "lost": "integer", "score": "number", "best": "integer", "segments": "integer", "broken_segments": "integer", "rows": "integer"}
     model: Model
     """Trained model."""
     digest: str
@@ -493,6 +499,10 @@ class Train(graph.Outputs):
     """Validation score of the model."""
     best: int
     """Training step, or round of trees, with the best validation score. The output model is from this step."""
+    segments: int
+    """For a stream: number of files."""
+    broken_segments: int
+    """For a stream: number of files that were skipped because they could not be read."""
     rows: int
     """Number of rows in the embedding table, one per learned categorical value."""
 
@@ -637,6 +647,7 @@ def evaluate(
     *,
     data: Dataset | File,
     model: Model | str,
+    metrics: Sequence[str] | None = None,
     slices: Sequence[str] | None = None,
     importance: bool | None = None,
     positive: str | None = None,
@@ -650,6 +661,7 @@ def evaluate(
 
     data: Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing.
     model: Model to evaluate.
+    metrics: Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
     importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
     positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class.
@@ -818,7 +830,7 @@ def compare(
     data: Dataset | File,
     model: Model | str,
     against: Model | str | None = None,
-    metric: Literal["accuracy", "log_loss", "auc", "group_auc", "rmse"] | None = None,
+    metric: Literal["accuracy", "log_loss", "auc", "group_auc", "rmse", "normalized_entropy", "mrr", "ndcg@5", "ndcg@10", "ndcg@20", "ndcg@100", "recall@5", "recall@10", "recall@20", "recall@100"] | None = None,
     confidence: float | None = None,
     at_least: float | None = None,
     tolerance: float | None = None,
