@@ -24,6 +24,9 @@ func TestCandidateFollowsTrainingJob(t *testing.T) {
 				Training: "A/train", Lineage: 1, Version: version, Base: version, Manifest: fmt.Sprint("m", version), ModelDigest: digest,
 			}}})
 			l.follow(t)
+			if version == 20 && len(l.Loading()) != 1 {
+				t.Fatal("the leader would not notice that the next checkpoint has loaded")
+			}
 			l.mustApply(t, loadedEntry("live", version, digest, ""))
 			return l.routeOf("live")
 		}

@@ -66,10 +66,10 @@ func (m *Machine) Served(name string) (Served, bool) {
 	if !d.Trial.GetReady() && d.Trial != nil {
 		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
 	}
-	applyShards(d.Shards, s.Route, &current)
 	if next := d.Trial.GetNext(); next != nil {
 		current.Awaited = append(current.Awaited, proto.CloneOf(next))
 	}
+	applyShards(d.Shards, s.Route, &current)
 	if needed := requiredLoads(d, d.Next); needed > 0 {
 		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions
@@ -114,7 +114,7 @@ func versionsOf(d *weirv1.Deployment) (versions []modelNumber) {
 
 // isLoading reports whether an exchange or rollout of a deployment is waiting for processes to load a version.
 func isLoading(d *weirv1.Deployment) bool {
-	return requiredLoads(d, d.Next) > 0 || d.Trial != nil && !d.Trial.Ready
+	return requiredLoads(d, d.Next) > 0 || d.Trial != nil && (!d.Trial.Ready || d.Trial.Next != nil)
 }
 
 // Loading returns the sorted names of the deployments that are waiting for processes to load a version.

@@ -186,10 +186,11 @@ func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVers
 	if t := dl.rollout; t == nil || t.id != trial.Id || t.share != trial.Share {
 		dl.rollout = &rolloutLoad{
 			id: trial.Id, share: trial.Share, since: now,
-			current:   versionKey{current.GetDigest(), current.GetVersion(), false},
-			candidate: versionKey{trial.GetVersion().GetDigest(), trial.GetVersion().GetVersion(), trial.Shadow},
+			current: versionKey{current.GetDigest(), current.GetVersion(), false},
 		}
 	}
+	// A candidate that follows a training job changes during its rollout.
+	dl.rollout.candidate = versionKey{trial.GetVersion().GetDigest(), trial.GetVersion().GetVersion(), trial.Shadow}
 	return dl.rollout.since, dl.rollout.control, dl.rollout.treatment
 }
 
