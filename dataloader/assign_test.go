@@ -323,6 +323,14 @@ func TestUnscaledKeepsRawValues(t *testing.T) {
 	}
 }
 
+func TestPredictionsInALabeledFileAreNotFeatures(t *testing.T) {
+	file := writeFile(t, "labeled.csv", "x,weir_prediction,y,"+LabelTimeColumn+"\n"+strings.Repeat("1,0,a,5\n2,1,b,6\n", 20))
+	parts, err := Divide(t.Context(), openFile, Description{Edition: edition.Newest, Files: []File{file}, Label: "y", Holdout: 0.5})
+	if features := parts.Train.Schema.Features; err != nil || len(features) != 1 || features[0].Name != "x" {
+		t.Errorf("features %v, error %v", features, err)
+	}
+}
+
 func TestIdentifiersOfARequestLogAreNotFeatures(t *testing.T) {
 	log := writeFile(t, "log.csv", "x,weir_answer,y,weir_id,weir_record\n"+strings.Repeat("1,,a,order-1,0\n2,,b,,1\n", 20))
 	for _, e := range []edition.Edition{edition.First, edition.Newest} {

@@ -17,6 +17,10 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
+// LabelTimeColumn is when the labels of a deployment's logged record became final. In a file that has this column, no
+// column whose name starts with "weir_" is a numeric feature.
+const LabelTimeColumn = "weir_label_time"
+
 // WithSchema returns the dataset encoded with the schema of a model. Weights and groups are properties of the data, so
 // the dataset keeps its own.
 func (d Dataset) WithSchema(schema model.Schema) Dataset {
@@ -49,6 +53,10 @@ func (s *splitter) removeRoleColumns(l *tabular.Layout) error {
 	if slices.Contains(l.Header, "weir_answer") {
 		// These columns identify the records of a request log. Workflows written before they existed do not ignore them.
 		s.features = slices.DeleteFunc(s.features, func(name string) bool { return name == "weir_id" || name == "weir_record" })
+	}
+	if slices.Contains(l.Header, LabelTimeColumn) {
+		// The served model's own predictions would leak into the features, and no request has them.
+		s.features = slices.DeleteFunc(s.features, func(name string) bool { return strings.HasPrefix(name, "weir_") })
 	}
 	if s.Weight == "" {
 		return nil

@@ -9,10 +9,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// RuleLabels: a deployment can have labels, and keeps following a training job during an A/B test. It added
-// DeploymentSettings.labels and labeled, and Trial.next and previous.
-const RuleLabels Rule = 6
-
 // LabeledDeployments returns the deployments that have labels, or had them and may still have open windows.
 func (m *Machine) LabeledDeployments() []*weirv1.Deployment {
 	return cloneMatching(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.Settings.GetLabeled() })

@@ -190,6 +190,9 @@ const (
 	RuleCommandProgress Rule = 6
 	// RuleStreams: a training job can read a growing list of files. It added everything in stream.proto.
 	RuleStreams Rule = 6
+	// RuleLabels: a deployment can have labels, and keeps following a training job during an A/B test. It added
+	// DeploymentSettings.labels and labeled, and Trial.next and previous.
+	RuleLabels Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

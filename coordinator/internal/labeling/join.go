@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -175,8 +176,11 @@ func (j *join) label(r *weirv1.LabelRequest, columns []*weirv1.LoggedColumn, out
 	for _, w := range r.Labels {
 		positions = append(positions, t.column(dataloader.Field{Name: w.Name, Storage: dataloader.StoreNumber, Quantity: true}))
 	}
+	timePosition := t.column(dataloader.Field{Name: dataloader.LabelTimeColumn, Storage: dataloader.StoreTime, Decimals: 6, Instant: true})
+	labelTime := time.UnixMicro(int64(r.Time)).Add(longestWindow(r.Labels)).UTC().Format(time.RFC3339Nano)
 	for record := range records {
 		row, isLabeled := make([]string, len(t.fields)), false
+		row[timePosition] = labelTime
 		for i, c := range columns {
 			row[positions[i]] = string(c.Values[record])
 		}
