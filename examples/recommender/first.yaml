@@ -1,11 +1,13 @@
-# Trains the first ranker on past impressions. run.py writes the data and submits this workflow.
+# Trains the retriever on past clicks, and the first ranker on past impressions.
+# run.py writes the data and submits this workflow.
 apiVersion: weir/v1
 kind: Workflow
-name: first-ranker
+name: first-models
 seed: 1
 
 inputs:
   impressions: {type: file}
+  clicks: {type: file}
 
 steps:
   split:
@@ -25,3 +27,23 @@ steps:
   export:
     operator: export
     with: {model: "${steps.train.model}", name: ranker}
+
+  split-clicks:
+    operator: split
+    with: {data: "${inputs.clicks}", categories: [user, item]}
+
+  train-retriever:
+    operator: train
+    with:
+      data: ${steps.split-clicks.train}
+      catalog: {by: item, repeats: true}
+      model: {factors: 4}
+      optimizer: {name: adagrad, learning_rate: 0.003}
+      table: {optimizer: {name: adagrad, learning_rate: 0.3, l2: 0.0003}}
+      epochs: 4
+      batch: 256
+    resources: {cpu: 0.1, memory: 256MiB}
+
+  export-retriever:
+    operator: export
+    with: {model: "${steps.train-retriever.model}", name: retriever}

@@ -13,7 +13,6 @@ steps:
       label: click
       classes: ["0", "1"]
       categories: [user, item]
-      ignore: [weir_time, weir_version, weir_answer, weir_prediction, weir_probability_0, weir_probability_1]
 
   train:
     operator: train
@@ -23,5 +22,6 @@ steps:
       optimizer_state: false
       model: {factors: 8}
       optimizer: {name: adagrad, learning_rate: 0.2}
-      batch: 128
+      replicas: 2
+      batch: 64
     resources: {cpu: 0.1, memory: 256MiB}

@@ -1,0 +1,19 @@
+package e2e
+
+import (
+	"os"
+	"testing"
+	"time"
+)
+
+// TestRecommenderLearnsOnlineDespiteKills runs examples/recommender, which checks its own claims. It takes about three
+// minutes.
+func TestRecommenderLearnsOnlineDespiteKills(t *testing.T) {
+	onlyInSoak(t)
+	script := absPath(t, "..", "..", "examples", "recommender", "run.py")
+	r := runWithin(t, 10*time.Minute, "python3", os.Environ(), script, "--weir", weirBinary(t), "--kill")
+	if r.code != 0 {
+		t.Fatalf("exit code %d:\n%s%s", r.code, r.stdout, r.stderr)
+	}
+	t.Log(r.stdout)
+}
