@@ -93,8 +93,11 @@ func (c *metricCatalog) Gather() ([]*dto.MetricFamily, error) {
 		delete(missing, family.GetName())
 	}
 	for name, help := range missing {
-		// Weir's custom collectors export only gauges.
+		// A description has no type. Weir's custom collectors export gauges, and counters that are named as such.
 		family := &dto.MetricFamily{Name: &name, Help: &help, Type: dto.MetricType_GAUGE.Enum(), Metric: []*dto.Metric{{Gauge: &dto.Gauge{}}}}
+		if strings.HasSuffix(name, "_total") {
+			family.Type, family.Metric = dto.MetricType_COUNTER.Enum(), []*dto.Metric{{Counter: &dto.Counter{}}}
+		}
 		for _, label := range c.labels[name] {
 			family.Metric[0].Label = append(family.Metric[0].Label, &dto.LabelPair{Name: &label, Value: &label})
 		}
