@@ -83,7 +83,15 @@ func (p *Predictor) Queries(ctx context.Context, r Records, out []float32) error
 
 func (p *Predictor) withoutItem(r Records) Records {
 	item := slices.Index(p.Columns, p.Bundle.Spec.Catalog.By)
-	return Records{Count: r.Count, Features: r.Features, Columns: slices.Concat(r.Columns[:item], r.Columns[item+1:])}
+	var shared []int
+	for _, column := range r.Shared {
+		if column < item {
+			shared = append(shared, column)
+		} else if column > item {
+			shared = append(shared, column-1)
+		}
+	}
+	return Records{Count: r.Count, Features: r.Features, Shared: shared, Columns: slices.Concat(r.Columns[:item], r.Columns[item+1:])}
 }
 
 // scorePairs is Predict for a model with towers. An item that the catalog lacks scores 0, and is reported as unknown.

@@ -77,6 +77,7 @@ type scratch struct {
 	unknown   []int    // indices of the keys that have no row
 	fields    []string
 	batch     Batch
+	broadcast broadcast
 
 	addUnknown func(index int) // appends to unknown; created once, because it escapes to the heap
 }
@@ -164,6 +165,10 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 		rows = PreparedRows
 	}
 	defer func() { clear(c.batch.Raw[:cap(c.batch.Raw)]) }() // The pool must not keep a request's files alive.
+	broadcasts, err := c.broadcast.begin(ctx, p, c, r)
+	if err != nil {
+		return err
+	}
 	for first, end := 0, 0; first < r.Count; first = end {
 		err := ctx.Err()
 		if err != nil {
@@ -171,7 +176,12 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 		}
 		end = min(first+rows, r.Count)
 		if c.keys != nil {
-			if end, err = p.lookupRows(ctx, c, r, first, end); err != nil {
+			if broadcasts {
+				end, err = c.broadcast.lookupRows(ctx, p, c, r, first, end)
+			} else {
+				end, err = p.lookupRows(ctx, c, r, first, end)
+			}
+			if err != nil {
 				return err
 			}
 			if unknown != nil {

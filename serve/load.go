@@ -50,6 +50,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		return nil, 0, err
 	}
 	neededBytes := entryOverheadBytes + descriptionFactor*int64(len(description)) + m.MemoryBytes(size) + program.InferenceBytes(bundle.Spec.Program)
+	neededBytes += catalogBytes(bundle, m)
 	part, err := c.partOf(version, m)
 	if err != nil {
 		return nil, 0, err
@@ -112,7 +113,7 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	if part.Count > 1 || reader.HasLargeTable(manifest, bundle, m) {
 		return c.readChunked(ctx, version, part, reader.Checkpoint{Manifest: manifest, Bundle: bundle, Model: m}, reserve)
 	}
-	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + program.InferenceBytes(bundle.Spec.Program)
+	neededBytes := entryOverheadBytes + reader.MemoryBytes(manifest, m) + program.InferenceBytes(bundle.Spec.Program) + catalogBytes(bundle, m)
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}

@@ -100,3 +100,13 @@ func (m *nativeModel) search(ctx context.Context, jobs []*job, all model.Records
 	}
 	return nil
 }
+
+// catalogBytes estimates the memory of a model's catalog: two copies of the item vectors, and the names and features.
+func catalogBytes(b *model.Bundle, m *model.Model) int64 {
+	c := b.Spec.Catalog
+	if c == nil {
+		return 0
+	}
+	const stringBytes = 48
+	return int64(c.Items) * int64(2*4*m.Towers().Item.NumOutputs()+stringBytes*(1+len(c.Categories))+4*len(c.Numbers))
+}

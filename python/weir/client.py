@@ -139,7 +139,20 @@ class Client:
         self._classes: dict[str, list[str]] = {}  # cached by model version digest
         self._inputs: dict[str, list[dict[str, Any]]] = {}  # cached by the requested model name
 
-    def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False) -> Answer:
+    def predict(
+        self,
+        model: str,
+        records: Any,
+        *,
+        key: str = "",
+        request_id: str = "",
+        explain: bool = False,
+        context: Mapping[str, Any] | None = None,
+        top: int | None = None,
+        exclude: Iterable[Any] = (),
+        by: str = "",
+        score: str = "",
+    ) -> Answer:
         """Request predictions for a batch of records.
 
         Args:
@@ -150,6 +163,12 @@ class Client:
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
             request_id: A unique ID of the request, such as an order number, to which feedback can refer.
             explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
+            context: Inputs that all records share, such as `{"user": "u7"}`. They are sent and looked up once.
+            top: Return this many of the best items, as the outputs `name`, `score` and `record`. The records are the
+                candidates or, if they lack the item, queries for the model's catalog.
+            exclude: With `top`, the names of items to omit. A search of the catalog also takes one list per record.
+            by: With `top`, the column that names the candidates. Default: the catalog's column, or `item`.
+            score: With `top`, the class or label to rank by.
 
         Returns:
             The model's outputs, with one element per record.
@@ -161,13 +180,17 @@ class Client:
         name, _, version = model.partition("@")
         if hasattr(records, "ndim") and not hasattr(records, "keys"):
             records = {self._input_for(model, records): records if records.ndim > 1 else records.reshape(1, -1)}
-        columns = {column: self._with_seconds(model, column, values) for column, values in _columns(records).items()}
+        shared = {column: [value] for column, value in (context or {}).items()}
+        columns = {column: self._with_seconds(model, column, values) for column, values in (shared | _columns(records)).items()}
         inputs = [_tensor(column, self._with_contents(model, column, values)) for column, values in columns.items()]
         body: dict[str, Any] = {"inputs": inputs}
         if request_id != "":
             body["id"] = str(request_id)
         if explain:
             body["parameters"] = {"explain": True}
+        if top is not None:
+            names = [exclude] if isinstance(exclude, str) else [_to_json(item) for item in exclude]
+            body.setdefault("parameters", {}).update(top=top, exclude=names, by=by, score=score)
         header, response = self._request(_path(name, version, "infer"), body, {"Weir-Key": key} if key else {})
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
         parameters = response.get("parameters", {})

@@ -454,10 +454,10 @@ class Cluster:
             version = json.loads(self.send("PUT", f"/data/{quote(name, safe='')}/{file}", content))["version"]
         return f"{version['name']}@{version['version']}"
 
-    def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False) -> Answer:
+    def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False, **ranking: Any) -> Answer:
         """Request predictions from a deployment, or from a model version such as `"flats@2"`. See `Client.predict`."""
         with Client(*self._gateways(model.partition("@")[0])) as client:
-            return client.predict(model, records, key=key, request_id=request_id, explain=explain)
+            return client.predict(model, records, key=key, request_id=request_id, explain=explain, **ranking)
 
     def _gateways(self, model: str) -> list[str]:
         """Return gateway addresses. Every gateway serves every deployment."""
@@ -514,7 +514,9 @@ push = _on_default_cluster(Cluster.push)
 deploy = _on_default_cluster(Cluster.deploy)
 
 
-def predict(model: str, records: Any, *, address: str = "", key: str = "", request_id: str = "", explain: bool = False) -> Answer:
+def predict(
+    model: str, records: Any, *, address: str = "", key: str = "", request_id: str = "", explain: bool = False, **ranking: Any
+) -> Answer:
     """Request predictions once. For repeated requests, a `Client` is faster.
 
     Args:
@@ -524,14 +526,15 @@ def predict(model: str, records: Any, *, address: str = "", key: str = "", reque
         key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
         request_id: A unique ID of the request, such as an order number, to which feedback can refer.
         explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
+        **ranking: `context`, `top`, `exclude`, `by` and `score`, as in `Client.predict`.
 
     Returns:
         The model's outputs, with one element per record.
     """
     if not address and context.load()["addresses"]:
-        return Cluster().predict(model, records, key=key, request_id=request_id, explain=explain)
+        return Cluster().predict(model, records, key=key, request_id=request_id, explain=explain, **ranking)
     with Client(address or LOCAL_GATEWAY) as client:
-        return client.predict(model, records, key=key, request_id=request_id, explain=explain)
+        return client.predict(model, records, key=key, request_id=request_id, explain=explain, **ranking)
 
 
 def _user() -> str:

@@ -34,6 +34,8 @@ type tensorParameters struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	// Kind specifies how a string input is interpreted.
 	Kind model.Kind `json:"kind,omitempty"`
+	// Catalog marks the input that a request with the parameter top omits to search the model's catalog.
+	Catalog bool `json:"catalog,omitempty"`
 }
 
 // inputs describes the most compact request: one tensor for all numeric features, and one for each other column.
@@ -56,7 +58,7 @@ func (m *Model) inputs() []tensorMetadata {
 	for _, port := range m.public.Inputs[n:] {
 		t := describePort(port)
 		if port.Kind != "" {
-			t.Parameters = &tensorParameters{Kind: port.Kind}
+			t.Parameters = &tensorParameters{Kind: port.Kind, Catalog: port.Name == m.catalogInput}
 			if port.Datatype == model.DatatypeFloat && !m.isImported { // A layout has moved it out of the features.
 				t.Parameters.MissingValues = m.markers.InNumbers()
 			}

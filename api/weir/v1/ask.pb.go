@@ -80,9 +80,11 @@ func (x *DescribeModelRequest) GetRecord() uint32 {
 }
 
 type DescribeModelResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Model   string                 `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
-	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Input that names an item of the model's catalog, if it has one. Omit it and set PredictRequest.top to search.
+	Catalog string `protobuf:"bytes,100,opt,name=catalog,proto3" json:"catalog,omitempty"`
+	Model   string `protobuf:"bytes,1,opt,name=model,proto3" json:"model,omitempty"`
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// The model's inputs, in signature order.
 	Takes []*ModelInput `protobuf:"bytes,3,rep,name=takes,proto3" json:"takes,omitempty"`
 	// Number of leading inputs that are numeric and can also be sent together as one tensor.
@@ -135,6 +137,13 @@ func (x *DescribeModelResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DescribeModelResponse.ProtoReflect.Descriptor instead.
 func (*DescribeModelResponse) Descriptor() ([]byte, []int) {
 	return file_weir_v1_ask_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DescribeModelResponse) GetCatalog() string {
+	if x != nil {
+		return x.Catalog
+	}
+	return ""
 }
 
 func (x *DescribeModelResponse) GetModel() string {
@@ -406,7 +415,9 @@ type PredictRequest struct {
 	// Routing key, as in the Weir-Key header. During a rollout, requests with the same key go to the same version.
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// Also return each column's contribution to each prediction. Only tree models support this.
-	Explain       bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
+	Explain bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
+	// Return this many of the best items, each as a prediction with the outputs name, score and record.
+	Top           uint32 `protobuf:"varint,5,opt,name=top,proto3" json:"top,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +478,13 @@ func (x *PredictRequest) GetExplain() bool {
 		return x.Explain
 	}
 	return false
+}
+
+func (x *PredictRequest) GetTop() uint32 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
 }
 
 type PredictResponse struct {
@@ -812,8 +830,9 @@ const file_weir_v1_ask_proto_rawDesc = "" +
 	"\x11weir/v1/ask.proto\x12\aweir.v1\"D\n" +
 	"\x14DescribeModelRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x16\n" +
-	"\x06record\x18\x02 \x01(\rR\x06record\"\xda\x02\n" +
-	"\x15DescribeModelResponse\x12\x14\n" +
+	"\x06record\x18\x02 \x01(\rR\x06record\"\xf4\x02\n" +
+	"\x15DescribeModelResponse\x12\x18\n" +
+	"\acatalog\x18d \x01(\tR\acatalog\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12)\n" +
 	"\x05takes\x18\x03 \x03(\v2\x13.weir.v1.ModelInputR\x05takes\x12\x18\n" +
@@ -841,12 +860,13 @@ const file_weir_v1_ask_proto_rawDesc = "" +
 	"\vModelOutput\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdatatype\x18\x02 \x01(\tR\bdatatype\x12\x14\n" +
-	"\x05shape\x18\x03 \x03(\x03R\x05shape\"l\n" +
+	"\x05shape\x18\x03 \x03(\x03R\x05shape\"~\n" +
 	"\x0ePredictRequest\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\arecords\x18\x02 \x03(\tR\arecords\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x18\n" +
-	"\aexplain\x18\x04 \x01(\bR\aexplain\"\xc4\x01\n" +
+	"\aexplain\x18\x04 \x01(\bR\aexplain\x12\x10\n" +
+	"\x03top\x18\x05 \x01(\rR\x03top\"\xc4\x01\n" +
 	"\x0fPredictResponse\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +

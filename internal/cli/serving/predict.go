@@ -45,6 +45,9 @@ above.
 --explain adds each column's contribution to the prediction (SHAP values), for models of
 trees. The text shows the five largest; '-o json' has all of them.
 
+--top prints the best items instead. For a model with a catalog, each record is a query
+without the item. For any other model, or with --by, the records are the candidates.
+
 If a record is invalid, the command prints the predictions for the preceding records and
 exits with a non-zero code.`,
 		Example: `  weir predict flights "ORD,2001-01-14 21:55"
@@ -55,6 +58,9 @@ exits with a non-zero code.`,
   # Classify images
   weir predict shapes photos/*.png
 
+  # Recommend ten items from the model's catalog
+  weir predict movies u7 --top 10
+
   # Batch prediction
   weir predict digits --file records.csv`,
 		Args: cobra.MinimumNArgs(1),
@@ -62,6 +68,10 @@ exits with a non-zero code.`,
 	}
 	cmd.Flags().StringVarP(&opts.source.file, "file", "f", "", "file with records, such as a CSV file; - reads standard input")
 	cmd.Flags().BoolVar(&opts.explain, "explain", false, "show how much each column contributes to each prediction; requires a model of trees")
+	cmd.Flags().IntVar(&opts.top.Top, "top", 0, "print this many of the best items, with their scores")
+	cmd.Flags().StringSliceVar(&opts.top.Exclude, "exclude", nil, "with --top, names of items to omit")
+	cmd.Flags().StringVar(&opts.top.By, "by", "", "with --top, column that names the candidates (default item)")
+	cmd.Flags().StringVar(&opts.top.Score, "score", "", "with --top, class or label to rank by")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
@@ -70,6 +80,7 @@ type predictOptions struct {
 	source  recordSource
 	format  output.Format
 	explain bool
+	top     topOptions
 }
 
 func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
@@ -80,6 +91,12 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 	if opts.source.file != "" && len(opts.source.values) > 0 {
 		return exitcode.Usagef("pass records either as arguments or with --file, not both")
 	}
+	switch top := opts.top; {
+	case top.Top < 1 && (cmd.Flags().Changed("top") || top.Exclude != nil || top.By != "" || top.Score != ""):
+		return exitcode.Usagef("--top: the number of items is missing or below 1; pass a number such as --top 10")
+	case top.Top > 0 && opts.explain:
+		return exitcode.Usagef("pass either --top or --explain, not both")
+	}
 	opts.source.progress.Out, opts.source.progress.Files = cmd.ErrOrStderr(), 1
 	if err := opts.format.Validate(); err != nil {
 		return err
@@ -88,6 +105,9 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 		p, err := newPredictor(ctx, client, args[0])
 		if err != nil {
 			return err
+		}
+		if opts.top.Top > 0 {
+			return opts.predictTop(ctx, p, cmd.OutOrStdout())
 		}
 		p.explain = opts.explain
 		return opts.source.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})

@@ -25,14 +25,16 @@ import (
 // predictor is an Open Inference Protocol v2 client for one model. It reads the model's inputs from its metadata
 // endpoint.
 type predictor struct {
-	client     weirv1.ControlClient
-	http       *httpClient
-	deployment string // a deployment name, or a model version such as flats@2
-	url        string // the model's URL at a working endpoint
-	inputs     []modelTensor
-	classes    int  // width of the widest output; 1 for a regression model
-	explain    bool // requests ask for explanations
-	wasReady   bool // an endpoint has been ready before, so failures are worth retrying
+	client      weirv1.ControlClient
+	http        *httpClient
+	deployment  string // a deployment name, or a model version such as flats@2
+	url         string // the model's URL at a working endpoint
+	inputs      []modelTensor
+	classes     int    // width of the widest output; 1 for a regression model
+	explain     bool   // requests ask for explanations
+	catalog     string // the input that names an item of the model's catalog, if any
+	keepsInputs bool   // inputs differs from the metadata, so a reconnection must not replace it
+	wasReady    bool   // an endpoint has been ready before, so failures are worth retrying
 }
 
 // modelTensor is an input or output of a model.
@@ -52,6 +54,7 @@ type tensorParameters struct {
 	Optional       []string   `json:"optional,omitempty"`
 	Kind           model.Kind `json:"kind,omitempty"`
 	Classes        []string   `json:"classes,omitempty"`
+	Catalog        bool       `json:"catalog,omitempty"`
 	BinaryDataSize int        `json:"binary_data_size"`
 }
 
@@ -115,7 +118,13 @@ func (p *predictor) parseMetadata(content []byte) error {
 	if err := json.Unmarshal(content, &metadata); err != nil {
 		return fmt.Errorf("%s: invalid model metadata: %w in %.200q", p.deployment, err, content)
 	}
+	if p.keepsInputs {
+		return nil
+	}
 	p.inputs, p.classes = metadata.Inputs, 1
+	if i := slices.IndexFunc(p.inputs, func(t modelTensor) bool { return t.Parameters.Catalog }); i >= 0 {
+		p.catalog = p.inputs[i].Name
+	}
 	for i := range metadata.Outputs {
 		p.classes = max(p.classes, metadata.Outputs[i].width())
 	}
@@ -158,6 +167,7 @@ type batch struct {
 	records int
 	bytes   int
 	explain bool
+	top     *topOptions
 	files   []string // by record, if the model's input is a file
 }
 
@@ -261,6 +271,8 @@ func (b *batch) body() (body []byte, header int, err error) {
 	request := map[string]any{"inputs": inputs}
 	if b.explain {
 		request["parameters"] = map[string]bool{"explain": true}
+	} else if b.top != nil {
+		request["parameters"] = b.top
 	}
 	if body, err = json.Marshal(request); err != nil {
 		return nil, 0, err
@@ -274,27 +286,36 @@ const retryTimeout = 30 * time.Second
 // predictTimeout exceeds a replica's own deadline for reading, computing and responding.
 const predictTimeout = 40 * time.Second
 
-// predict sends a batch. It retries with backoff after connection errors and the statuses 429 and 503.
+// predict returns the predictions for a batch.
 func (p *predictor) predict(ctx context.Context, b *batch) (*Predictions, error) {
-	body, header, err := b.body()
+	code, content, err := p.send(ctx, b)
 	if err != nil {
 		return nil, err
+	}
+	return parsePredictions(code, content)
+}
+
+// send sends a batch. It retries with backoff after connection errors and the statuses 429 and 503.
+func (p *predictor) send(ctx context.Context, b *batch) (code int, content []byte, err error) {
+	body, header, err := b.body()
+	if err != nil {
+		return 0, nil, err
 	}
 	start := time.Now()
 	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
 		code, content, err := p.http.do(ctx, predictTimeout, http.MethodPost, p.url+"/infer", body, header)
 		if err == nil && code != http.StatusServiceUnavailable && code != http.StatusTooManyRequests {
 			p.wasReady = true
-			return parsePredictions(code, content)
+			return code, content, nil
 		}
 		if !p.wasReady || time.Since(start) > retryTimeout || ctx.Err() != nil {
 			if err == nil {
-				return parsePredictions(code, content)
+				return code, content, nil
 			}
-			return nil, fmt.Errorf("request to %s: %w", p.deployment, err)
+			return 0, nil, fmt.Errorf("request to %s: %w", p.deployment, err)
 		}
 		if !wait.Sleep(ctx, backoff) {
-			return nil, context.Cause(ctx)
+			return 0, nil, context.Cause(ctx)
 		}
 		if err != nil {
 			_ = p.connect(ctx) // If this fails, so does the next attempt, which reports the error.

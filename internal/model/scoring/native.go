@@ -49,7 +49,8 @@ type native struct {
 
 func (n *native) Info() Info { return n.info }
 
-func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
+// records converts and validates a batch.
+func (n *native) records(b Batch) (model.Records, error) {
 	numbers := len(n.predictor.Numeric)
 	records := model.Records{Count: b.Rows, Features: make([]float32, b.Rows*numbers)}
 	for i, column := range b.Columns[:numbers] {
@@ -60,19 +61,26 @@ func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
 	for _, column := range b.Columns[numbers:] {
 		records.Columns = append(records.Columns, column.Strings)
 	}
-	if err := n.predictor.CheckNumbers(records.Features); err != nil {
+	return records, n.predictor.CheckNumbers(records.Features)
+}
+
+// countUnknown adds a report of Predictor.Predict.
+func (p *Predictions) countUnknown(counts []uint32, unknown []int) {
+	for _, count := range counts {
+		p.Categorical += int(count)
+	}
+	p.Unknown += len(unknown)
+}
+
+func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
+	records, err := n.records(b)
+	if err != nil {
 		return Predictions{}, err
 	}
 	width := n.info.Width()
 	values := make([]float32, b.Rows*width)
 	p := Predictions{Values: make([]float64, len(values))}
-	err := n.predictor.Predict(ctx, records, values, func(counts []uint32, unknown []int) {
-		for _, count := range counts {
-			p.Categorical += int(count)
-		}
-		p.Unknown += len(unknown)
-	})
-	if err != nil {
+	if err := n.predictor.Predict(ctx, records, values, p.countUnknown); err != nil {
 		return Predictions{}, err
 	}
 	for i, x := range values {

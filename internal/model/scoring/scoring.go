@@ -123,6 +123,8 @@ type Predictions struct {
 	Values []float64
 	// Classes has the predicted class of each record, as an index into Info.Classes. It is nil for regression.
 	Classes []int32
+	// Items replaces Values for a Model from Top. It has the best items of each record, best first.
+	Items [][]Item
 	// Categorical counts the categorical values in the batch, and Unknown those that the model never saw in training.
 	// Both are 0 if the model does not report them.
 	Categorical, Unknown int

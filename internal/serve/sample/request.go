@@ -30,9 +30,15 @@ type tensor struct {
 	Data     []json.RawMessage `json:"data"`
 }
 
+// Parameters are the parameters of a request.
+type Parameters struct {
+	Explain bool   `json:"explain,omitempty"`
+	Top     uint32 `json:"top,omitempty"`
+}
+
 // Request builds a request body from records, each a JSON object keyed by input name. An input that only some records
 // have is null in the others. Names that the model lacks are ignored.
-func Request(s *model.Signature, records []string, explain bool) ([]byte, error) {
+func Request(s *model.Signature, records []string, parameters Parameters) ([]byte, error) {
 	if len(records) == 0 || len(records) > maxRecords {
 		return nil, fmt.Errorf("expected 1 to %d records, got %d; send larger batches directly to a gateway", maxRecords, len(records))
 	}
@@ -67,8 +73,8 @@ func Request(s *model.Signature, records []string, explain bool) ([]byte, error)
 		tensors = append(tensors, t)
 	}
 	body := map[string]any{"inputs": tensors}
-	if explain {
-		body["parameters"] = map[string]bool{"explain": true}
+	if parameters != (Parameters{}) {
+		body["parameters"] = parameters
 	}
 	return json.Marshal(body)
 }

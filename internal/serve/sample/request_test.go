@@ -35,19 +35,19 @@ func TestRequestNamesInputs(t *testing.T) {
 		{"a missing value", `{"rooms": null}`, `{"inputs":[{"name":"rooms","datatype":"FP32","shape":[1],"data":[null]}]}`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := sample.Request(s, []string{test.record}, false)
+			got, err := sample.Request(s, []string{test.record}, sample.Parameters{})
 			if err != nil || string(got) != test.want {
 				t.Errorf("got  %s (%v)\nwant %s", got, err, test.want)
 			}
 		})
 	}
 	for _, invalid := range [][]string{nil, {"[]"}, {"null"}, {"{"}} {
-		if got, err := sample.Request(s, invalid, false); err == nil {
+		if got, err := sample.Request(s, invalid, sample.Parameters{}); err == nil {
 			t.Errorf("%q became %s", invalid, got)
 		}
 	}
 	images := &model.Signature{Inputs: []model.Port{{Name: "pixels", Datatype: "FP32", Shape: []int64{2, 3}}}}
-	got, err := sample.Request(images, []string{`{"pixels": [[1,2,3],[4,5,6]]}`}, false)
+	got, err := sample.Request(images, []string{`{"pixels": [[1,2,3],[4,5,6]]}`}, sample.Parameters{})
 	if err != nil || !strings.Contains(string(got), `"shape":[1,2,3]`) {
 		t.Errorf("an image became %s (%v)", got, err)
 	}

@@ -33,7 +33,14 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 		return nil, err
 	}
 	defer stop()
-	p := &predictPipeline{model: m, info: m.Info(), passthrough: config.Columns}
+	if config.Top > 0 {
+		if m, err = scoring.Top(m, config.Top, config.Exclude); err != nil {
+			return nil, Permanent(err)
+		}
+	} else if config.Exclude != "" {
+		return nil, Permanent(errors.New("exclude: the setting applies only with 'top'; set 'top', or remove it"))
+	}
+	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns}
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
 	}
@@ -111,6 +118,9 @@ func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, fil
 	if d := config.Model.Decision; d != nil { // The digest of an imported model does not cover it until the export.
 		parts = append(parts, d)
 	}
+	if config.Exclude != "" {
+		parts = append(parts, config.Exclude)
+	}
 	content, err := json.Marshal(parts)
 	sum := sha256.Sum256(content)
 	return hex.EncodeToString(sum[:]), err
@@ -123,6 +133,7 @@ type predictPipeline struct {
 	info   scoring.Info
 	source dataloader.Source
 	open   dataloader.Opener
+	top    int // items per record, or 0
 	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then
 	// the model's inputs.
 	passthrough, read []string
@@ -167,6 +178,13 @@ func (p *predictPipeline) predictionFields() []dataloader.Field {
 	numberField := func(name string) dataloader.Field {
 		return dataloader.Field{Name: name, Storage: storage, Quantity: true}
 	}
+	if p.top > 0 {
+		var added []dataloader.Field
+		for i := range p.top {
+			added = append(added, dataloader.Field{Name: fmt.Sprint("prediction_", i+1), Storage: dataloader.StoreText}, numberField(fmt.Sprint("score_", i+1)))
+		}
+		return added
+	}
 	if p.info.Labels != nil {
 		var added []dataloader.Field
 		for _, label := range p.info.Labels {
@@ -190,6 +208,12 @@ func (p *predictPipeline) predictionFields() []dataloader.Field {
 
 // appendPrediction appends the values of the predictionFields for one record of a batch to dst.
 func (p *predictPipeline) appendPrediction(dst []string, batch scoring.Predictions, row int) (_ []string, finite bool) {
+	if p.top > 0 {
+		for _, item := range batch.Items[row] {
+			dst = append(dst, item.Name, strconv.FormatFloat(float64(item.Score), 'f', -1, 32))
+		}
+		return append(dst, make([]string, 2*(p.top-len(batch.Items[row])))...), true
+	}
 	values, bits := batch.Values[row*p.info.Width():][:p.info.Width()], 32
 	if p.info.Double {
 		bits = 64

@@ -17,6 +17,9 @@ type PredictConfig struct {
 	Model  model.Trained `json:"model"`
 	// Columns are the input columns to copy to the output; nil for all.
 	Columns []string `json:"columns,omitzero"`
+	// Top is the number of catalog items to return per record, or 0. Exclude is the column that lists items to omit.
+	Top     int    `json:"top,omitempty"`
+	Exclude string `json:"exclude,omitempty"`
 	// To is the name of the output file; see dataloader.CheckWritable.
 	To string `json:"to,omitempty"`
 }
@@ -33,6 +36,8 @@ var _ = register(Operator{
 		readSetting,
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model that makes the predictions."},
 		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: dataloader.MaxColumns}, Doc: "Input columns to copy to the output table, such as [id]. Default: all."},
+		Setting{Name: "top", Since: edition.Catalogs, Type: Type{Kind: Integer, Range: Between(1, 100)}, Doc: "For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first."},
+		Setting{Name: "exclude", Since: edition.Catalogs, Type: Type{Kind: Text}, Doc: "With 'top': column that lists the items to omit for each record, separated by |."},
 		toSetting("predictions.csv"),
 	),
 	Outputs: []Output{

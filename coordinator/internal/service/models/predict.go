@@ -62,6 +62,9 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	}
 	response := sample.Describe(signature, schema, record)
 	if schema != nil {
+		if spec.Catalog != nil {
+			response.Catalog = spec.Catalog.By
+		}
 		response.About = c.summarize(ctx, found.prefix, *spec, *schema)
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
@@ -276,7 +279,7 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	body, err := sample.Request(signature, request.GetRecords(), request.GetExplain())
+	body, err := sample.Request(signature, request.GetRecords(), sample.Parameters{Explain: request.GetExplain(), Top: request.GetTop()})
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}

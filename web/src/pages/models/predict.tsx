@@ -40,12 +40,37 @@ async function predictAndExplain(model: string, record: unknown): Promise<Predic
   return request(true).catch((error: ApiError) => (error.status >= 400 && error.status < 500 ? request(false) : Promise.reject(error)))
 }
 
+/** topItems is the number of items that a model with a catalog recommends in a test. */
+const topItems = 10
+
+/** recommend requests the best items of a model's catalog for a record without the item. */
+const recommend = (model: string, record: unknown): Promise<PredictResponse> =>
+  post('/models/{model}/predict', { model }, { records: [record] as never, top: topItems })
+
+/** Items shows the best items of a catalog. */
+function Items({ response }: { response: PredictResponse }) {
+  return (
+    <div className="models-prediction" aria-live="polite">
+      <ol aria-label="Best items">
+        {response.predictions?.map(({ outputs }) => (
+          <li key={String(outputs?.name)}>
+            <strong>{String(outputs?.name)}</strong> <span className="faint">{formatNumber(Number(outputs?.score))}</span>
+          </li>
+        ))}
+      </ol>
+      {(response.unknown?.length ?? 0) > 0 && <p>Columns with values not seen in training: {response.unknown?.join(', ')}.</p>}
+    </div>
+  )
+}
+
 function Form({ name, signature, onNext }: { name: string; signature: Signature; onNext: () => void }) {
-  const inputs = signature.takes ?? []
+  const inputs = (signature.takes ?? []).filter((input) => input.name !== signature.catalog)
   const [values, setValues] = useState(() => Object.fromEntries(inputs.map((input) => [input.name ?? '', input.example as unknown])))
   const [text, setText] = useState(() => JSON.stringify(values))
   const [inputError, setInputError] = useState('')
-  const predict = useMutation<PredictResponse, ApiError, unknown>({ mutationFn: (record) => predictAndExplain(name, record) })
+  const predict = useMutation<PredictResponse, ApiError, unknown>({
+    mutationFn: (record) => (signature.catalog ? recommend : predictAndExplain)(name, record),
+  })
   const many = inputs.length > maxFields
   const side = many ? imageSide(inputs) : 0
   const send = () => {
@@ -107,7 +132,8 @@ function Form({ name, signature, onNext }: { name: string; signature: Signature;
       </div>
       {inputError && <p role="alert">{inputError}</p>}
       <ErrorNotice error={predict.error} />
-      {predict.data && <Result response={predict.data} truth={signature.truth} label={signature.label} />}
+      {predict.data && signature.catalog && <Items response={predict.data} />}
+      {predict.data && !signature.catalog && <Result response={predict.data} truth={signature.truth} label={signature.label} />}
     </form>
   )
 }
