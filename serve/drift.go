@@ -206,6 +206,7 @@ func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record) {
 // labelMoments returns the mean and deviation of a numeric label in the training data, or nil if they are unknown.
 func labelMoments(schema *model.Schema) *drift.Moments {
 	switch target := schema.Target; {
+	case schema.Positives: // The scores of a catalog estimate no label.
 	case schema.Baseline != nil:
 		return schema.Baseline.Label
 	case target.Scale != 1: // Earlier editions standardize the label, or leave it as it is.

@@ -72,12 +72,6 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	if err := bundle.TakeWeights(m, weights); err != nil {
 		return nil, 0, err
 	}
-	if bundle.RowFiles != nil { // An empty lookup copies the table to disk, so that no request waits for that.
-		bundle.RowReader = reader.CopyRowFiles(c.store, version.GetPrefix(), bundle.RowFiles)
-		if err := bundle.RowReader.ReadRows(ctx, nil, nil, nil); err != nil {
-			return nil, 0, err
-		}
-	}
 	if bundle.RowFiles != nil || part.Count > 1 {
 		l, err := c.newExported(ctx, version, part, bundle, m)
 		return l, neededBytes, err

@@ -78,6 +78,9 @@ func (c *modelCache) readChunked(
 	ctx context.Context, version *weirv1.ServedVersion, part shard.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
 ) (*loadedModel, int64, error) {
 	b := point.Bundle
+	if b.Spec.Catalog != nil && part.Count > 1 { // To compute the item vectors, each shard would wait for all others to load.
+		return nil, 0, errors.New("shards: a checkpoint of a model with a catalog cannot be sharded; export the model, and deploy that version")
+	}
 	fixedBytes := entryOverheadBytes + 4*int64(point.Manifest.NumParameters()) + program.InferenceBytes(b.Spec.Program)
 	rows := &servedRows{part: part}
 	var earlier *reader.Chunked
