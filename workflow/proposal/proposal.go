@@ -63,6 +63,8 @@ type Proposal struct {
 
 	// Ratings is set if users rate items, for which Training is a matrix factorization.
 	Ratings bool
+	// Retrieval is set instead of Label for positives-only data, on which a model with a catalog is trained.
+	Retrieval *Retrieval
 
 	// FixedMemory is set if the default memory of a step does not grow to fit its model.
 	FixedMemory bool
@@ -78,15 +80,17 @@ type Proposal struct {
 // Decision is an entry of the split's "ignore" or "categories", with its reason unless that is obvious.
 type Decision struct{ What, Why string }
 
-// New returns a proposal for the newest edition. If label is empty, it chooses the label column.
+// New returns a proposal for the newest edition. If label is empty, it chooses the label column, or proposes retrieval.
 func New(data string, profile *dataloader.Profile, label string) (*Proposal, error) {
-	return Options{Label: label, Edition: edition.Newest}.New(data, profile)
+	return Options{Label: label, Edition: edition.Newest, AllowsRetrieval: true}.New(data, profile)
 }
 
 // Options are optional inputs of a proposal.
 type Options struct {
 	// Label is the column to predict; empty to choose one.
 	Label string
+	// AllowsRetrieval permits a proposal without a label, unless Label is set.
+	AllowsRetrieval bool
 	// Categorical lists columns that are categorical even if they look numeric.
 	Categorical []string
 	// Text lists columns that the caller keeps as raw text, and that the proposal must not use.
@@ -109,6 +113,11 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	if profile.Records == 0 {
 		return nil, fmt.Errorf("%s: %s", data, explainNoRecords(profile))
+	}
+	if o.AllowsRetrieval && o.Label == "" {
+		if p := proposeRetrieval(data, profile); p != nil {
+			return p, nil
+		}
 	}
 	labelIndex, err := labelColumn(profile.Columns, o.Label)
 	if err != nil {
@@ -237,6 +246,10 @@ func (p *Proposal) allowBadRecords(records int, examples ...string) {
 // Settings returns the settings of the split step.
 func (p *Proposal) Settings() map[string]any {
 	settings := map[string]any{"data": p.Data, "label": p.Label, "holdout": holdout}
+	if r := p.Retrieval; r != nil {
+		delete(settings, "label")
+		settings["positives"], settings["group"], settings["group_split"] = true, r.User, "within"
+	}
 	if p.Deviation > 0 {
 		settings["predict"] = "number"
 	}

@@ -31,7 +31,13 @@ steps:
 {{- with .ReadSetting}}
       read: {{.}}
 {{- end}}
+{{- with .Retrieval}}
+      positives: true # There is no label: each record is an item that a user chose.
+      group: {{name .User}}
+      group_split: within # Holds out a share of each user's records.
+{{- else}}
       label: {{name .Label}}
+{{- end}}
 {{- if .Deviation}}
       predict: number # Use class if the numbers are class IDs.
 {{- else if .Declared}}
@@ -75,6 +81,8 @@ steps:
       holdout: {{.Holdout}}
 {{- if .Training.Patience}}
       validation: 0.1 # For early stopping.
+{{- else if .Retrieval}}
+      validation: 0.1 # Selects the best training step.
 {{- end}}
 {{- if .Order}}
       holdout_rows: last # The records are sorted by {{line .Order}}, so test on the most recent ones.
@@ -113,7 +121,7 @@ const descentTemplate = `{{define "descent"}}
       workers: 2 # Process counts affect only the speed, not the result.
 {{- end}}`
 
-const workflowTemplate = splitTemplate + descentTemplate + `# Trains a {{if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}{{if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
+const workflowTemplate = splitTemplate + descentTemplate + `# Trains a {{if .Retrieval}}retrieval model{{else if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}{{if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
 #
 #   weir submit workflow.yaml --watch
 {{- range .Warnings}}
@@ -135,6 +143,10 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
     operator: train
     with:
       data: ${steps.split.train}
+{{- with .Retrieval}}
+      validation: ${steps.split.validation}
+      catalog: {by: {{quote .Item}}} # Add 'repeats: true' if users choose the same item again.
+{{- end}}
 {{- with .Training}}
       # {{line .Why}}
 {{- if .Trees}}
@@ -212,6 +224,9 @@ func (o *Optimizer) String() string {
 	}
 	if o.L2 > 0 {
 		text += ", l2: " + humanize.ThreeDigits(o.L2)
+	}
+	if o.IsConstant {
+		return text + "}"
 	}
 	return text + ", schedule: {name: cosine}}" // The learning rate decays to 0 by the end of training.
 }

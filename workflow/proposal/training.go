@@ -30,6 +30,8 @@ type Training struct {
 type Optimizer struct {
 	Name                  string
 	Rate, WeightDecay, L2 float64
+	// IsConstant keeps the learning rate from decaying.
+	IsConstant bool `json:",omitempty"`
 }
 
 const (

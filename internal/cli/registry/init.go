@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/shell"
@@ -29,7 +30,8 @@ func NewInitCommand() *cobra.Command {
 		Long: `Read a data file, such as a CSV file with a header, and generate a workflow that trains a
 model on it. The workflow is written to DIR/workflow.yaml, with comments that explain each
 choice. The model is a classifier, or a regression model if the label column has many
-distinct numeric values. Without --data, the data file in DIR is used.
+distinct numeric values. A table of only users, items and times gets a retrieval model,
+unless you set --label. Without --data, the data file in DIR is used.
 
 To choose the model, the command runs a trial on this machine: it compares a constant, a
 linear model, gradient-boosted trees and a neural network on records outside the test
@@ -93,7 +95,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	if err != nil {
 		return err
 	}
-	p, err := proposal.New(data, profile, opts.label)
+	p, err := proposal.Options{Label: opts.label, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}.New(data, profile)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
@@ -132,8 +134,12 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	if p.Deviation > 0 {
 		kind = "regression"
 	}
-	fmt.Fprintf(out, "wrote %s: predicts %s (%s) from %s and %s, based on %s\n", target, p.Label, kind,
-		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"), describeRecordCount(profile))
+	task := fmt.Sprintf("predicts %s (%s) from %s and %s", p.Label, kind,
+		humanize.Amount(p.Features, "numeric column"), humanize.Amount(len(p.Categories), "categorical column"))
+	if r := p.Retrieval; r != nil {
+		task = fmt.Sprintf("recommends values of %s to each %s (retrieval)", r.Item, r.User)
+	}
+	fmt.Fprintf(out, "wrote %s: %s, based on %s\n", target, task, describeRecordCount(profile))
 	if p.Trial != nil {
 		fmt.Fprintf(out, "%s\n", strings.Join(p.Trial.Leaderboard(), "\n"))
 	}

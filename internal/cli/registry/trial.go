@@ -54,7 +54,7 @@ func (o initOptions) checkModel() error {
 // chooseModel runs a trial and makes p adopt its winner. If no trial is possible, p keeps its model, unless the user
 // asked for another.
 func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, profile *dataloader.Profile, progress io.Writer) error {
-	if o.class != "" || o.noTrial || p.Ratings && o.model == "" { // A trial has no factorization.
+	if o.class != "" || o.noTrial || p.Retrieval != nil || p.Ratings && o.model == "" { // A trial has no factorization.
 		return nil
 	}
 	models := trial.Models()
