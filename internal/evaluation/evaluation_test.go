@@ -23,6 +23,7 @@ type example struct {
 	Predictions     [][]float64
 	Report          *Report
 	Thresholds      map[string]float64
+	NDCG            map[int]float64 // by cutoff
 	Loss            Loss
 	records         *Records
 }
@@ -93,6 +94,17 @@ func TestPythonReportsEqualScikitLearn(t *testing.T) {
 		}
 	}
 	for _, e := range examples {
+		e.NDCG = make(map[int]float64)
+		for _, cutoff := range []int{1, 3, 25, 1000} { // Groups have about 50 records.
+			if e.records.Task == Multiclass {
+				break
+			}
+			score, err := e.records.Score(Metric{NDCG, cutoff})
+			if err != nil {
+				t.Fatal(err)
+			}
+			e.NDCG[cutoff] = score
+		}
 		if e.records.Task != Binary {
 			continue
 		}

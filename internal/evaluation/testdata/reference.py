@@ -16,9 +16,9 @@ def column(rows, key):
     return np.array([row[key] for row in rows])
 
 
-def ndcg(y, scores, w, groups):
+def ndcg(y, scores, w, groups, k=10):
     members = [groups == g for g in np.unique(groups) if y[groups == g].any()]
-    return np.average([metrics.ndcg_score([y[m]], [scores[m]], k=10) for m in members], weights=[w[m].mean() for m in members])
+    return np.average([metrics.ndcg_score([y[m]], [scores[m]], k=k) for m in members], weights=[w[m].mean() for m in members])
 
 
 def metrics_of(task, y, p, w, groups, loss):
@@ -99,6 +99,9 @@ def check_case(case):
         ]
     check_metrics(report["metrics"], metrics_of(task, y, p, w, groups, loss))
     check_metrics(report["baseline"]["metrics"], metrics_of(task, y, np.tile(constant, (len(y), 1)), w, groups, loss))
+    assert case["NDCG"] or task == "multiclass"
+    for k, got in case["NDCG"].items():
+        check(f"ndcg@{k}", got, ndcg(y, p[:, -1], w, groups, int(k)))
     if task == "regression":
         check_residuals(report["residuals"], y - p[:, 0], w)
         check("worst", column(report["worst"], "record"), np.argsort(-abs(y - p[:, 0]), kind="stable")[:20])
