@@ -43,7 +43,12 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         raise ValueError(
             f"{folder}: the model uses Weir's built-in layers, not a PyTorch class; see docs/guides/models.md for how to read it"
         )
-    derived = {"inputs": len(schema.get("features") or []), "outputs": len(schema.get("classes") or [0])}
+    derived = {"inputs": len(schema.get("features") or [])}
+    if catalog := spec.get("catalog"):
+        derived["item_inputs"] = len(catalog.get("numbers") or [])
+        schema["categories"] += catalog.get("categories") or []
+    else:
+        derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
     module: ModuleT = build(kind, spec.get("arguments") or {}, derived, 0)
     tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))
     if stored := spec.get("layout", {}).get("base"):
