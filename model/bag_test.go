@@ -105,7 +105,12 @@ func TestRestoreRoundTripsLists(t *testing.T) {
 
 // FuzzParseCategory checks that String and ParseCategory round-trip.
 func FuzzParseCategory(f *testing.F) {
-	for _, text := range []string{"origin * hour(date)", "bin(x, 1e3)", `each(genres, "\t")`, "each(genres)"} {
+	for _, text := range []string{
+		"origin * hour(date)", "bin(x, 1e3)", `each(genres, "\t")`, "each(genres)",
+		"each(history) as item", "(last) as item", "(a * b) as c * d", "hash(each(h), 9) as hash(item, 9)", "sold as seen", "each(h) as each(g)",
+		"sum(each(h))", "mean(each(h))", "sum(words(text))", "sum(each(h) * city)", `mean(each(h, ","), ratings)`, `sum(each(h, " as "), w) as item`,
+		"each(h) as", "() as x", "sum()", "sum(each(h), )", "mean(each(h), w, x)", "sum(sum(each(h)))", "each(a) as b as c",
+	} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {

@@ -48,7 +48,7 @@ const (
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
-	if b.Spec.Catalog != nil || b.RowFiles != nil || b.Schema.Tasks != nil {
+	if b.Spec.Catalog != nil || b.RowFiles != nil || b.Schema.Tasks != nil || b.Schema.ListGaps {
 		return formatRanking
 	}
 	if b.Spec.Trees != nil || b.Decision != nil {

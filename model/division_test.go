@@ -86,6 +86,7 @@ var shardedSpecs = []Spec{
 	{Image: []int{5, 6, 2}, Layers: []Layer{
 		{Type: "conv2d", Size: 2, Units: 3, Activation: "tanh"}, {Type: "max_pool", Size: 2}, {Type: "dropout", Rate: 0.1}, {Type: "conv2d", Size: 2, Units: 4, Activation: "none"},
 	}},
+	{LabelWeights: map[string]float32{"b": 3}, Layers: []Layer{{Type: "dense", Units: 9}, {Type: "dense", Units: 5}}},
 }
 
 // A model group reproduces the gradient, loss and digest of the unsharded model bit for bit.
@@ -109,7 +110,15 @@ func TestShardedModelMatchesUnsharded(t *testing.T) {
 				if spec.Loss == "mse" {
 					classes = 0
 				}
-				m := mustNew(t, spec, features, classes)
+				schema := schemaOf(features, classes)
+				if spec.LabelWeights != nil {
+					schema = schemaOf(features, 0)
+					schema.Tasks = Tasks{{Name: "a", Number: true, Scale: 1}, {Name: "b", Number: true, Scale: 1}}
+				}
+				m, err := New(spec, schema)
+				if err != nil {
+					t.Fatal(err)
+				}
 				d, err := m.Divide(p, spec)
 				if err != nil {
 					t.Fatal(err)

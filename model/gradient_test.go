@@ -18,7 +18,7 @@ func randomBatch(rng *rand.Rand, m *Model, rows int) Batch {
 		b.Features[i] = float32(rng.NormFloat64())
 	}
 	if m.NumClasses() == 0 {
-		b.Targets = make([]float32, rows)
+		b.Targets = make([]float32, rows*m.NumOutputs())
 		for i := range b.Targets {
 			b.Targets[i] = float32(rng.NormFloat64())
 		}

@@ -56,8 +56,8 @@ func (m *Model) Towers() *Towers { return m.towers }
 // validateCatalog is Validate for a model with a catalog.
 func (s Spec) validateCatalog() error {
 	switch {
-	case s.Trees != nil, s.Pairs != nil, s.Group != "", len(s.Image) > 0:
-		return errors.New("model: 'trees', 'pairs', 'group' and 'image' cannot be used with a catalog; remove them")
+	case s.Trees != nil, s.Pairs != nil, s.Group != "", len(s.Image) > 0, len(s.LabelWeights) > 0:
+		return errors.New("model: 'trees', 'pairs', 'group', 'image' and 'label_weights' cannot be used with a catalog; remove them")
 	case s.Loss != "" && s.Loss != SoftmaxLoss && s.Loss != ranking.Name:
 		return fmt.Errorf("model: loss %q cannot be used with a catalog; use softmax or ranking", s.Loss)
 	case s.Program != nil && s.Class == "":
@@ -96,7 +96,7 @@ func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
 	}
 	query := Schema{
 		Edition: data.Edition, Zone: data.Zone, MissingValues: data.MissingValues, Quantities: data.Quantities,
-		Label: "vector", Target: &Feature{Scale: 1},
+		ListGaps: data.ListGaps, Label: "vector", Target: &Feature{Scale: 1},
 	}
 	item := query
 	query.Features, query.Categories = data.Features, slices.Delete(slices.Clone(data.Categories), t.ItemCategory, t.ItemCategory+1)

@@ -86,7 +86,11 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	next.Categories = append(keptCategories, addedCategories...)
 	next.Vocabulary = joinVocabularies(earlier, s)
 	if len(addedCategories) > 0 && !isProgram { // The schema of a program omits the categories that it does not read.
-		note("new categories: %s; their values start with zero weight", strings.Join(addedCategories, ", "))
+		start := "their values start with zero weight"
+		if added, _ := ParseCategories(addedCategories); slices.ContainsFunc(added, func(c Category) bool { return c.Shares != "" }) {
+			start = "those with 'as' start with the rows that they share, which changes the predictions at once"
+		}
+		note("new categories: %s; %s", strings.Join(addedCategories, ", "), start)
 	}
 	if len(removedCategories) > 0 {
 		note("categories missing from the new data: %s; they are dropped from the model", strings.Join(removedCategories, ", "))

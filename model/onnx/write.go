@@ -3,6 +3,7 @@ package onnx
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 
@@ -26,6 +27,9 @@ const classesKey = "classes"
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	if b.Spec.Catalog != nil {
 		return nil, fmt.Errorf("a model with a catalog cannot be converted to ONNX; serve it with Weir, or read %s with a safetensors library", model.VectorsFile)
+	}
+	if b.Schema.Tasks != nil {
+		return nil, errors.New("a model with several labels cannot be converted to ONNX; serve it with Weir, or train one model per label")
 	}
 	if b.RowFiles != nil {
 		return nil, fmt.Errorf("the embedding table has %d rows in row files, which is too large for ONNX; serve the model with Weir, or read the row files with a safetensors library", b.RowFiles.Rows())

@@ -206,6 +206,7 @@ func TestExportedModelsMatchNative(t *testing.T) {
 
 func TestWriteRejectsUnexportableModels(t *testing.T) {
 	for want, schema := range map[string]model.Schema{
+		"shares embedding rows":   {Categories: []string{"city", "(home) as city"}, Vocabulary: map[string][]string{"city": {"oslo"}, "home": {"rome"}}},
 		"only hashes":             {Categories: []string{"city"}},
 		"term month(day) needs":   {Categories: []string{"city", "month(day)"}},
 		"the term exact(city)":    {Categories: []string{"exact(city)"}},

@@ -49,6 +49,9 @@ func (w *writer) categories() (all categoryValues) {
 func (w *writer) columns(categories []model.Category) map[string]string {
 	terms := make(map[string][]model.Term) // by column
 	for _, c := range categories {
+		if c.Shares != "" { // A column's vocabulary lacks the values that got their rows from the other column.
+			fail("the category %s shares embedding rows, which the ONNX export does not support; serve the model with Weir, or train it without 'as'", c)
+		}
 		for _, term := range c.Terms {
 			if term.IsList() || !slices.Contains([]string{"", exactFunction, "vocabulary"}, term.Function) {
 				fail("the term %s needs string operations that ONNX lacks; compute it as a column in a transform step, and train on that column", term)

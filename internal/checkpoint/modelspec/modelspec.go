@@ -125,8 +125,10 @@ func (d Description) ApplyTo(config *workflow.TrainConfig) {
 	program := *config.Model.Program
 	program.Layout = &d.Layout
 	config.Model.Program = &program
-	if config.Model.Catalog == nil { // Otherwise the categories identify items and users, even without an embedding.
+	if config.Model.Catalog == nil {
 		config.Data.Schema = config.Data.Schema.Reading(d.Layout.Embeddings)
+	} else { // All categories stay, because they identify items and users even without an embedding.
+		config.Data.Schema.ListGaps = true
 	}
 }
 

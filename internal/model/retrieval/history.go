@@ -65,11 +65,11 @@ func (in interactions) query(b *model.Batch, record int) uint64 {
 		}
 		first, end := span(b, record*categories+category)
 		write(binary.LittleEndian.AppendUint64(buffer[:0], uint64(end-first)))
-		if b.ListWeights != nil {
-			write(raw.Bytes(b.ListWeights[first:end]))
-		}
-		for _, index := range b.Categories[first:end] {
-			write(binary.LittleEndian.AppendUint64(buffer[:0], in.table.Keys()[index]))
+		for i := first; i < end; i++ {
+			write(binary.LittleEndian.AppendUint64(buffer[:0], in.table.Keys()[b.Categories[i]]))
+			if b.ListWeights != nil && b.ListWeights[i] != 1 { // A table may omit its weights if all are 1.
+				write(raw.Bytes(b.ListWeights[i : i+1]))
+			}
 		}
 	}
 	return hash.Sum64()

@@ -53,7 +53,7 @@ func (s *Scorer) explain(ctx context.Context, step Step, importance *bool, data 
 	}
 	inputs, values, err := s.readExamples(ctx, data, sample, report.Worst)
 	if err == nil && sample != nil {
-		report.Importance, err = s.measureImportance(ctx, plan, columns, sample, inputs)
+		report.Importance, err = s.measureImportance(ctx, plan, columns, data.Schema, sample, inputs)
 	}
 	for i, fields := range values {
 		if fields != nil {
@@ -111,13 +111,15 @@ func (s *Scorer) readExamples(ctx context.Context, data dataloader.Dataset, samp
 }
 
 // measureImportance shuffles each of the columns in inputs, the raw values of the sample.
-func (s *Scorer) measureImportance(ctx context.Context, plan evaluation.Permutation, columns []string, sample []evaluation.Record, inputs scoring.Batch) (*evaluation.Importance, error) {
-	info := s.Predictor.Info()
+func (s *Scorer) measureImportance(
+	ctx context.Context, plan evaluation.Permutation, columns []string, schema model.Schema, sample []evaluation.Record, inputs scoring.Batch,
+) (*evaluation.Importance, error) {
+	info, parallel := s.Predictor.Info(), parallelLists(schema)
 	width, size := info.Width(), batchSize(info)
 	importance, err := plan.Measure(columns, func(column int, order []int) (*evaluation.Records, error) {
 		shuffled := scoring.Batch{Rows: inputs.Rows, Columns: slices.Clone(inputs.Columns)}
 		for i, input := range info.Inputs {
-			if column >= 0 && input.Name == columns[column] {
+			if column >= 0 && (input.Name == columns[column] || slices.Contains(parallel[columns[column]], input.Name)) {
 				shuffled.Columns[i] = inputs.Columns[i].Select(order)
 			}
 		}
@@ -144,4 +146,22 @@ func (s *Scorer) measureImportance(ctx context.Context, plan evaluation.Permutat
 		return nil, fmt.Errorf("importance: %w", ProgramError(err))
 	}
 	return importance, nil
+}
+
+// parallelLists returns, for each column of a weighted list, all columns that must have as many values. Shuffling one
+// without the others would make records invalid.
+func parallelLists(schema model.Schema) map[string][]string {
+	parallel := make(map[string][]string)
+	categories, _ := model.ParseCategories(schema.Categories) // Reading the data has validated them.
+	for _, c := range categories {
+		if !c.IsWeighted() {
+			continue
+		}
+		values, weights := c.Terms[slices.IndexFunc(c.Terms, model.Term.IsList)].Column, c.Terms[len(c.Terms)-1].Column
+		joined := distinct(slices.Concat(parallel[values], parallel[weights], []string{values, weights}))
+		for _, column := range joined {
+			parallel[column] = joined
+		}
+	}
+	return parallel
 }
