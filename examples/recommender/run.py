@@ -21,18 +21,18 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-USERS, ITEMS, GENRES, STYLES = 2000, 80, 4, 4
+USERS, ITEMS, GENRES = 2000, 80, 4
 CANDIDATES, SHOWN = 20, 3
-# All in seconds. Real label windows last minutes or hours.
-LABEL_WINDOW, DRIFT_TIME, KILL_INTERVAL = 2, 10, 20
+DRIFT_VISITS = 300  # The number of visits over which tastes change.
+LABEL_WINDOW, KILL_INTERVAL = 2, 20  # In seconds. Real label windows last minutes or hours.
 
 
 def clicks(rng: random.Random, user: int, item: int, drift: float) -> bool:
-    """Simulate a user, who is loyal to a genre, but turns to another style as drift goes from 0 to 1."""
+    """Simulate a user, who is loyal to a genre. As drift goes from 0 to 1, its fans turn to another style."""
     if item % GENRES != user % GENRES:
         return rng.random() < 0.01
-    favorite = user // GENRES % 2 + (2 if rng.random() < drift else 0)
-    return rng.random() < (0.7 if item // GENRES % STYLES == favorite else 0.15)
+    rates = (0.02, 0.7, 0.15, 0.15) if rng.random() < drift else (0.7, 0.15, 0.15, 0.15)  # by style
+    return rng.random() < rates[(item // GENRES + user % GENRES) % len(rates)]
 
 
 def write_history(directory: Path) -> None:
@@ -136,10 +136,11 @@ class Shop:
         if feedback:
             self.post("/v2/models/ranker/feedback", feedback)
 
-    def visit(self, drift: float) -> None:
+    def visit(self) -> None:
         with self.lock:
             self.visits += 1
             request_id, user = f"visit-{self.visits}", self.rng.randrange(USERS)
+            drift = min(1, self.visits / DRIFT_VISITS)
         names, token = self.recommend(request_id, user)
         clicked = [i for i, name in enumerate(names) if clicks(self.rng, user, int(name[1:]), drift)]
         labels = [{"id": request_id, "record": i, "values": {"click": 1}} for i in clicked]
@@ -156,10 +157,9 @@ class Shop:
         )
 
     def run(self) -> None:
-        start = time.monotonic()
-        while not self.stopped.wait(0.02):
+        while not self.stopped.wait(0.04):
             try:
-                self.visit(min(1, (time.monotonic() - start) / DRIFT_TIME))
+                self.visit()
             except RuntimeError as error:
                 with self.lock:
                     self.failures += 1
