@@ -48,7 +48,11 @@ func rank(j *job, maxBytes int) error {
 	for i := range scores {
 		scores[i] = values[i*width+index]
 	}
-	items, err := codec.Rank(j.request, &j.query, maxBytes, scores)
+	var unscored []bool
+	if native, ok := j.model.engine.(*nativeModel); ok && native.retriever != nil {
+		unscored = native.retriever.Lacks(j.query.Records)
+	}
+	items, err := codec.Rank(j.request, &j.query, maxBytes, scores, unscored)
 	if err == nil {
 		j.query.KeepItems(&j.result, items)
 	}

@@ -203,6 +203,20 @@ func TestCatalogSearchEqualsRankingAllItems(t *testing.T) {
 	}
 }
 
+func TestTopOmitsCandidatesThatTheCatalogLacks(t *testing.T) {
+	s := newShop(t, model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item"}}, "item", "user")
+	for instances, want := range map[string]string{
+		`{"item":"new"},{"item":null},{"item":5}`: `"record":2}]`,
+		`{"item":"new"}`: `"predictions":[]`,
+		`{"item":null}`:  "omit the input",
+	} {
+		j := newRequestJob(t, s, protocol.PathPredictV1, `{"instances":[`+instances+`],"context":{"user":7},"parameters":{"top":3}}`)
+		if got := outcome(j); !strings.Contains(got, want) || len(j.result.Items) > 1 {
+			t.Errorf("%s: got %s, want %s", instances, got, want)
+		}
+	}
+}
+
 func TestInvalidRankingRequests(t *testing.T) {
 	s := newShop(t, model.Spec{Factors: 8}, "item", "user")
 	for _, c := range []struct{ user, parameters, want string }{
@@ -213,6 +227,7 @@ func TestInvalidRankingRequests(t *testing.T) {
 		{"7", `"top":3,"by":"sku"`, `no input "sku"`},
 		{"7", `"top":3,"score":"buy"`, "class or label"},
 		{"7", `"top":3,"explain":true`, "cannot be combined"},
+		{"7", `"exclude":["1"]`, "only with the parameter top"},
 		{"7", `"exclude":7,"by":[1]`, `"predictions"`},
 		{`"` + strings.Repeat("u", maxTestBytes/500) + `"`, "", "repeated for 600 records"},
 	} {

@@ -113,14 +113,14 @@ func (t *Top) read(r *reader, name string) error {
 
 // readGRPC reads the parameters of a gRPC request.
 func (t *Top) readGRPC(parameters map[string]*inferencev2.InferParameter) error {
+	if exclude := parameters[parameterExclude]; exclude != nil {
+		t.err = t.parseExclude(exclude.GetStringParam())
+	}
 	top := parameters[parameterTop]
 	if top == nil {
 		return nil
 	}
 	t.By, t.Score = parameters[parameterBy].GetStringParam(), parameters[parameterScore].GetStringParam()
-	if exclude := parameters[parameterExclude]; exclude != nil {
-		t.err = t.parseExclude(exclude.GetStringParam())
-	}
 	return t.setCount(cmp.Or(top.GetInt64Param(), int64(top.GetUint64Param())))
 }
 
@@ -184,7 +184,11 @@ func (m *Model) WithCatalog(input string) { m.catalogInput = input }
 func (q *Query) prepareTop() error {
 	t, m := &q.options.top, q.model
 	switch {
-	case t.Count == 0 || m.byName:
+	case m.byName:
+		return nil
+	case t.Count == 0 && slices.ContainsFunc(t.Exclude, func(names []string) bool { return len(names) > 0 }):
+		return Errorf(codeBadRequest, "parameter exclude applies only with the parameter top; add top, or remove exclude")
+	case t.Count == 0:
 		return nil
 	case t.err != nil:
 		return t.err
@@ -218,8 +222,9 @@ func (q *Query) checkExclude() error {
 }
 
 // Rank returns the best candidates of a request, given the score of each. Equal scores are ordered by name, so the
-// order of the candidates does not affect the result. A name that occurs twice is returned once.
-func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32) ([]Item, error) {
+// order of the candidates does not affect the result. A name that occurs twice is returned once. unscored
+// is nil, or marks the candidates to omit because the model has no score for them.
+func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unscored []bool) ([]Item, error) {
 	t, names := q.Top(), []string(nil)
 	if g := m.groups[t.By]; g != nil && g.isString && !g.isSplit {
 		names = q.Records.Columns[g.first-m.signature.Numbers]
@@ -227,12 +232,17 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32) ([]It
 		return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; set the parameter by to the input that names them",
 			t.By, len(scores))
 	}
-	candidates := make([]Item, len(scores))
+	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return name != "" }) {
+		return nil, Errorf(codeBadRequest, "parameter top: all values of input %q are missing; name the candidates or, to search a catalog, omit the input", t.By)
+	}
+	candidates := make([]Item, 0, len(scores))
 	for i, score := range scores {
 		if math.IsNaN(float64(score)) {
 			return nil, Errorf(codeBadRequest, "record %d: the score is not a number; check its inputs", i+1)
 		}
-		candidates[i] = Item{names[i], score, i}
+		if unscored == nil || !unscored[i] {
+			candidates = append(candidates, Item{names[i], score, i})
+		}
 	}
 	slices.SortFunc(candidates, func(a, b Item) int {
 		if a.Score != b.Score {

@@ -39,6 +39,15 @@ type Request struct {
 // Name returns the name of a match.
 func (r *Retriever) Name(m topk.Match) string { return r.predictor.Bundle.Catalog.Names[m.Item] }
 
+// Lacks reports for each record whether the catalog lacks its item.
+func (r *Retriever) Lacks(records model.Records) []bool {
+	lacks := make([]bool, records.Count)
+	for i, position := range r.predictor.FindItems(records.Columns[r.itemColumn][:records.Count]) {
+		lacks[i] = position < 0
+	}
+	return lacks
+}
+
 var errNotFinite = errors.New("the query vector is not finite; check the record's inputs")
 
 // Search returns the best items for each record, using at most the given number of cores. It ignores the records' item
