@@ -32,6 +32,13 @@ with weir.Client(sys.argv[1]) as client:
     client.feedback(answer, sold=Scalar())
     print(client.predict("flats", [{"rooms": 3, "at": [0.5, 1]}, {"rooms": 4, "at": [1, 2]}])["label"])
     client.predict("flats", {"city": "Rome", "rooms": Scalar(), "tags": ["old", "quiet"]})
+    client.predict("flats", {"city": ["Rome", "Oslo"], "rooms": 3})
+    for records, options in [({"city": ["Rome"], "rooms": 3, "tags": ["old"]}, {}), ({"rooms": 3}, {"exclude": ["a"]})]:
+        try:
+            client.predict("flats", records, **options)
+            print("accepted", records)
+        except ValueError:
+            pass
     try:
         client.predict("flats", {"rooms": []})
     except weir.Refused as refused:
@@ -64,7 +71,9 @@ func TestClientEncodesRequestsAndRetries(t *testing.T) {
 			_, _ = io.WriteString(w, `{"outputs": [{"name": "label"}, {"name": "probabilities", "parameters": {"classes": ["no", "yes"]}}]}`)
 		case 5:
 			_, _ = io.WriteString(w, `{}`)
-		case 6, 7:
+		case 7:
+			_, _ = io.WriteString(w, `{"inputs": [{"name": "city", "parameters": {"kind": "category"}}, {"name": "tags", "parameters": {"kind": "list"}}]}`)
+		case 6, 8, 9:
 			_, _ = io.WriteString(w, `{"model_name": "flats", "model_version": "1", "outputs": [{"name": "label", "shape": [2], "data": ["no", "yes"]}]}`)
 		default:
 			w.WriteHeader(http.StatusBadRequest)
@@ -82,7 +91,9 @@ func TestClientEncodesRequestsAndRetries(t *testing.T) {
 	want := []string{
 		first, first, first, "/v2/models/flats/versions/sha256-d2 ", `/v2/models/flats/feedback [{"prediction": "EXq", "values": {"sold": true}}]`,
 		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [2], "datatype": "FP64", "data": [3, 4]}, {"name": "at", "shape": [2, 2], "datatype": "FP64", "data": [[0.5, 1], [1, 2]]}]}`,
+		"/v2/models/flats ",
 		`/v2/models/flats/infer {"inputs": [{"name": "city", "shape": [1], "datatype": "BYTES", "data": ["Rome"]}, {"name": "rooms", "shape": [1], "datatype": "FP64", "data": [true]}, {"name": "tags", "shape": [1], "datatype": "BYTES", "data": ["old|quiet"]}]}`,
+		`/v2/models/flats/infer {"inputs": [{"name": "city", "shape": [2], "datatype": "BYTES", "data": ["Rome", "Oslo"]}, {"name": "rooms", "shape": [1], "datatype": "FP64", "data": [3]}]}`,
 		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [0], "datatype": "FP64", "data": []}]}`,
 	}
 	if strings.Join(requests, "\n") != strings.Join(want, "\n") {

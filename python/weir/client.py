@@ -160,6 +160,7 @@ class Client:
             records: A data frame, a list of dictionaries, a dictionary of columns, or a single record. A model with
                 only numeric inputs also accepts a NumPy array with the training columns in order, without the label.
                 A model with a single text or file input also accepts strings, `bytes` or `Path`s, alone or in a list.
+                In a dictionary of columns, a single value is broadcast to all records.
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
             request_id: A unique ID of the request, such as an order number, to which feedback can refer.
             explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
@@ -176,10 +177,15 @@ class Client:
         Raises:
             Refused: The gateway rejected the request.
             Unreachable: No gateway responded.
+            ValueError: The records are ambiguous, or an argument needs `top`.
         """
         name, _, version = model.partition("@")
         if hasattr(records, "ndim") and not hasattr(records, "keys"):
             records = {self._input_for(model, records): records if records.ndim > 1 else records.reshape(1, -1)}
+        names = [exclude] if isinstance(exclude, str) else [_to_json(item) for item in exclude]
+        if top is None and (names or by or score):
+            raise ValueError(f"{model}: exclude, by and score apply only with top; pass a number of items such as top=10")
+        records = self._with_broadcast(model, records)
         shared = {column: [value] for column, value in (context or {}).items()}
         columns = {column: self._with_seconds(model, column, values) for column, values in (shared | _columns(records)).items()}
         inputs = [_tensor(column, self._with_contents(model, column, values)) for column, values in columns.items()]
@@ -189,7 +195,6 @@ class Client:
         if explain:
             body["parameters"] = {"explain": True}
         if top is not None:
-            names = [exclude] if isinstance(exclude, str) else [_to_json(item) for item in exclude]
             body.setdefault("parameters", {}).update(top=top, exclude=names, by=by, score=score)
         header, response = self._request(_path(name, version, "infer"), body, {"Weir-Key": key} if key else {})
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
@@ -247,6 +252,28 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _with_broadcast(self, model: str, records: Any) -> Any:
+        """Convert a dictionary of single values and lists to columns, if it has a list where the model takes one value."""
+        if not isinstance(records, Mapping):
+            return records
+        lists = {name for name, value in records.items() if not _is_scalar(value)}
+        if len(lists) in (0, len(records)):
+            return records
+        kinds: dict[str, str] = {}
+        for spec in self._inputs_of(model) or ():
+            parameters = spec.get("parameters", {})
+            kinds |= {spec["name"]: parameters.get("kind", "")} | dict.fromkeys(parameters.get("columns", ()), "number")
+        if not any(kinds.get(name) in ("number", "category", "time") for name in lists):
+            return records
+        columns = {name: value if name in lists else [value] for name, value in records.items()}
+        for name in lists:
+            if kinds.get(name) == "list" and any(value is not None and _is_scalar(value) for value in columns[name]):
+                raise ValueError(
+                    f"{model}: {name} could be one list or one value per record; pass a list for all records in context, "
+                    f"or one list per record"
+                )
+        return columns
 
     def _with_seconds(self, model: str, name: str, column: Any) -> list[Any]:
         """Return a column's values, with durations in seconds as in training, unless the model expects strings."""
@@ -322,6 +349,10 @@ def _path(model: str, version: str, action: str) -> str:
     return f"/v2/models/{quote(model, safe='')}{version_path}" + (f"/{action}" if action else "")
 
 
+def _is_scalar(value: Any) -> bool:
+    return isinstance(value, (str, bytes)) or not hasattr(value, "__iter__")
+
+
 def _columns(records: Any) -> dict[str, Iterable[Any]]:
     """Return the values of each column."""
     if isinstance(records, (str, bytes, os.PathLike)):
@@ -331,7 +362,7 @@ def _columns(records: Any) -> dict[str, Iterable[Any]]:
         return {str(name): records[name] for name in records.columns}
     if isinstance(records, Mapping) or hasattr(records, "keys"):  # a dictionary, or a row of a data frame
         columns = {str(name): records[name] for name in records.keys()}
-        is_record = any(isinstance(value, (str, bytes)) or not hasattr(value, "__iter__") for value in columns.values())
+        is_record = any(map(_is_scalar, columns.values()))
         return {name: [value] for name, value in columns.items()} if is_record else columns
     rows = list(records)
     if rows and all(isinstance(row, (str, bytes, os.PathLike)) for row in rows):

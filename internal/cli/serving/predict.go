@@ -3,6 +3,7 @@ package serving
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -185,6 +186,12 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 			}
 		}
 		return nil
+	}
+	for _, value := range s.values {
+		if strings.HasPrefix(strings.TrimLeft(value, "[ \t\r\n"), "{") && json.Valid([]byte(value)) {
+			return exitcode.Usagef("record: got JSON, but an argument holds comma-separated values (%s); pass those, or a .jsonl file with --file",
+				humanize.Truncate(strings.Join(p.columns(), ","), 200))
+		}
 	}
 	if dataloader.IsImage(s.file) {
 		return fmt.Errorf("%s is an image, but --file expects a table; pass the image as an argument: weir predict %s %s",

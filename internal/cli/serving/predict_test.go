@@ -236,3 +236,12 @@ func TestPredictFileKeepsRawText(t *testing.T) {
 		t.Errorf("got %q, %v; want the length of the text as it is written, and no warning", out, err)
 	}
 }
+
+func TestPredictRefusesJSONAsAnArgument(t *testing.T) {
+	for _, value := range []string{`{"a":1,"b":2,"c":"x"}`, ` [{"a":1,"b":2,"c":"x"}]`} {
+		source := recordSource{values: []string{value}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
+		if err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "got JSON") {
+			t.Errorf("%s: got %v", value, err)
+		}
+	}
+}
