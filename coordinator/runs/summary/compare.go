@@ -79,6 +79,11 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable", strings.TrimPrefix(r.name, evaluatedPrefix)))
 		}
 	}
+	for _, r := range rows(runs, evaluatedLabels, strconv.Quote) {
+		if r.differs() && !slices.Contains(r.values, "") {
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different labels in these runs, so its metrics are not comparable", r.name))
+		}
+	}
 	if !o.All {
 		isConstant := func(r row) bool { return !r.differs() }
 		settings, read = slices.DeleteFunc(settings, isConstant), slices.DeleteFunc(read, isConstant)
@@ -405,6 +410,23 @@ func dataOf(run *weirv1.Run) map[string]string {
 		}
 	}
 	return data
+}
+
+// evaluatedLabels returns the label that each step of a run has evaluated, or "" for a default that it does not record.
+func evaluatedLabels(run *weirv1.Run) map[string]string {
+	labels := make(map[string]string)
+	for _, step := range run.GetSteps() {
+		var config struct {
+			Label string
+			Data  json.RawMessage
+		}
+		if workflow.TraitsOf(step.GetOperator()).Scores && json.Unmarshal([]byte(step.GetConfig()), &config) == nil {
+			var set struct{ Schema struct{ Label string } }
+			_ = json.Unmarshal(config.Data, &set) // A table has no schema.
+			labels[step.GetName()] = cmp.Or(config.Label, set.Schema.Label)
+		}
+	}
+	return labels
 }
 
 // recordsOf returns an identifier of a dataset's records that is independent of file paths and normalization.

@@ -104,6 +104,20 @@ func TestComparisonShowsDifferences(t *testing.T) {
 	}
 }
 
+func TestMetricsOfDifferentLabelsAreNotCompared(t *testing.T) {
+	run := func(label string) *weirv1.Run {
+		r := trainedRun("0.1", `{"seed":1}`)
+		r.Steps[2].Config = strings.Replace(`{"label":"`+label+`",`+r.Steps[2].Config[1:], `"schema":{}`, `"schema":{"label":"click"}`, 1)
+		return r
+	}
+	if c := compare(t, run(""), run("click")); len(c.Warnings) > 0 {
+		t.Errorf("the first label, by default and by name: got %q", c.Warnings)
+	}
+	if c := compare(t, run(""), run("buy")); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "different labels") {
+		t.Errorf("two labels: got %q", c.Warnings)
+	}
+}
+
 // scoredRun returns a trial of a sweep with the given accuracy.
 func scoredRun(number int, accuracy string, inputs map[string]string) *weirv1.Run {
 	run := &weirv1.Run{Number: uint64(number), Workflow: "digits", Inputs: inputs, Steps: []*weirv1.Step{{Name: "evaluate", Outputs: map[string]string{}}}}

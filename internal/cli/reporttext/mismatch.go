@@ -11,12 +11,13 @@ import (
 // isComparable reports whether a metric measures the same in two reports.
 func isComparable(metric string, a, b *evaluation.Report) bool {
 	switch {
-	case a.Data.Digest != b.Data.Digest:
+	case a.Data.Digest != b.Data.Digest, a.Data.Label != b.Data.Label:
 		return false
 	case metric == evaluation.PinballLoss:
 		return a.Quantile == b.Quantile
 	}
-	return a.Positive == b.Positive || !evaluation.DependsOnPositive(metric)
+	m, err := evaluation.ParseMetric(metric)
+	return a.Positive == b.Positive || !evaluation.DependsOnPositive(metric) && (err != nil || !m.UsesRanks())
 }
 
 // Mismatch explains why the metrics of two reports are not all comparable, and how to get reports whose metrics are. It

@@ -30,6 +30,20 @@ var metricOrder = []string{
 	"calibration_error", "pinball_loss", "poisson_deviance", "rmse", "mae", "r2",
 }
 
+// metricNames returns metricOrder, followed by the further metrics that were requested for any of the reports.
+func metricNames(reports ...*evaluation.Report) []string {
+	var requested []string
+	for _, r := range reports {
+		for name := range r.Metrics {
+			if _, err := evaluation.ParseMetric(name); err == nil && !slices.Contains(metricOrder, name) {
+				requested = append(requested, name)
+			}
+		}
+	}
+	slices.Sort(requested)
+	return slices.Concat(metricOrder, slices.Compact(requested))
+}
+
 // page is text that consists of titled tables.
 type page struct{ strings.Builder }
 
@@ -113,7 +127,7 @@ func (p *page) overview(title string, r *evaluation.Report) {
 		fmt.Fprintf(p, "predicts %s from a probability of %s (%s)\n", cell(t.Class), number(t.Value), output.OneLine(t.Objective))
 	}
 	var rows [][]string
-	for _, name := range metricOrder {
+	for _, name := range metricNames(r) {
 		if x, defined := r.Metrics[name]; defined {
 			rows = append(rows, []string{name, number(x), metric(r.Baseline.Metrics, name)})
 		}

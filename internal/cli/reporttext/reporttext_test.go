@@ -78,3 +78,15 @@ func TestMismatchSaysWhatDiffers(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestedMetricsAreShown(t *testing.T) {
+	for _, name := range []string{"ndcg@5", "mrr", "normalized_entropy"} {
+		r := reportOf(0.7)
+		r.Metrics[name] = 0.125
+		for _, text := range []string{Full("a", r), SideBySide("a", "b", reportOf(0.7), r)} {
+			if !regexp.MustCompile(`\n  ` + name + ` .*0.125`).MatchString(text) {
+				t.Errorf("no row for %s in\n%s", name, text)
+			}
+		}
+	}
+}

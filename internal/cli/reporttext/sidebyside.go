@@ -13,7 +13,7 @@ func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 	var p page
 	fmt.Fprintf(&p, "%s: %s\n%s: %s\n", nameA, describeData(a), nameB, describeData(b))
 	var rows [][]string
-	for _, name := range metricOrder {
+	for _, name := range metricNames(a, b) {
 		x, hasA := a.Metrics[name]
 		y, hasB := b.Metrics[name]
 		row := []string{name, metric(a.Metrics, name), metric(b.Metrics, name), "-", "-"}
