@@ -210,6 +210,8 @@ func Summary(spec model.Spec, schema model.Schema) string {
 	p := spec.Program
 	if base := p.Base(); base.Bytes > 0 {
 		size += " besides its frozen weights"
+	} else if p == nil && (spec.Factors > 0 || spec.Catalog != nil) {
+		size += " besides its embedding table"
 	}
 	switch {
 	case p != nil && p.Layout.Network != "" && p.Class != "":
@@ -218,6 +220,10 @@ func Summary(spec model.Spec, schema model.Schema) string {
 		return fmt.Sprintf("The model is %s with %s. Weir runs it without the external program.", p.Title(), size)
 	case p != nil:
 		return fmt.Sprintf("The model is %s with %s, and runs alongside each serving process. Weir cannot run it natively: %s.", p.Title(), size, p.Layout.WhyNoNetwork())
+	case spec.Catalog != nil:
+		return fmt.Sprintf("The model is a two-tower retrieval model with a catalog of %s. It has %s.", humanize.Amount(spec.Catalog.Items, "item"), size)
+	case len(spec.Layers) == 0 && spec.Factors > 0:
+		return fmt.Sprintf("The model is a factorization machine with %s. It has %s.", humanize.Amount(spec.Factors, "factor"), size)
 	case len(spec.Layers) == 0:
 		return fmt.Sprintf("The model is linear and has %s.", size)
 	case len(spec.Layers) == 1:

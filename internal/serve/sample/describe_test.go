@@ -1,6 +1,7 @@
 package sample_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/serve/sample"
@@ -24,6 +25,19 @@ func TestSummary(t *testing.T) {
 	} {
 		if got := sample.Summary(spec, schema); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	}
+}
+
+func TestSummaryOfModelsWithFactors(t *testing.T) {
+	categories := []string{"user", "item"}
+	for want, got := range map[string]string{
+		"factorization machine with 8 factors": sample.Summary(model.Spec{Factors: 8}, model.Schema{Label: "y", Classes: []string{"0", "1"}, Categories: categories}),
+		"catalog of 600 items": sample.Summary(model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item", Items: 600}},
+			model.Schema{Positives: true, Target: &model.Feature{Scale: 1}, Categories: categories}),
+	} {
+		if !strings.Contains(got, want) || !strings.HasSuffix(got, "besides its embedding table.") {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

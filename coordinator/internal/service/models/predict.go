@@ -204,7 +204,10 @@ func (c *call) exampleRecord(ctx context.Context, runID string, signature *model
 	if err != nil {
 		return nil, fallback
 	}
-	columns := []string{schema.Label}
+	var columns []string
+	if schema.Label != "" { // The data of a model with a catalog has no label.
+		columns = append(columns, schema.Label)
+	}
 	for _, port := range signature.Inputs {
 		columns = append(columns, port.Name)
 	}
