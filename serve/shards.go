@@ -81,7 +81,7 @@ func (c *modelCache) readChunked(
 	if b.Spec.Catalog != nil && part.Count > 1 { // To compute the item vectors, each shard would wait for all others to load.
 		return nil, 0, errors.New("shards: a checkpoint of a model with a catalog cannot be sharded; export the model, and deploy that version")
 	}
-	fixedBytes := entryOverheadBytes + 4*int64(point.Manifest.NumParameters()) + program.InferenceBytes(b.Spec.Program)
+	fixedBytes := entryOverheadBytes + 4*int64(point.Manifest.NumParameters()) + program.InferenceBytes(b.Spec.Program) + catalogBytes(b, point.Model)
 	rows := &servedRows{part: part}
 	var earlier *reader.Chunked
 	if v := c.acquireLatest(b.Training, part); v != nil {
