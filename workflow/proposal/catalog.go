@@ -2,6 +2,7 @@ package proposal
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -11,13 +12,11 @@ import (
 // Retrieval names the columns of a table in which each record is the choice of an item by a user.
 type Retrieval struct{ User, Item string }
 
-// retrievalPenalty is ratingPenalty for a model with a catalog.
-const retrievalPenalty = 0.3
-
 // proposeRetrieval returns a proposal for positives-only data, or nil if the table has other columns than a user, an
 // item and times.
 func proposeRetrieval(data string, profile *dataloader.Profile) *Proposal {
-	pair := findInteractions(profile, -1)
+	const minChoices = 2 // With fewer per user, none can be held out.
+	pair := findInteractions(profile, -1, minChoices)
 	if pair == nil || profile.Unreadable > profile.Records {
 		return nil
 	}
@@ -45,16 +44,15 @@ func proposeRetrieval(data string, profile *dataloader.Profile) *Proposal {
 	return p
 }
 
-// retrieval proposes matrix factorization with sampled negatives.
+// retrieval proposes matrix factorization with sampled negatives. The batch size is fixed, because the effect of l2
+// depends on it: a row is penalized in each step that samples it.
 func (s Shape) retrieval() Training {
-	const batch, steps, epochs = 1024, minSteps / 2, 8
-	t := s.schedule(steps, epochs)
-	if s.Records >= batch*steps/epochs {
-		t.Batch = max(t.Batch, batch/replicas)
-	}
+	const batch, steps, epochs = 1024, 300, 8
+	t := Training{Batch: batch / replicas, Replicas: replicas}
+	t.Epochs = max(min(epochs, int(maxRecords/s.Records)), min(int(math.Ceil(steps*batch/s.Records)), maxEpochs), 1)
 	t.Why = "Retrieval, because each record is a user's choice of an item. Tune the table's l2; see docs/guides/retrieval.md."
 	t.Factors = 64
 	t.Optimizer = &Optimizer{Name: "adagrad", Rate: 0.003, IsConstant: true}
-	t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: retrievalPenalty / float64(t.Batch*replicas), IsConstant: true}
+	t.Table = &Optimizer{Name: "adagrad", Rate: 0.1, L2: 0.0003, IsConstant: true}
 	return t
 }

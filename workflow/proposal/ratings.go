@@ -28,15 +28,15 @@ func findRatings(profile *dataloader.Profile, label int) (pair []int) {
 	if target := profile.Columns[label]; target.Numbers == nil || target.Categorical || target.Distinct < 3 || !ratingName.MatchString(target.Name) {
 		return nil
 	}
-	return findInteractions(profile, label)
+	return findInteractions(profile, label, minRatings)
 }
 
 // findInteractions returns the indexes of the user and the item column, or nil unless all other columns are times, row
-// numbers or the label, which is -1 if there is none.
-func findInteractions(profile *dataloader.Profile, label int) (pair []int) {
+// numbers or the label, which is -1 if there is none. Users and items must have minRecords records on average.
+func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair []int) {
 	for _, name := range []*regexp.Regexp{userName, itemName} {
 		i := slices.IndexFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
-		if i < 0 || profile.Columns[i].Distinct*minRatings > profile.Records {
+		if i < 0 || profile.Columns[i].Distinct*minRecords > profile.Records {
 			return nil
 		}
 		pair = append(pair, i)
