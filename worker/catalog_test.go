@@ -83,7 +83,8 @@ func TestCatalogModelLearnsAndWarmStarts(t *testing.T) {
 	second := tastes(t, "j")
 	changed := catalogConfig(second.Train)
 	changed.Catalog.Numbers = []string{"price"}
-	wantText(t, c.failure(changed, second.Train), "the earlier model's catalog has other columns")
+	// The worker and the parameter server both refuse, in different words, and either may be first.
+	wantText(t, c.failure(changed, second.Train), "from: ", "catalog", "or train a new model")
 	if c.train(catalogConfig(second.Train), second.Train); c.last.Spec.Catalog.Items != 2*items {
 		t.Errorf("the catalog has %d items after the warm start, want the earlier %d and as many new ones", c.last.Spec.Catalog.Items, items)
 	}
