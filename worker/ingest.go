@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -19,8 +20,6 @@ import (
 const (
 	// leaderTimeout is how long a task waits for the effect of a best-effort report before it repeats it.
 	leaderTimeout = 3 * time.Second
-	// watchedSegments is the number of newest segments whose files are checked for growth.
-	watchedSegments = 4
 	// segmentShare is the inverse of the share of a worker's memory that one segment may take. A worker holds up to three
 	// spans.
 	segmentShare = 4
@@ -59,14 +58,12 @@ type ingester struct {
 	*trainer
 	log   stream.Log
 	known func(dataloader.File) int
-	// sizes and digests index the segments of log: the latest size by name, and the contents.
-	sizes   map[string]uint64
-	digests map[string]bool
+	index *stream.Index
 }
 
 // ingest runs until ctx is done. It retries after any error, which it reports as an obstacle.
 func (t *trainer) ingest(ctx context.Context) {
-	in := &ingester{trainer: t, known: t.warmStart.KnownRecords(), sizes: make(map[string]uint64), digests: make(map[string]bool)}
+	in := &ingester{trainer: t, known: t.warmStart.KnownRecords(), index: stream.NewIndex()}
 	for ctx.Err() == nil {
 		appended, reason := false, ""
 		if leadWorker(t.orders.latest()) == t.cfg.TaskID {
@@ -83,13 +80,11 @@ func (t *trainer) ingest(ctx context.Context) {
 
 // appendNew proposes one append if there is anything to add, and reports whether the stream has changed.
 func (in *ingester) appendNew(ctx context.Context) (bool, error) {
-	objects, indexed := cas.New(in.cfg.Store), len(in.log.Segments)
+	objects := cas.New(in.cfg.Store)
 	if err := in.log.Update(ctx, objects, in.orders.latestStream()); err != nil {
 		return false, err
 	}
-	for _, segment := range in.log.Segments[indexed:] {
-		in.sizes[segment.Name], in.digests[segment.Digest] = segment.Bytes, true
-	}
+	in.index.Update(&in.log)
 	state, layout := in.log.State, in.feed.layout
 	if state.GetWindowRecords() != layout.WindowRecords() || state.GetWindowSteps() != layout.WindowSteps {
 		return in.propose(ctx, &weirv1.StreamAppend{After: state.GetCount()}), nil // The stream is new, or a retry has changed the batch size.
@@ -101,8 +96,12 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 	if err != nil && !state.GetEnding() { // A source that has disappeared must not prevent the end.
 		return false, err
 	}
-	paths = slices.DeleteFunc(paths, func(path string) bool { _, isOld := in.sizes[path]; return isOld })
-	segments := in.grownSegments(ctx)
+	added, due := in.index.Select(paths, state.GetEnding())
+	paths, segments, err := in.checkKnown(ctx, due)
+	if err != nil {
+		return false, err
+	}
+	paths = append(added, paths...)
 	settled := in.step.Settled(ctx, paths[:min(len(paths), stream.MaxAppend-len(segments))])
 	for _, path := range settled {
 		segment, err := in.read(ctx, path, segments)
@@ -111,7 +110,7 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 		}
 		segments = append(segments, segment)
 	}
-	ends := state.GetEnding() && len(settled) == len(paths)
+	ends := state.GetEnding() && len(settled) == len(paths) && len(segments) < stream.MaxAppend // A full append may omit reports.
 	if len(segments) == 0 && !ends {
 		return false, nil
 	}
@@ -138,24 +137,37 @@ func (in *ingester) propose(ctx context.Context, change *weirv1.StreamAppend) bo
 	return err == nil
 }
 
-// grownSegments returns a broken segment for each recent file that was still being written when it was read, so that its
-// remaining records are not lost silently.
-func (in *ingester) grownSegments(ctx context.Context) (grown []*weirv1.Segment) {
-	for _, s := range in.log.Segments[max(len(in.log.Segments)-watchedSegments, 0):] {
-		if s.Digest == "" && s.Bytes > 0 {
-			continue // It is already reported.
+// checkKnown finds the changes of files that are already segments (SG8). It returns the files to read again, and broken
+// segments that report the others.
+func (in *ingester) checkKnown(ctx context.Context, paths []string) (again []string, reports []*weirv1.Segment, err error) {
+	for _, path := range paths {
+		if isStored(path) || len(reports) == stream.MaxAppend || !in.log.State.GetEnding() && in.index.JustReported(path, time.Now()) {
+			continue
 		}
-		if size := in.step.SizeOf(ctx, s.Name); size > int64(in.sizes[s.Name]) {
-			grown = append(grown, &weirv1.Segment{Name: s.Name, Bytes: uint64(size), Problem: fmt.Sprintf(
-				"%s: the file grew after it was read as segment %d; write each file under a hidden name, and then rename it", s.Name, s.Number)})
+		stamp := in.step.StampOf(ctx, path)
+		if stamp.Bytes < 0 {
+			continue
+		}
+		readAgain, report, err := in.index.Check(path, stamp, func() (string, error) { return in.step.DigestOf(ctx, path) })
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case readAgain:
+			again = append(again, path)
+		case report != nil:
+			reports = append(reports, report)
 		}
 	}
-	return grown
+	return again, reports, nil
 }
+
+// isStored reports whether a file is in the blob store, where it cannot change.
+func isStored(path string) bool { return strings.HasPrefix(path, "stored:") }
 
 // read stores and checks a new file. pending are the earlier segments of the same append.
 func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Segment) (*weirv1.Segment, error) {
 	data := in.config.Data
+	in.index.Propose(path, in.step.StampOf(ctx, path)) // before the copy, so that a change during it is noticed
 	segment, file, err := in.step.StoreSegment(ctx, path, dataloader.Preparation{ReadOptions: data.Stream.Read, Header: data.Header, Verbatim: data.Schema.RawNames()})
 	var invalid int
 	if err == nil && segment.Problem == "" {
@@ -167,6 +179,9 @@ func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Seg
 	if err != nil {
 		return nil, err
 	}
+	if segment.Problem != "" && segment.Digest != "" && !isStored(path) {
+		segment.Problem += "; if it was incomplete, " + stream.RenameHint
+	}
 	data.Files = []dataloader.File{file}
 	if limit := int64(in.step.Spec.GetResources().GetMemoryBytes()) / segmentShare; segment.Problem == "" && limit > 0 && data.TableBytes() > limit {
 		segment.Problem = fmt.Sprintf("%s: its %d records need more than a quarter of a worker's memory; divide it into smaller files", path, data.Records)
@@ -177,7 +192,7 @@ func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Seg
 		return segment, nil
 	}
 	known := 0
-	if in.digests[segment.Digest] || slices.ContainsFunc(pending, func(s *weirv1.Segment) bool { return s.Digest == segment.Digest }) {
+	if in.index.Trains(segment.Digest) || slices.ContainsFunc(pending, func(s *weirv1.Segment) bool { return s.Digest == segment.Digest }) {
 		known = data.Records
 	} else if !in.config.Again {
 		known = min(in.known(file), data.Records)

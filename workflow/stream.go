@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -22,10 +23,17 @@ func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error)
 			found = step
 		}
 	}
-	if found == nil {
-		return nil, fmt.Errorf("run %d: no such step has started to train on a stream; check that its split has 'follow: true' and a first file", run.GetNumber())
+	switch {
+	case found != nil:
+		return found, nil
+	case !slices.ContainsFunc(run.GetSteps(), follows):
+		return nil, fmt.Errorf("run %d: it has no stream; set 'follow: true' in its split", run.GetNumber())
+	case name != "" && !slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name }):
+		return nil, fmt.Errorf("run %d: step %s not found; specify the step that trains on the stream", run.Number, name)
+	case RunEnded(run.State):
+		return nil, fmt.Errorf("run %d: it finished before it started to train on the stream; see 'weir run show %[1]d'", run.Number)
 	}
-	return found, nil
+	return nil, fmt.Errorf("run %d: the job has not started to train on the stream yet; try again shortly, or see what it waits for with 'weir run show %[1]d'", run.Number)
 }
 
 // follows reports whether a step is a split of a growing source. Its result depends on when it runs.

@@ -50,6 +50,8 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 		if format != nil {
 			l.Warnings = append(l.Warnings, unappliedLog(root, format))
 		}
+	case format == nil && l.which == streamFiles:
+		names, err = directory.Every(tree, rank, ".")
 	case format == nil:
 		names, err = l.walk(root, tree)
 	case *format == directory.Delta:

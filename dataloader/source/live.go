@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
@@ -10,9 +11,19 @@ import (
 // Live returns the same Files without the inputs that the run recorded, so that a path names its current content.
 func (f *Files) Live() *Files { return New(f.store, nil).Within(f.access) }
 
-// FindSoFar is Find for a name that gains files over time. A directory without data files is not an error.
+// ModTime returns the modification time of a local file, or the zero time if it is unknown.
+func (f inputFile) ModTime() time.Time {
+	info, err := f.Stat()
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
+// FindSoFar is Find for a name that gains files over time. A directory contributes its data files at every depth, and
+// may have none.
 func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
-	listing, err := f.list(ctx, name, tableFiles)
+	listing, err := f.list(ctx, name, streamFiles)
 	if errors.Is(err, errNoData) {
 		return nil, nil
 	}

@@ -26,9 +26,10 @@ func ListAll(ctx context.Context, name string) (Listing, error) {
 type selection int
 
 const (
-	tableFiles selection = iota // see directory.Walk
-	topFiles                    // the data files directly in it, as before edition.TableDirectories
-	allFiles                    // tableFiles if any is certainly a table, and otherwise all that are not hidden
+	tableFiles  selection = iota // see directory.Walk
+	topFiles                     // the data files directly in it, as before edition.TableDirectories
+	allFiles                     // tableFiles if any is certainly a table, and otherwise all that are not hidden
+	streamFiles                  // see directory.Every
 )
 
 func hasTable(names []string) bool {

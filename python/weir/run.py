@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 from urllib.parse import quote, urlencode
@@ -260,17 +261,24 @@ class Run(Mapping[str, Any]):
         """Delete a finished run with its child runs, logs, checkpoints, metrics and files. This cannot be undone."""
         self.cluster.call("DELETE", f"/runs/{self.id}")
 
-    def retry(self, step: str = "", without: Sequence[int] = ()) -> Run:
+    def retry(self, step: str = "", without: Sequence[int | str] = ()) -> Run:
         """Resume a failed or canceled run. Steps that succeeded keep their results.
 
         Args:
             step: A step to run again even if it succeeded, along with the steps that depend on it.
-            without: The numbers of segments to remove from a stream, and hence from its model.
+            without: The segments to remove from a stream, and hence from its model, by number, file name or glob. The
+                run may be active.
 
         Returns:
             The run.
         """
-        request = {"step": step, "without": list(without)} if without else {"step": step}
+        request: dict[str, Any] = {"step": step}
+        if without:
+            segments = self.segments(step)
+            names = [without] if isinstance(without, str) else without
+            request["without"] = [number for name in names for number in _find_segments(segments, str(name))]
+            if self.refresh().state not in TERMINAL_STATES:  # Only now, so that a mistyped name stops nothing.
+                self.cancel()
         self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", request)["run"])
         return self
 
@@ -313,6 +321,22 @@ class Run(Mapping[str, Any]):
 def fetch(cluster: API, name: str | int) -> Run:
     """Look up a run by its number or ID."""
     return Run(cluster, cluster.call("GET", f"/runs/{quote(str(name), safe='')}")["run"])
+
+
+def _find_segments(segments: Sequence[Mapping[str, Any]], name: str) -> list[int]:
+    """Return the numbers of the segments with a number, or whose paths end in a name or glob, as `--without` does."""
+
+    def matches(path: str) -> bool:
+        patterns = name.split("/")
+        end = (path.partition("?")[0] if "://" in path else path).split("/")[-len(patterns) :]
+        return name in (path, "/".join(end)) or (len(end) == len(patterns) and all(map(fnmatchcase, end, patterns)))
+
+    found = [s for s in segments if name == str(s["number"]) or matches(s["name"])]
+    if not found:
+        raise ValueError(f"without {name}: no such segment; see run.segments()")
+    if len({s["name"] for s in found}) > 1 and not set(name) & set("*?["):
+        raise ValueError(f"without {name}: several files have this name; add the directory, or use the number")
+    return [s["number"] for s in found]
 
 
 def _is_blob_reference(value: Any) -> bool:

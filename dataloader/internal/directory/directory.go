@@ -101,18 +101,47 @@ func Walk(tree Tree, rank func(name string) Rank) (Result, error) {
 	return r, err
 }
 
-func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
+// Every returns all files below dir that may hold records. Unlike with Walk, adding a file never deselects another.
+func Every(tree Tree, rank func(name string) Rank, dir string) (found []string, err error) {
+	files, dirs, err := listPlain(tree, dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range files {
+		if rank(name) != Never {
+			found = append(found, path.Join(dir, name))
+		}
+	}
+	for _, name := range dirs {
+		if Hidden(name) {
+			continue
+		}
+		sub, err := Every(tree, rank, path.Join(dir, name))
+		if err != nil {
+			return nil, err
+		}
+		found = append(found, sub...)
+	}
+	return found, nil
+}
+
+// listPlain lists a directory, unless it is too deep or is a table with a transaction log.
+func listPlain(tree Tree, dir string) (files, dirs []string, err error) {
 	if strings.Count(dir, "/") >= maxDepth {
-		return r, fmt.Errorf("%s: more than %d levels of subdirectories; specify a directory closer to the data", dir, maxDepth)
+		return nil, nil, fmt.Errorf("%s: more than %d levels of subdirectories; specify a directory closer to the data", dir, maxDepth)
 	}
 	format, err := FormatOf(tree, dir)
 	if err != nil {
-		return r, err
+		return nil, nil, err
 	}
 	if format != nil {
-		return r, fmt.Errorf("subdirectory %s is a table in the %s format, which cannot be combined with other files; specify only that directory", dir, format.Name)
+		return nil, nil, fmt.Errorf("subdirectory %s is a table in the %s format, which cannot be combined with other files; specify only that directory", dir, format.Name)
 	}
-	files, dirs, err := tree.List(dir)
+	return tree.List(dir)
+}
+
+func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
+	files, dirs, err := listPlain(tree, dir)
 	if err != nil {
 		return r, err
 	}

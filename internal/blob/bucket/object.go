@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
@@ -23,6 +24,7 @@ type Object struct {
 	objects     *blob.Bucket
 	key         string
 	size        int64
+	modified    time.Time
 	usesTeamKey bool // whether the object is read with Policy.Credentials
 	// ctx cancels reads. It is a field because io.Reader and io.ReaderAt take no context.
 	ctx    context.Context
@@ -51,7 +53,7 @@ func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error)
 	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
 		attributes, err := objects.Attributes(ctx, o.key)
 		if err == nil {
-			o.size = attributes.Size
+			o.size, o.modified = attributes.Size, attributes.ModTime
 		}
 		return err
 	})
@@ -63,6 +65,9 @@ func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error)
 	}
 	return o, nil
 }
+
+// ModTime returns the modification time that the object had when it was opened.
+func (o *Object) ModTime() time.Time { return o.modified }
 
 // isBucketMissing reports whether the bucket does not exist. S3 returns the same error for a missing object and a
 // missing bucket.

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"path"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/stream"
 )
 
 const streamStepUsage = "the training step, if the run has several streams"
@@ -60,18 +59,24 @@ func listSegments(ctx context.Context, client weirv1.ControlClient, run, step st
 
 func printSegments(w io.Writer, s *weirv1.Stream) error {
 	rows := [][]string{{"SEGMENT", "FILE", "ADDED", "RECORDS", "INVALID", "NOTE"}}
-	for _, segment := range s.Segments {
+	names := stream.ShortNames(s.Segments)
+	removed := make(map[string]uint64) // numbers, by digest
+	for i, segment := range s.Segments {
 		note := ""
 		switch {
 		case slices.Contains(s.Removed, segment.Number):
-			note = "removed"
+			note, removed[segment.Digest] = "removed", segment.Number
 		case segment.Problem != "":
 			note = "broken: " + output.OneLine(segment.Problem)
+		case segment.Records > 0 && segment.KnownRecords == 0:
+			delete(removed, segment.Digest)
+		case segment.Records == 0 && removed[segment.Digest] > 0:
+			note = fmt.Sprintf("skipped as a copy of the removed segment %d", removed[segment.Digest])
 		case segment.KnownRecords > 0:
 			note = fmt.Sprintf("already trained on %d records", segment.KnownRecords)
 		}
 		rows = append(rows, []string{
-			fmt.Sprint(segment.Number), output.OneLine(path.Base(segment.Name)), segment.AddedAt.AsTime().Local().Format("2006-01-02 15:04:05"),
+			fmt.Sprint(segment.Number), output.OneLine(names[i]), segment.AddedAt.AsTime().Local().Format("2006-01-02 15:04:05"),
 			fmt.Sprint(segment.Records), fmt.Sprint(segment.BadRecords), note,
 		})
 	}
@@ -122,15 +127,14 @@ func prepareRewind(ctx context.Context, client weirv1.ControlClient, request *we
 		return err
 	}
 	for _, name := range names {
-		before := len(request.Without)
-		for _, s := range all.Stream.Segments {
-			if matches, _ := path.Match(name, path.Base(s.Name)); matches || name == s.Name || name == strconv.FormatUint(s.Number, 10) {
-				request.Without = append(request.Without, s.Number)
-			}
+		numbers, err := stream.Find(all.Stream.Segments, name)
+		if err == nil && len(numbers) == 0 {
+			err = fmt.Errorf("no such segment; see 'weir run segments %d'", found.GetRun().GetNumber())
 		}
-		if len(request.Without) == before {
-			return exitcode.Wrap(exitcode.Usage, fmt.Errorf("--without %s: no such segment; see 'weir run segments %d'", name, found.GetRun().GetNumber()))
+		if err != nil {
+			return exitcode.Wrap(exitcode.Usage, fmt.Errorf("--without %s: %w", name, err))
 		}
+		request.Without = append(request.Without, numbers...)
 	}
 	if found.GetRun().GetEndedAt() == nil {
 		_, err = client.CancelRun(ctx, &weirv1.CancelRunRequest{RequestId: cmdline.NewRequestID(), Run: request.Run})

@@ -1,11 +1,15 @@
 package operator
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -20,8 +24,10 @@ import (
 const (
 	// PollInterval is the time between two listings of a stream's source.
 	PollInterval = time.Second
-	// settleTime is how long the size of a new file must stay the same.
+	// settleTime is how long a new file must stay unchanged.
 	settleTime = 200 * time.Millisecond
+	// maxBlankBytes is the size above which a file is assumed to have records.
+	maxBlankBytes = 64 << 10
 )
 
 // Leader is what a step that follows a source needs from the coordinator.
@@ -51,31 +57,64 @@ func (step Step) ListSource(ctx context.Context, name string) (paths []string, e
 	return paths, nil
 }
 
-// SizeOf returns the size of a file of a source, or -1 if it cannot be opened.
-func (step Step) SizeOf(ctx context.Context, path string) int64 {
+// StampOf returns the stamp of a file of a source. Its size is -1 if the file cannot be opened.
+func (step Step) StampOf(ctx context.Context, path string) stream.Stamp {
 	in, err := step.live().Open(ctx, path)
 	if err != nil {
-		return -1
+		return stream.Stamp{Bytes: -1}
 	}
 	defer in.Close() // read only
-	return in.Size()
+	stamp := stream.Stamp{Bytes: in.Size()}
+	if file, ok := in.(interface{ ModTime() time.Time }); ok && !file.ModTime().IsZero() {
+		stamp.Modified = file.ModTime().UnixNano()
+	}
+	return stamp
+}
+
+// DigestOf returns the SHA-256 of a file of a source.
+func (step Step) DigestOf(ctx context.Context, path string) (string, error) {
+	in, err := step.live().Open(ctx, path)
+	if err != nil {
+		return "", err
+	}
+	defer in.Close() // read only
+	hash := sha256.New()
+	_, err = io.Copy(hash, in)
+	return hex.EncodeToString(hash.Sum(nil)), err
+}
+
+// isBlank reports whether a file is empty, or is a CSV or TSV file of one line.
+func (step Step) isBlank(ctx context.Context, path string) bool {
+	in, err := step.live().Open(ctx, path)
+	if err != nil {
+		return false
+	}
+	defer in.Close() // read only
+	if in.Size() > maxBlankBytes {
+		return false
+	}
+	content, err := io.ReadAll(io.LimitReader(in, maxBlankBytes))
+	content = bytes.TrimSpace(content)
+	name, _, _ := strings.Cut(path, "?") // A URL may have parameters.
+	hasHeader := strings.HasSuffix(name, ".csv") || strings.HasSuffix(name, ".tsv")
+	return err == nil && (len(content) == 0 || hasHeader && !bytes.ContainsAny(content, "\r\n"))
 }
 
 // live returns an opener of files as they are now, and not as they were submitted.
 func (step Step) live() *source.Files { return step.files().Live() }
 
-// Settled returns the leading paths whose files are not growing.
+// Settled returns the leading paths whose files are not changing.
 func (step Step) Settled(ctx context.Context, paths []string) []string {
 	if len(paths) == 0 {
 		return nil
 	}
-	sizes := make([]int64, len(paths))
+	stamps := make([]stream.Stamp, len(paths))
 	for i, path := range paths {
-		sizes[i] = step.SizeOf(ctx, path)
+		stamps[i] = step.StampOf(ctx, path)
 	}
 	wait.Sleep(ctx, settleTime)
 	for i, path := range paths {
-		if step.SizeOf(ctx, path) != sizes[i] {
+		if step.StampOf(ctx, path) != stamps[i] {
 			return paths[:i]
 		}
 	}
@@ -141,12 +180,18 @@ func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map
 	}
 	for {
 		paths, err := step.ListSource(ctx, description.Source)
-		if paths = step.Settled(ctx, paths[:min(len(paths), stream.MaxAppend)]); len(paths) > 0 {
+		var candidates []string
+		for _, path := range paths {
+			if len(candidates) < stream.MaxAppend && !step.isBlank(ctx, path) {
+				candidates = append(candidates, path)
+			}
+		}
+		if paths = step.Settled(ctx, candidates); len(paths) > 0 {
 			step.Leader.SetObstacle("")
 			return splitFirst(ctx, step, config, description, paths)
 		}
 		if err == nil {
-			err = fmt.Errorf("waiting for the first file in %s", description.Source)
+			err = fmt.Errorf("waiting for the first file with records in %s", description.Source)
 		}
 		if step.Leader.SetObstacle(err.Error()); !wait.Sleep(ctx, PollInterval) {
 			return nil, context.Cause(ctx)

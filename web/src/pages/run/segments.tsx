@@ -4,6 +4,11 @@ import type { Step } from './types'
 
 const shown = 8
 
+/** The file name, with the key=value directories that contain it. */
+function shortName(path: string) {
+  return /(?:[^/]+=[^/]*\/)*[^/]*$/.exec(path.split('?')[0] ?? path)?.[0] ?? path
+}
+
 export function Segments({ step, run }: { step: Step; run?: number }) {
   const { stream } = step
   if (!stream) return null
@@ -17,7 +22,7 @@ export function Segments({ step, run }: { step: Step; run?: number }) {
       </p>
       {newest.map(({ number = 0, name = '', records = 0, problem }) => (
         <p key={number} className="faint" title={name}>
-          {number}. {name.split('/').pop()}: {stream.removed?.includes(number) ? 'removed' : problem ? `broken: ${problem}` : `${formatNumber(records)} records`}
+          {number}. {shortName(name)}: {stream.removed?.includes(number) ? 'removed' : problem ? `broken: ${problem}` : `${formatNumber(records)} records`}
         </p>
       ))}
     </section>
