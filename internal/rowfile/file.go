@@ -172,3 +172,12 @@ func (s Set) ReadRows(_ context.Context, dst []float32, keys []uint64, unknown f
 	}
 	return nil
 }
+
+// Slice decodes the rows [first, end) into dst, and returns it. dst.Keys refers to the file.
+func (f *File) Slice(dst *sparse.Rows, first, end int) *sparse.Rows {
+	dst.Keys, dst.Width, dst.Values = f.keys[first:end], f.dimension, sparse.Resize(dst.Values, (end-first)*f.dimension)
+	for i := range dst.Keys {
+		f.Row(dst.Row(i), first+i)
+	}
+	return dst
+}

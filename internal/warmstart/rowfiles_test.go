@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
@@ -23,7 +24,7 @@ func TestEveryRowOfTheRowFilesReachesItsPartition(t *testing.T) {
 	}
 	s := Start{Model: &Model{store: store, exportDir: "models/m/0"}, rowFiles: &rowfile.Table{Dimension: 1, Files: make([]rowfile.Entry, 5)}}
 	source := func(yield func(*sparse.Rows, error) bool) { yield(&all, nil) }
-	err = rowfile.Sort(t.Context(), t.TempDir(), source, 1, len(s.rowFiles.Files), func(i int, content []byte) (err error) {
+	err = rowdisk.Sort(t.Context(), t.TempDir(), source, 1, len(s.rowFiles.Files), func(i int, content []byte) (err error) {
 		if s.rowFiles.Files[i], err = rowfile.Describe(content); err != nil {
 			return err
 		}

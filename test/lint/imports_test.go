@@ -27,7 +27,7 @@ var areas = []area{
 		internal/plugin internal/security/... internal/series/... internal/telemetry internal/transport/...`, ""},
 
 	// The domain.
-	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb internal/rowfile", "platform"},
+	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb internal/rowfile/...", "platform"},
 	{"data", "dataloader/...", "platform model"},
 	{"checkpoint", "checkpoint", "platform"},
 	{"training", "training/...", "platform model data"},
@@ -53,8 +53,8 @@ var areas = []area{
 		coordinator/internal/metrics coordinator/internal/progress`, "platform model state"},
 	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform workflow state client"},
 	{"control", "coordinator/internal/... coordinator/backup coordinator/runlog", "platform model data checkpoint slurm inference workflow runtime state consensus http"},
-	{"service", "coordinator/internal/service/...", "platform model data training slurm inference workflow state consensus http control"},
-	{"coordinator", "coordinator", "platform state consensus http control service"},
+	{"service", "coordinator/internal/service/...", "platform model data training slurm inference workflow runtime state consensus http control"},
+	{"coordinator", "coordinator", "platform data runtime state consensus http control service"},
 
 	{"cli", `cmd/... internal/bench internal/bootstrap internal/cli/... internal/devcluster
 		internal/drill/... internal/trial`, "platform model data checkpoint training slurm inference workflow runtime state client paramserver worker serve agent http control coordinator"},

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 )
@@ -28,7 +29,7 @@ func HasLargeTable(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Mode
 	return b.Spec.Trees == nil && len(m.Tables()) > 0 && rowfile.IsLarge(NumRows(manifest), m.Tables()[0].Dimension)
 }
 
-// ReadLarge is Read for a checkpoint with a large table. It reads no rows, but sets b.RowReader to a *rowfile.Copy. The
+// ReadLarge is Read for a checkpoint with a large table. It reads no rows, but sets b.RowReader to a *rowdisk.Copy. The
 // model digest is verified whenever that streams the table, and so before it returns a row.
 func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
@@ -49,15 +50,15 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		}
 		return nil
 	}
-	b.Parameters, b.RowReader = parameters, &rowfile.Copy{
+	b.Parameters, b.RowReader = parameters, &rowdisk.Copy{
 		Rows: NumRows(manifest), Dimension: dimension,
-		Source: func(ctx context.Context) rowfile.Source { return streamChunks(ctx, store, manifest, dimension, verify) },
+		Source: func(ctx context.Context) rowdisk.Source { return streamChunks(ctx, store, manifest, dimension, verify) },
 	}
 	return nil
 }
 
 // streamChunks streams a checkpoint's table, and ends with the error that verify returns for the digest of its rows.
-func streamChunks(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, dimension int, verify func(sparse.Digest) error) rowfile.Source {
+func streamChunks(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, dimension int, verify func(sparse.Digest) error) rowdisk.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		var digest sparse.Digest
 		var h sparse.Hasher
@@ -85,15 +86,15 @@ func streamChunks(ctx context.Context, store blob.Store, manifest *checkpoint.Ma
 }
 
 // CopyRowFiles returns a reader of the row files of the bundle in dir.
-func CopyRowFiles(store blob.Store, dir string, t *rowfile.Table) *rowfile.Copy {
-	return &rowfile.Copy{
+func CopyRowFiles(store blob.Store, dir string, t *rowfile.Table) *rowdisk.Copy {
+	return &rowdisk.Copy{
 		Rows: t.Rows(), Dimension: t.Dimension,
-		Source: func(ctx context.Context) rowfile.Source { return StreamRowFiles(ctx, store, dir, t, 0, 1) },
+		Source: func(ctx context.Context) rowdisk.Source { return StreamRowFiles(ctx, store, dir, t, 0, 1) },
 	}
 }
 
 // StreamRowFiles streams those row files of the bundle in dir whose keys overlap a partition. It holds one at a time.
-func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfile.Table, partition, partitions int) rowfile.Source {
+func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfile.Table, partition, partitions int) rowdisk.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		var piece sparse.Rows
 		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)

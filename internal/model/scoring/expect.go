@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -17,7 +17,7 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 		return
 	}
 	p := n.predictor
-	table, ok := p.Bundle.RowReader.(*rowfile.Copy)
+	table, ok := p.Bundle.RowReader.(*rowdisk.Copy)
 	if !ok {
 		return
 	}

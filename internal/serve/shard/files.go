@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 )
 
 // FileCache maps row files from copies on the node's disk. Processes share the copies, and hold a shared lock on those
@@ -131,7 +132,7 @@ type mapping struct {
 func mapFile(file *os.File, name string, t *rowfile.Table, i int) (m *mapping, err error) {
 	m = &mapping{file: file, name: name}
 	_ = unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) // Without the lock, the copy may lose its name, but not its content.
-	if m.content, err = rowfile.Map(file); err == nil {
+	if m.content, err = rowdisk.Map(file); err == nil {
 		m.rows, err = t.Open(i, m.content)
 	}
 	if err != nil {
@@ -143,7 +144,7 @@ func mapFile(file *os.File, name string, t *rowfile.Table, i int) (m *mapping, e
 
 func (m *mapping) close() {
 	if m.content != nil {
-		_ = rowfile.Unmap(m.content) // It fails only for an invalid mapping.
+		_ = rowdisk.Unmap(m.content) // It fails only for an invalid mapping.
 	}
 	_ = m.file.Close() // Nothing is buffered.
 	if m.name != "" {

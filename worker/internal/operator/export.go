@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -69,7 +69,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		}
 	}
 	dir := modelDir(config.Name, trained)
-	if table, ok := b.RowReader.(*rowfile.Copy); ok {
+	if table, ok := b.RowReader.(*rowdisk.Copy); ok {
 		dir += "-rows" // An earlier edition may have exported the same model as one file.
 		if b.RowFiles, err = writeRowFiles(ctx, step.Store, dir, table); err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -23,7 +24,7 @@ func streamsTables(step Step) bool {
 // readRows returns the rows of the distinct keys of a dataset, and marks the keys that have none. Many rows are mapped
 // from a scratch file, so that their memory is reclaimable. They are valid until release is called.
 func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimension int) (rows []float32, unknown []bool, release func(), err error) {
-	if c, ok := table.(*rowfile.Copy); ok {
+	if c, ok := table.(*rowdisk.Copy); ok {
 		c.Expect(keys)
 	}
 	unknown = make([]bool, len(keys))
@@ -31,7 +32,7 @@ func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimensi
 		rows = make([]float32, len(keys)*dimension)
 		return rows, unknown, func() {}, CheckpointError(table.ReadRows(ctx, rows, keys, func(i int) { unknown[i] = true }))
 	}
-	file, err := rowfile.Scratch("")
+	file, err := rowdisk.Scratch("")
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -48,18 +49,18 @@ func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimensi
 	if err := w.Flush(); err != nil {
 		return nil, nil, nil, fmt.Errorf("copy the embedding rows to disk: %w", err)
 	}
-	content, err := rowfile.Map(file)
+	content, err := rowdisk.Map(file)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	return raw.Floats(content), unknown, func() { _ = rowfile.Unmap(content) }, nil // It fails only for an invalid mapping.
+	return raw.Floats(content), unknown, func() { _ = rowdisk.Unmap(content) }, nil // It fails only for an invalid mapping.
 }
 
 // writeRowFiles writes a streamed table to the directory of a bundle, and returns the list of its files. The source is
 // verified before the first write, and the files depend only on the rows, so replacing existing ones is safe.
-func writeRowFiles(ctx context.Context, store blob.Store, dir string, table *rowfile.Copy) (*rowfile.Table, error) {
+func writeRowFiles(ctx context.Context, store blob.Store, dir string, table *rowdisk.Copy) (*rowfile.Table, error) {
 	t := &rowfile.Table{Dimension: table.Dimension, Files: make([]rowfile.Entry, rowfile.NumFiles(table.Rows, table.Dimension))}
-	err := rowfile.Sort(ctx, table.Dir, table.Source(ctx), t.Dimension, len(t.Files), func(i int, content []byte) (err error) {
+	err := rowdisk.Sort(ctx, table.Dir, table.Source(ctx), t.Dimension, len(t.Files), func(i int, content []byte) (err error) {
 		if t.Files[i], err = rowfile.Describe(content); err != nil {
 			return err
 		}

@@ -1,4 +1,6 @@
-package rowfile
+// Package rowdisk writes and maps the files of package rowfile on a local disk. [Sort] turns a stream of rows into files
+// in bounded memory, and [Copy] looks up the rows of a table that can only be streamed.
+package rowdisk
 
 import (
 	"cmp"
@@ -10,6 +12,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/rowfile"
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
@@ -107,7 +110,7 @@ func (s *sorter) sortFile(rows Source, file int) error {
 		s.keys[i] = p.key
 		copy(s.sorted[i*d:(i+1)*d], s.values[p.row*d:])
 	}
-	content, err := Encode(s.keys, s.sorted, d)
+	content, err := rowfile.Encode(s.keys, s.sorted, d)
 	if err != nil {
 		return err
 	}
@@ -129,7 +132,7 @@ func (b *bucket) spill(dir string, dimension int) (err error) {
 			return err
 		}
 	}
-	block, err := Encode(b.keys, b.values, dimension)
+	block, err := rowfile.Encode(b.keys, b.values, dimension)
 	if err != nil {
 		return err
 	}
@@ -153,26 +156,26 @@ func (b *bucket) rows(dimension int) Source {
 				yield(nil, fmt.Errorf("sort the embedding table on disk: %w", err))
 				return
 			}
-			if !yield(f.Slice(piece, 0, len(f.keys)), nil) {
+			if !yield(f.Slice(piece, 0, len(f.Keys())), nil) {
 				return
 			}
 		}
 	}
 }
 
-func readBlock(r io.Reader, buffer *[]byte) (*File, error) {
+func readBlock(r io.Reader, buffer *[]byte) (*rowfile.File, error) {
 	var size uint64
 	if err := binary.Read(r, binary.LittleEndian, &size); err != nil {
 		return nil, err
 	}
-	if size > MaxFileBytes {
+	if size > rowfile.MaxFileBytes {
 		return nil, fmt.Errorf("invalid block size %d", size)
 	}
 	*buffer = sparse.Resize(*buffer, int(size))
 	if _, err := io.ReadFull(r, *buffer); err != nil {
 		return nil, err
 	}
-	return Parse(*buffer)
+	return rowfile.Parse(*buffer)
 }
 
 func (b *bucket) close() {
@@ -180,13 +183,4 @@ func (b *bucket) close() {
 		_ = b.file.Close() // Its content is no longer needed.
 	}
 	*b = bucket{}
-}
-
-// Slice decodes the rows [first, end) into dst, and returns it. dst.Keys refers to the file.
-func (f *File) Slice(dst *sparse.Rows, first, end int) *sparse.Rows {
-	dst.Keys, dst.Width, dst.Values = f.keys[first:end], f.dimension, sparse.Resize(dst.Values, (end-first)*f.dimension)
-	for i := range dst.Keys {
-		f.Row(dst.Row(i), first+i)
-	}
-	return dst
 }

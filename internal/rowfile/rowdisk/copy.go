@@ -1,4 +1,4 @@
-package rowfile
+package rowdisk
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-ml/weir/internal/rowfile"
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
@@ -28,7 +29,7 @@ type Copy struct {
 
 // mapping holds the files of a Copy. They are unmapped when it is no longer reachable.
 type mapping struct {
-	files Set
+	files rowfile.Set
 	holds filter // nil if it has all rows
 }
 
@@ -81,7 +82,7 @@ func (c *Copy) load(ctx context.Context) (*mapping, error) {
 		return nil, fmt.Errorf("copy the embedding table to disk: %w", err)
 	}
 	defer file.Close() // The mapping keeps the content.
-	m := &mapping{files: make(Set, NumFiles(c.Rows, c.Dimension)), holds: c.expected}
+	m := &mapping{files: make(rowfile.Set, rowfile.NumFiles(c.Rows, c.Dimension)), holds: c.expected}
 	extents, size := make([][2]int64, len(m.files)), int64(0)
 	err = Sort(ctx, c.Dir, m.holds.apply(c.Source(ctx)), c.Dimension, len(m.files), func(i int, content []byte) error {
 		if _, err := file.WriteAt(content, size); err != nil {
@@ -100,7 +101,7 @@ func (c *Copy) load(ctx context.Context) (*mapping, error) {
 	}
 	runtime.AddCleanup(m, func(content []byte) { _ = Unmap(content) }, content) // It fails only for an invalid mapping.
 	for i, e := range extents {
-		if m.files[i], err = Parse(content[e[0]:e[1]]); err != nil {
+		if m.files[i], err = rowfile.Parse(content[e[0]:e[1]]); err != nil {
 			return nil, err
 		}
 	}

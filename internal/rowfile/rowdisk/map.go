@@ -1,4 +1,4 @@
-package rowfile
+package rowdisk
 
 import (
 	"os"
