@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/model/internal/stats"
 )
 
 // Metrics by which two models can be compared. Evaluation.Metrics defines them.
@@ -171,11 +172,11 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 			return c, err
 		}
 		center = c.Difference
-		if stdErr, degreesOfFreedom, err = standardError(samples); err != nil {
+		if stdErr, degreesOfFreedom, err = stats.StandardError(samples); err != nil {
 			return c, err
 		}
 	}
-	margin := float64(studentQuantile(confidence, degreesOfFreedom) * stdErr)
+	margin := float64(stats.StudentQuantile(confidence, degreesOfFreedom) * stdErr)
 	c.Low, c.High = min(center-margin, c.Difference), max(center+margin, c.Difference)
 	return c, nil
 }
@@ -233,7 +234,7 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 			}
 		}
 		for class := 0; a.weights != nil && class < len(samples); class++ {
-			linearize(samples[class], weights[class])
+			stats.Linearize(samples[class], weights[class])
 		}
 		return samples, nil
 	}
@@ -246,7 +247,7 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 		sample[i] = a.values[i]/scaleA - b.values[i]/scaleB
 	}
 	if a.weights != nil {
-		linearize(sample, a.weights)
+		stats.Linearize(sample, a.weights)
 	}
 	return [][]float64{sample}, nil
 }
@@ -257,11 +258,11 @@ func (e *Evaluation) samples(other *Evaluation, score, otherScore float64) ([][]
 func (e *Evaluation) placements() []float64 {
 	o, classes := e.outcomes, len(e.scores)
 	parts := make([]float64, len(o.labels))
-	below := func(c, side int, score float32) float64 { return fractionBelow(e.scores[c][side], score) }
+	below := func(c, side int, score float32) float64 { return stats.FractionBelow(e.scores[c][side], score) }
 	size := func(c, side int) float64 { return float64(len(e.scores[c][side])) }
 	if e.weighted != nil {
-		below = func(c, side int, score float32) float64 { return e.weighted[c][side].fractionBelow(score) }
-		size = func(c, side int) float64 { return e.weighted[c][side].total() }
+		below = func(c, side int, score float32) float64 { return e.weighted[c][side].FractionBelow(score) }
+		size = func(c, side int) float64 { return e.weighted[c][side].Total() }
 	}
 	for c := range classes {
 		for i, label := range o.labels {
@@ -280,36 +281,21 @@ func (e *Evaluation) placements() []float64 {
 	return parts
 }
 
-// fractionBelow returns the fraction of the sorted scores that are below score, with ties counting half.
-func fractionBelow(scores []float32, score float32) float64 {
-	less, _ := slices.BinarySearch(scores, score)
-	notAbove := less
-	if less < len(scores) && scores[less] == score {
-		notAbove, _ = slices.BinarySearchFunc(scores, score, func(x, score float32) int {
-			if x > score {
-				return 1
-			}
-			return -1
-		})
-	}
-	return float64(less+notAbove) / 2 / float64(len(scores))
-}
-
 // groupSamples returns one value per group that has both classes: the deviation of its AUC difference from the mean,
 // weighted by its size. The groups are those of e's model.
 func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	a, b := e.outcomes, other.outcomes
-	if (e.model.group < 0 || other.model.group < 0) && !isSamePartition(a.groups, b.groups) {
+	if (e.model.group < 0 || other.model.group < 0) && !stats.IsSamePartition(a.groups, b.groups) {
 		return nil, errors.New("the 'group' of one model differs from the 'group' of the data, so their group_auc is not comparable; choose another metric")
 	}
 	aucs := func(o *outcomes) (aucs, sizes []float64) {
-		records := make([]groupedScore, len(a.groups))
+		records := make([]stats.GroupedScore, len(a.groups))
 		for i, group := range a.groups {
-			if records[i] = (groupedScore{group, o.labels[i], o.scores[i], 1}); a.weights != nil {
-				records[i].weight = float32(a.weights[i])
+			if records[i] = (stats.GroupedScore{Group: group, Class: o.labels[i], Score: o.scores[i], Weight: 1}); a.weights != nil {
+				records[i].Weight = float32(a.weights[i])
 			}
 		}
-		return aucsByGroup(records, a.weights != nil)
+		return stats.AUCsByGroup(records, a.weights != nil)
 	}
 	differences, sizes := aucs(a)
 	if len(sizes) < minCompared {
@@ -319,82 +305,6 @@ func (e *Evaluation) groupSamples(other *Evaluation) ([][]float64, error) {
 	for i := range differences {
 		differences[i] -= theirs[i]
 	}
-	linearize(differences, sizes)
+	stats.Linearize(differences, sizes)
 	return [][]float64{differences}, nil
-}
-
-// isSamePartition reports whether two lists of keys put the same records together.
-func isSamePartition(a, b []uint64) bool {
-	firstA, firstB := make(map[uint64]int), make(map[uint64]int) // 1-based
-	for i := range a {
-		if firstA[a[i]] != firstB[b[i]] {
-			return false
-		}
-		if firstA[a[i]] == 0 {
-			firstA[a[i]], firstB[b[i]] = i+1, i+1
-		}
-	}
-	return true
-}
-
-// standardError returns the standard error of the sum of the samples' means, and its Welch–Satterthwaite degrees of
-// freedom.
-func standardError(samples [][]float64) (deviation, degreesOfFreedom float64, err error) {
-	variance, uncertainty := 0.0, 0.0
-	for _, sample := range samples {
-		n := float64(len(sample))
-		if n < 2 {
-			return 0, 0, errors.New("a class has fewer than two records, which is too few to compare models by auc; choose another metric, or use more records")
-		}
-		mean, squares := 0.0, 0.0
-		for _, x := range sample {
-			mean += x
-		}
-		mean /= n
-		for _, x := range sample {
-			squares += float64((x - mean) * (x - mean))
-		}
-		part := squares / (n - 1) / n
-		variance += part
-		uncertainty += float64(part*part) / (n - 1)
-	}
-	if uncertainty == 0 {
-		return 0, math.Inf(1), nil
-	}
-	return math.Sqrt(variance), float64(variance*variance) / uncertainty, nil
-}
-
-// studentQuantile returns the two-sided critical value of Student's t for a confidence in (0, 1). It uses only basic
-// arithmetic, so the result is the same on every machine. Source: Abramowitz & Stegun 1964, 26.7.5, an expansion around
-// the normal distribution.
-func studentQuantile(confidence, degreesOfFreedom float64) float64 {
-	low, high := 0.0, 6.0
-	for range 60 {
-		if middle := (low + high) / 2; normalWithin(middle) < confidence {
-			low = middle
-		} else {
-			high = middle
-		}
-	}
-	z, f := low, max(degreesOfFreedom, 1)
-	square := float64(z * z)
-	polynomial := func(coefficients ...float64) float64 { // odd powers of z, highest first
-		sum := 0.0
-		for _, c := range coefficients {
-			sum = float64(sum*square) + c
-		}
-		return float64(sum * z)
-	}
-	return z + polynomial(1, 1)/4/f + polynomial(5, 16, 3)/96/f/f + polynomial(3, 19, 17, -15)/384/f/f/f
-}
-
-// normalWithin returns P(|Z| < x) for a standard normal Z and x up to 6, by the Taylor series of the error function.
-func normalWithin(x float64) float64 {
-	const density = 0.7978845608028654 // twice the normal density at 0
-	sum, term, half := 0.0, x, float64(x*x)/2
-	for k := 1; k <= 120; k++ {
-		sum += term / float64(2*k-1)
-		term = -float64(term*half) / float64(k)
-	}
-	return float64(density * sum)
 }

@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/weir-ml/weir/model/internal/stats"
 )
 
 // evaluatePair evaluates two models on the same records, given their logits or predicted numbers.
@@ -113,7 +115,7 @@ func TestStudentQuantile(t *testing.T) {
 		{0.95, 3, 3.182446305284263, 0.05},
 		{0.99, 30, 2.7499956535670316, 1e-3},
 	} {
-		if got := studentQuantile(c.confidence, c.degreesOfFreedom); math.Abs(got-c.want) > c.tolerance {
+		if got := stats.StudentQuantile(c.confidence, c.degreesOfFreedom); math.Abs(got-c.want) > c.tolerance {
 			t.Errorf("%v with %v degrees of freedom: %v, want %v", c.confidence, c.degreesOfFreedom, got, c.want)
 		}
 	}

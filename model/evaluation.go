@@ -1,11 +1,11 @@
 package model
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/model/internal/stats"
 )
 
 // maxAUCClasses is the largest number of classes for which AUC is computed, since it needs one value per record and
@@ -24,8 +24,8 @@ type Evaluation struct {
 	// scores holds, per class, the scores of its negative and its positive records. With two classes there is one
 	// entry, whose scores are logit margins; otherwise the scores are probabilities.
 	scores   [][2][]float32
-	weighted [][2]weightedScores // replaces scores if the batches have weights
-	grouped  []groupedScore      // only for two classes and records with groups
+	weighted [][2]stats.WeightedScores // replaces scores if the batches have weights
+	grouped  []stats.GroupedScore      // only for two classes and records with groups
 
 	visit func(b Batch, predictions []float32, classes []int32) // see Observe
 
@@ -44,14 +44,6 @@ type Evaluation struct {
 	worst       int // the record with the largest loss; see Dominant
 	worstLoss   float64
 	worstWeight float64
-}
-
-// groupedScore is the score of a record within its group.
-type groupedScore struct {
-	group  uint64
-	class  int32
-	score  float32
-	weight float32
 }
 
 // NewEvaluation returns an empty evaluation.
@@ -124,7 +116,7 @@ func (e *Evaluation) addOutputs(b Batch, outputs []float32) {
 		}
 	}
 	if b.Weights != nil && e.weighted == nil {
-		e.weighted = make([][2]weightedScores, len(e.scores))
+		e.weighted = make([][2]stats.WeightedScores, len(e.scores))
 	}
 	for r := range b.Rows {
 		e.weight += float64(b.weight(r))
@@ -140,7 +132,7 @@ func (e *Evaluation) addOutputs(b Batch, outputs []float32) {
 		_, margin := predictClass(outputs[r*width : (r+1)*width])
 		e.addScore(0, int(label), margin, b.weight(r))
 		if b.Groups != nil {
-			e.grouped = append(e.grouped, groupedScore{b.Groups[r], label, margin, b.weight(r)})
+			e.grouped = append(e.grouped, stats.GroupedScore{Group: b.Groups[r], Class: label, Score: margin, Weight: b.weight(r)})
 		}
 	}
 	if len(e.scores) > 1 {
@@ -179,7 +171,7 @@ func (e *Evaluation) predict(b Batch, outputs []float32) {
 // addScore records the score of a negative (side 0) or positive (side 1) record in entry i of e.scores.
 func (e *Evaluation) addScore(i, side int, score, weight float32) {
 	if e.weighted != nil {
-		e.weighted[i][side].add(score, weight)
+		e.weighted[i][side].Add(score, weight)
 	} else {
 		e.scores[i][side] = append(e.scores[i][side], score)
 	}
@@ -278,7 +270,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	if auc, ok := e.auc(); ok {
 		metrics["auc"] = auc
 	}
-	if auc, ok := groupAUC(e.grouped, e.weighted != nil); ok {
+	if auc, ok := stats.GroupAUC(e.grouped, e.weighted != nil); ok {
 		metrics["group_auc"] = auc
 	}
 	if e.model.loss.RanksOnly() {
@@ -287,10 +279,10 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	metrics["accuracy"], metrics["log_loss"] = e.correct/e.weight, mean
 	switch {
 	case e.model.classes != 2:
-	case e.weighted != nil && len(e.weighted[0][1].records) > 0:
-		metrics["calibration"], metrics["calibration_error"] = calibrateWeighted(&e.weighted[0])
+	case e.weighted != nil && e.weighted[0][1].Len() > 0:
+		metrics["calibration"], metrics["calibration_error"] = stats.CalibrateWeighted(&e.weighted[0])
 	case len(e.scores[0][1]) > 0:
-		metrics["calibration"], metrics["calibration_error"] = calibrate(e.scores[0][0], e.scores[0][1])
+		metrics["calibration"], metrics["calibration_error"] = stats.Calibrate(e.scores[0][0], e.scores[0][1])
 	}
 	return metrics
 }
@@ -299,7 +291,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 func (e *Evaluation) auc() (mean float64, ok bool) {
 	if e.weighted != nil {
 		for i := range e.weighted {
-			auc, ok := weightedAUC(&e.weighted[i])
+			auc, ok := stats.WeightedAUC(&e.weighted[i])
 			if !ok {
 				return 0, false
 			}
@@ -317,99 +309,5 @@ func (e *Evaluation) auc() (mean float64, ok bool) {
 }
 
 // AUC returns the fraction of negative-positive pairs in which the positive record has the higher score, with ties
-// counting half (Mann & Whitney 1947). It sorts both slices. Pairs are counted in integers, so the result does not
-// depend on the order of equal scores.
-func AUC(negative, positive []float32) float64 {
-	slices.Sort(negative)
-	slices.Sort(positive)
-	var twiceOrdered uint64 // twice the number of correctly ordered pairs
-	numLess, numLessOrEqual := 0, 0
-	for _, score := range positive {
-		for numLess < len(negative) && negative[numLess] < score {
-			numLess++
-		}
-		for numLessOrEqual < len(negative) && negative[numLessOrEqual] <= score {
-			numLessOrEqual++
-		}
-		twiceOrdered += uint64(numLess) + uint64(numLessOrEqual)
-	}
-	return float64(twiceOrdered) / 2 / float64(len(negative)) / float64(len(positive))
-}
-
-// groupAUC returns the mean AUC of the groups that have both classes, weighted by size (GAUC, Zhou et al. 2018). It
-// sorts records.
-func groupAUC(records []groupedScore, isWeighted bool) (mean float64, ok bool) {
-	aucs, sizes := aucsByGroup(records, isWeighted)
-	total := 0.0
-	for i, auc := range aucs {
-		mean += float64(auc * sizes[i])
-		total += sizes[i]
-	}
-	if total == 0 {
-		return 0, false
-	}
-	return mean / total, true
-}
-
-// aucsByGroup returns the AUC and the total weight of each group that has both classes, by ascending group. It sorts
-// records.
-func aucsByGroup(records []groupedScore, isWeighted bool) (aucs, sizes []float64) {
-	slices.SortFunc(records, func(a, b groupedScore) int { return cmp.Compare(a.group, b.group) })
-	var scores [2][]float32
-	var weighted [2]weightedScores
-	for start := 0; start < len(records); {
-		for class := range scores {
-			scores[class], weighted[class].records = scores[class][:0], weighted[class].records[:0]
-		}
-		for group := records[start].group; start < len(records) && records[start].group == group; start++ {
-			if r := records[start]; isWeighted {
-				weighted[r.class].add(r.score, r.weight)
-			} else {
-				scores[r.class] = append(scores[r.class], r.score)
-			}
-		}
-		if auc, ok := weightedAUC(&weighted); ok {
-			aucs, sizes = append(aucs, auc), append(sizes, weighted[0].total()+weighted[1].total())
-		} else if len(scores[0]) > 0 && len(scores[1]) > 0 {
-			aucs, sizes = append(aucs, AUC(scores[0], scores[1])), append(sizes, float64(len(scores[0])+len(scores[1])))
-		}
-	}
-	return aucs, sizes
-}
-
-// calibrationBins is the number of bins that calibrate uses.
-const calibrationBins = 20
-
-// calibrate compares the predicted probability of the second class with its observed frequency. ratio is the mean
-// probability divided by the frequency. calibrationError is the expected calibration error (Naeini et al. 2015) over
-// equal-size bins, which remain useful when all probabilities are small; equal scores stay in one bin. Both slices hold
-// logits in ascending order.
-func calibrate(negative, positive []float32) (ratio, calibrationError float64) {
-	logits := [2][]float32{negative, positive}
-	var probabilities [2][]float32
-	for class, x := range logits {
-		probabilities[class] = make([]float32, len(x))
-		kernel.Sigmoid(probabilities[class], x)
-	}
-	records := len(negative) + len(positive)
-	size, total := (records+calibrationBins-1)/calibrationBins, 0.0
-	for next := [2]int{}; next[0]+next[1] < records; {
-		sum, start, last := 0.0, next, float32(0)
-		for next[0]+next[1] < records {
-			class := 0
-			if next[0] == len(negative) || next[1] < len(positive) && positive[next[1]] < negative[next[0]] {
-				class = 1
-			}
-			logit := logits[class][next[class]]
-			if next[0]+next[1]-start[0]-start[1] >= size && logit != last {
-				break
-			}
-			sum += float64(probabilities[class][next[class]])
-			last = logit
-			next[class]++
-		}
-		total += sum
-		calibrationError += math.Abs(sum-float64(next[1]-start[1])) / float64(records)
-	}
-	return total / float64(len(positive)), calibrationError
-}
+// counting half. It sorts both slices.
+func AUC(negative, positive []float32) float64 { return stats.AUC(negative, positive) }

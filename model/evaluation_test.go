@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/weir-ml/weir/model/internal/stats"
 )
 
 // linear returns a model without hidden layers. Its parameters are the biases of all outputs, then their weights.
@@ -94,7 +96,7 @@ func TestCalibration(t *testing.T) {
 		},
 		"twice as high": {repeat(0, 300), repeat(0, 100), 2, 0.25},
 	} {
-		if ratio, calibrationError := calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(calibrationError-c.calibrationError) > 1e-6 {
+		if ratio, calibrationError := stats.Calibrate(c.negative, c.positive); math.Abs(ratio-c.ratio) > 1e-6 || math.Abs(calibrationError-c.calibrationError) > 1e-6 {
 			t.Errorf("%s: ratio %v and error %v, want %v and %v", name, ratio, calibrationError, c.ratio, c.calibrationError)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/weir-ml/weir/model/internal/canonical"
 )
 
 // Keys computes the embedding keys of records from their fields. Data loading and serving both use it, so a record
@@ -186,7 +188,7 @@ func (k *Keys) Set(i int, field string) error {
 	if b.isSet && field == b.field {
 		return nil // Data is often sorted by some column.
 	}
-	if b.isName && isPlain(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
+	if b.isName && canonical.Is(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
 		value := xxhash.Sum64String(field)
 		if b.spellings != nil {
 			b.spellings.add(value, field, field)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model/internal/canonical"
 )
 
 // Markers are the strings that denote a missing value, in addition to the empty string. Files, requests and commands
@@ -86,7 +87,7 @@ func (m *Markers) Missing(text string, inNumbers bool) bool {
 		anywhere, amongNumbers := m.defaultLists()
 		return slices.Contains(anywhere, text) || inNumbers && slices.Contains(amongNumbers, text)
 	}
-	return len(m.custom) > 0 && slices.Contains(m.custom, plainValue(text))
+	return len(m.custom) > 0 && slices.Contains(m.custom, canonical.Value(text))
 }
 
 // HavePlaceholders reports whether some strings are missing values only in columns of numbers or times.

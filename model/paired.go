@@ -1,6 +1,10 @@
 package model
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/weir-ml/weir/model/internal/stats"
+)
 
 // CompareMeans returns the weighted mean of the paired differences between two models, with Student's interval. It
 // overwrites differences.
@@ -14,9 +18,9 @@ func CompareMeans(differences, weights []float64, confidence float64) (c Compari
 		total += weight
 	}
 	c.Difference /= total
-	linearize(differences, weights)
-	deviation, degreesOfFreedom, err := standardError([][]float64{differences})
-	margin := float64(studentQuantile(confidence, degreesOfFreedom) * deviation)
+	stats.Linearize(differences, weights)
+	deviation, degreesOfFreedom, err := stats.StandardError([][]float64{differences})
+	margin := float64(stats.StudentQuantile(confidence, degreesOfFreedom) * deviation)
 	c.Low, c.High = c.Difference-margin, c.Difference+margin
 	return c, err
 }

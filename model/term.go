@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model/internal/canonical"
 )
 
 // Term is a column or a function of a column:
@@ -308,9 +309,9 @@ func parseFinite(text string) (float64, error) {
 }
 
 // hash returns the hash and the canonical form of a trimmed field.
-func (t *Term) hash(field string) (value uint64, canonical string) {
+func (t *Term) hash(field string) (value uint64, plain string) {
 	if t.equalValues {
-		field = plainValue(field)
+		field = canonical.Value(field)
 	}
 	return xxhash.Sum64String(field), field
 }

@@ -14,7 +14,7 @@ var timeFunctions = []string{"minute", "hour", "day", "weekday", "month", "year"
 
 // timeParser configures how a term parses times.
 type timeParser struct {
-	allFormats bool           // see edition.Times; otherwise only timeLayouts are accepted
+	allFormats bool           // see edition.Times; otherwise see datetime.ParseFirstEdition
 	zone       *time.Location // zone to convert instants to; nil means UTC
 }
 
@@ -79,7 +79,7 @@ func (t *Term) readOrder(text string, arguments []string) error {
 // readTime parses a field as wall-clock time in the term's zone.
 func (t *Term) readTime(field string) (time.Time, error) {
 	if !t.parser.allFormats {
-		if instant, ok := parseTime(field); ok {
+		if instant, ok := datetime.ParseFirstEdition(field); ok {
 			return instant, nil
 		}
 		return time.Time{}, fmt.Errorf("%.40q is not a time, such as 2006-01-02 15:04", field)
@@ -92,44 +92,6 @@ func (t *Term) readTime(field string) (time.Time, error) {
 		return instant.In(time.UTC), nil
 	}
 	return instant.In(t.parser.zone), nil
-}
-
-// timeLayouts are the formats that parseTime accepts, most common first. They belong to the first edition and must not
-// change.
-var timeLayouts = []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", "2006/01/02 15:04", time.DateOnly, "2006-01-02T15:04:05"}
-
-// parseTime parses one of timeLayouts, keeping the wall-clock time as written.
-func parseTime(field string) (at time.Time, ok bool) {
-	if at, ok := parseMinutes(field); ok {
-		return at, true
-	}
-	for _, layout := range timeLayouts {
-		if at, err := time.Parse(layout, field); err == nil {
-			return at, true
-		}
-	}
-	return time.Time{}, false
-}
-
-// parseMinutes is a fast path for "2006-01-02 15:04" with optional seconds, about ten times as fast as package time.
-func parseMinutes(field string) (at time.Time, ok bool) {
-	const pattern = "0000-00-00 00:00:00"
-	if len(field) != len(pattern) && len(field) != len(pattern)-3 {
-		return time.Time{}, false
-	}
-	for i := range len(field) {
-		if isDigit := field[i] >= '0' && field[i] <= '9'; isDigit != (pattern[i] == '0') || !isDigit && field[i] != pattern[i] {
-			return time.Time{}, false
-		}
-	}
-	twoDigits := func(i int) int { return int(field[i]-'0')*10 + int(field[i+1]-'0') }
-	year, month, day, hour, minute, second := twoDigits(0)*100+twoDigits(2), twoDigits(5), twoDigits(8), twoDigits(11), twoDigits(14), 0
-	if len(field) == len(pattern) {
-		second = twoDigits(17)
-	}
-	at = time.Date(year, time.Month(month), day, hour, minute, second, 0, time.UTC)
-	// time.Date normalizes February 30 to March 2, so reject such fields.
-	return at, hour < 24 && minute < 60 && second < 60 && at.Day() == day && at.Month() == time.Month(month)
 }
 
 // Time returns the term's value for a time, in the time's own location.

@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/weir-ml/weir/model/internal/canonical"
 )
 
 func TestPlainValueMergesSpellings(t *testing.T) {
@@ -97,7 +99,7 @@ func BenchmarkStringKey(b *testing.B) {
 	for name, text := range map[string]string{"code": "A123", "integer": "12345", "long": "Mozilla/5 0 (X11; Linux x86_64; rv:109)", "decimal": "7.0", "truth": "True", "accent": "Zürich"} {
 		b.Run(name+"/plain", func(b *testing.B) {
 			for b.Loop() {
-				xxhash.Sum64String(plainValue(strings.TrimSpace(text)))
+				xxhash.Sum64String(canonical.Value(strings.TrimSpace(text)))
 			}
 		})
 		b.Run(name+"/hash", func(b *testing.B) {

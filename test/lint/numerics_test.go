@@ -15,7 +15,7 @@ import (
 
 // numeric packages compute values that reach a parameter, a metric or a digest.
 var numeric = []string{
-	"model", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
+	"model", "model/internal/...", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
 	"dataloader", "dataloader/synth", "dataloader/internal/tabular", "dataloader/internal/format/...",
 	"internal/evaluation", "internal/formula", "internal/kernel", "internal/kernel/random",
 	"internal/model/forest/...", "internal/boost", "internal/trial",

@@ -1,4 +1,6 @@
-package model
+// Package canonical maps equivalent spellings of a value, such as 7 and 7.0, to one form. model.PlainValue lists the
+// rules.
+package canonical
 
 import (
 	"strings"
@@ -8,24 +10,12 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// PlainValue returns the canonical form of a value. Category keys and class labels derive from it, so that 7 and 7.0
-// are equal regardless of which program wrote them:
-//
-//	7  7.0  7.00  7.                  become 7; digits are compared as text, at any length
-//	.5  0.5  0.50                     become 0.5
-//	0  -0  0.0  false  False  FALSE   become 0
-//	1  1.0  true  True  TRUE          become 1
-//
-// A number is an optional minus sign, digits and at most one point. All other strings stay distinct: 01, +7, 7e0,
-// 1,000, yes. Surrounding spaces are trimmed, Unicode is normalized to NFC, and invalid UTF-8 is decoded by DecodeText.
-func PlainValue(text string) string { return plainValue(strings.TrimSpace(text)) }
-
-// plainValue is PlainValue for a trimmed string.
-func plainValue(text string) string {
+// Value returns the canonical form of a trimmed string.
+func Value(text string) string {
 	if isCommon(text) {
 		return text
 	}
-	if !isASCII(text) {
+	if !IsASCII(text) {
 		text = norm.NFC.String(strings.TrimSpace(DecodeText(text)))
 	}
 	switch text {
@@ -37,12 +27,12 @@ func plainValue(text string) string {
 	return plainNumber(text)
 }
 
-// isPlain reports whether text is non-empty and certainly equal to its PlainValue.
-func isPlain(text string) bool {
+// Is reports whether text is non-empty and certainly equal to its Value.
+func Is(text string) bool {
 	return text != "" && text[0] > ' ' && text[len(text)-1] > ' ' && isCommon(text)
 }
 
-// isCommon is the fast path of plainValue. It returns true only if text is ASCII, has no point, and is neither a
+// isCommon is the fast path of Value. It returns true only if text is ASCII, has no point, and is neither a
 // boolean nor -0. It checks eight bytes at a time, because it runs for every field.
 func isCommon(text string) bool {
 	n := len(text)
@@ -71,7 +61,7 @@ func specialBytes(word uint64) uint64 {
 	return (word | ((word ^ low*'.') - low)) & high
 }
 
-// load32 and eightBytes each compile to a single load.
+// load32 and load64 each compile to a single load.
 func load32(s string) uint32 {
 	return uint32(s[0]) | uint32(s[1])<<8 | uint32(s[2])<<16 | uint32(s[3])<<24
 }
@@ -80,7 +70,8 @@ func load64(s string) uint64 {
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 | uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 }
 
-func isASCII(text string) bool {
+// IsASCII reports whether text has only ASCII characters.
+func IsASCII(text string) bool {
 	for i := range len(text) {
 		if text[i] >= utf8.RuneSelf {
 			return false
@@ -119,8 +110,7 @@ func areDigits(text string) bool {
 	return true
 }
 
-// DecodeText returns text as UTF-8. Invalid UTF-8 is decoded as Windows-1252, which spreadsheets on Windows write in
-// Western Europe and the Americas. Natural text in that encoding is practically never valid UTF-8.
+// DecodeText returns text as UTF-8. Invalid UTF-8 is decoded as Windows-1252.
 func DecodeText(text string) string {
 	if utf8.ValidString(text) {
 		return text
