@@ -13,14 +13,14 @@ import (
 // Label holds the settings of one entry of a deployment's labels.
 type Label struct {
 	// Window is in milliseconds.
-	Window    uint64   `json:"window"`
+	Window    int64    `json:"window"`
 	Otherwise *float64 `json:"otherwise,omitempty"`
 }
 
 // LabelWindows returns the labels sorted by name.
 func (c *DeployConfig) LabelWindows() (windows []*weirv1.LabelWindow) {
 	for _, name := range slices.Sorted(maps.Keys(c.Labels)) {
-		windows = append(windows, &weirv1.LabelWindow{Name: name, WindowMs: c.Labels[name].Window, Otherwise: c.Labels[name].Otherwise})
+		windows = append(windows, &weirv1.LabelWindow{Name: name, WindowMs: uint64(c.Labels[name].Window), Otherwise: c.Labels[name].Otherwise})
 	}
 	return windows
 }

@@ -81,7 +81,7 @@ func CheckAlias(alias string) (problem string) {
 }
 
 // NamePatternOfSchema matches a Name in the JSON Schema.
-const NamePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$`
+const NamePatternOfSchema = `^[A-Za-z0-9][A-Za-z0-9_.-]*@[a-z0-9_-]+( or none)?$|^(dataset|deployment):`
 
 // missingName is the checked value of an optional name that does not exist, such as "clicks@champion or none". The
 // setting is then omitted.

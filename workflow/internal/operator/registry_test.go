@@ -39,6 +39,7 @@ func TestSettingsMatchConfigTypes(t *testing.T) {
 // internalSettings are filled in by coordinators and tasks, and cannot be written in a spec.
 var internalSettings = []string{
 	"train.model.catalog", "train.catalog.features", "train.catalog.digest", "train.catalog.items",
+	"split.labels", "split.number_labels", "compare.ranking_metric",
 	"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock",
 }
 
