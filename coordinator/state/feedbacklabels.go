@@ -17,7 +17,7 @@ func (m *Machine) LabeledDeployments() []*weirv1.Deployment {
 func labelsOf(d *weirv1.Deployment) map[string]workflow.Label {
 	labels := make(map[string]workflow.Label)
 	for _, w := range cloneAll(d.Settings.GetLabels()) {
-		labels[w.Name] = workflow.Label{Window: w.WindowMs, Otherwise: w.Otherwise}
+		labels[w.Name] = workflow.Label{Window: int64(w.WindowMs), Otherwise: w.Otherwise}
 	}
 	return labels
 }

@@ -193,6 +193,9 @@ const (
 	// RuleLabels: a deployment can have labels, and keeps following a training job during an A/B test. It added
 	// DeploymentSettings.labels and labeled, and Trial.next and previous.
 	RuleLabels Rule = 6
+	// RuleShards: the replicas of a deployment can divide the embedding table among several processes. It added
+	// Deployment.shards, Exchange.shards and PoolSize.shards. See shards.go.
+	RuleShards Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

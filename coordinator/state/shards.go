@@ -17,10 +17,6 @@ import (
 // embedding table (SH1). The number of shards is a setting of the deployment, and changes only through an exchange. The
 // state stores 0 for a deployment that is not sharded.
 
-// RuleShards: the replicas of a deployment can divide the embedding table among several processes. It added
-// Deployment.shards, Exchange.shards and PoolSize.shards.
-const RuleShards Rule = 6
-
 func processesFor(replicas, shards uint32) uint32 { return replicas * max(shards, 1) }
 
 func isSharded(d *weirv1.Deployment) bool { return d.Shards > 0 || d.Next.GetShards() > 0 }
