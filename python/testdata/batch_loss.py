@@ -3,7 +3,6 @@
 import math
 
 import torch
-
 from weir.training import labels
 from weir.training.errors import UserError
 from weir.training.loss import Loss

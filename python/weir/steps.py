@@ -870,6 +870,8 @@ def predict(
     read: PredictRead | None = None,
     model: Model | str,
     columns: Sequence[str] | None = None,
+    top: int | None = None,
+    exclude: str | None = None,
     to: str | None = None,
     **options: Unpack[Options],
 ) -> Predict:
@@ -880,6 +882,8 @@ def predict(
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     model: Model that makes the predictions.
     columns: Input columns to copy to the output table, such as [id]. Default: all.
+    top: For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first.
+    exclude: With 'top': column that lists the items to omit for each record, separated by |.
     to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "predictions.csv".
     """
     return _add(Predict, "predict", locals())

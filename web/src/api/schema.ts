@@ -877,6 +877,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/runs/{run}/end": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Makes a streaming training job finish with the files that exist now. */
+        post: operations["endStreamRUN"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/runs/{run}/events": {
         parameters: {
             query?: never;
@@ -1075,6 +1092,23 @@ export interface paths {
         put?: never;
         /** Changes the number of workers or parameter servers of a running training job. */
         post: operations["scaleRunRUN"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/runs/{run}/segments": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the files that a streaming training job reads, in order. */
+        get: operations["listSegmentsRUN"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -2046,6 +2080,8 @@ export interface components {
             /** @description The version's runtime; empty for the built-in runtime. */
             runtime?: string;
             settings?: components["schemas"]["DeploymentSettings"];
+            /** @description Number of processes among which each replica divides the embedding table; 0 if it is not sharded. Since log format 6. */
+            shards?: number;
             tasks?: components["schemas"]["Task"][];
             /** @description The owning team; empty for "default". Since log format 4. */
             team?: string;
@@ -2087,6 +2123,10 @@ export interface components {
             followed?: number;
             /** @description Request columns that the request log stores although the model does not read them. Since log format 6. */
             keep_columns?: string[];
+            /** @description The deployment has labels, or had them. Since log format 6. */
+            labeled?: boolean;
+            /** @description The labels that feedback supplies for logged requests, sorted by name. Since log format 6. */
+            labels?: components["schemas"]["LabelWindow"][];
             /** @description Fraction of the requests written to the request log, from 0 to 1. */
             log?: number | string;
             /** @description Custom metrics and slices to report for the records; unset for only the defaults. */
@@ -2111,6 +2151,8 @@ export interface components {
         DescribeModelResponse: {
             /** @description Human-readable description of the model's architecture and runtime; empty for an imported model. */
             about?: string;
+            /** @description Input that names an item of the model's catalog, if it has one. Omit it and set PredictRequest.top to search. */
+            catalog?: string;
             /** @description The label's classes, in the same order as their probabilities; empty for a regression model. */
             classes?: string[];
             /** @description A weir command that requests a prediction for the example; empty if it would be too long to read. */
@@ -2186,6 +2228,13 @@ export interface components {
             /** @description The node, with its remaining work. */
             node?: components["schemas"]["Node"];
         };
+        EndStreamRequest: {
+            request_id?: string;
+            run?: string;
+            /** @description May be empty if the run has one stream. */
+            step?: string;
+        };
+        EndStreamResponse: Record<string, never>;
         Error: {
             /** @description Machine-readable error code, such as not_found. */
             code: string;
@@ -2250,6 +2299,8 @@ export interface components {
             resources?: components["schemas"]["Resources"];
             /** @description With step, identifies the step that waits for the replacement; empty if a user requested it without a run. */
             run_id?: string;
+            /** @description See Deployment. */
+            shards?: number;
             /** Format: date-time */
             started_at?: string;
             step?: string;
@@ -2878,6 +2929,50 @@ export interface components {
         LabelRunResponse: {
             run?: components["schemas"]["RunSummary"];
         };
+        /** @description LabelStatus counts what has happened to a deployment's logged requests and their feedback since it was created. */
+        LabelStatus: {
+            /** @description Journal segments that are corrupt. */
+            damaged_segments?: number;
+            /** @description Values that a later one replaced. */
+            duplicate?: number;
+            /** @description Number of labeled files, and of the records in them. */
+            files?: number;
+            /** @description Values that arrived after their window. */
+            late?: number;
+            /** @description Requests that were left out because they, or possibly their feedback, could not be stored or read in time. */
+            lost_requests?: number;
+            /** @description Values that are not numbers, or refer to a record that the request does not have. */
+            malformed?: number;
+            /** @description Values that became labels. */
+            matched?: number;
+            /** @description Requests whose window is still open. */
+            open_requests?: number;
+            /** @description Values that wait for a window to close. */
+            pending?: number;
+            /** @description Why the join is not advancing; empty if it is. */
+            problem?: string;
+            /** @description Number of feedback values received. It is the sum of the next six fields. */
+            received?: number;
+            records?: number;
+            /** @description Feedback requests that were invalid or named no label. */
+            rejected?: number;
+            /** @description Requests that were left out because an earlier one had the same ID, such as retries. */
+            repeated_requests?: number;
+            /** @description Requests that were left out because they have no ID. */
+            requests_without_id?: number;
+            /** @description Records that were left out because they received no feedback and no label has a default. */
+            unlabeled_records?: number;
+            /** @description Values whose ID matches no recent logged request. */
+            unmatched?: number;
+        };
+        /** @description LabelWindow defines a label column that feedback fills. */
+        LabelWindow: {
+            name?: string;
+            /** @description The label of a record without feedback; unset for a missing value. */
+            otherwise?: number | string;
+            /** @description How long after a request its feedback counts. */
+            window_ms?: number;
+        };
         /** @description Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to requests that do not specify a version. */
         Layout: {
             classes?: string[];
@@ -3015,6 +3110,11 @@ export interface components {
         ListSecretsResponse: {
             /** @description Secrets without their values. */
             secrets?: components["schemas"]["Secret"][];
+        };
+        ListSegmentsResponse: {
+            step?: string;
+            /** @description The state of the stream, with up to 1,000 of the requested segments. More follow if the last number is below count. */
+            stream?: components["schemas"]["Stream"];
         };
         ListTeamsResponse: {
             /** @description Users that the caller may remove. */
@@ -3508,6 +3608,8 @@ export interface components {
             model?: string;
             /** @description At most 100 records, each a JSON object such as {"rooms": 3, "city": "rome"}. */
             records?: unknown[];
+            /** @description Return this many of the best items, each as a prediction with the outputs name, score and record. */
+            top?: number;
         };
         PredictResponse: {
             digest?: string;
@@ -3842,6 +3944,8 @@ export interface components {
             };
             /** @description Also reruns this step and its dependents, even if they succeeded; empty for none. */
             step?: string;
+            /** @description Numbers of segments to remove from the stream of step. Training returns to a checkpoint before them. */
+            without?: number[];
         };
         RetryRunResponse: {
             run?: components["schemas"]["Run"];
@@ -4159,6 +4263,28 @@ export interface components {
             /** @description The environment variable that receives the value. */
             variable?: string;
         };
+        /** @description Segment is a file of a stream. */
+        Segment: {
+            /** Format: date-time */
+            added_at?: string;
+            /** @description Number of invalid records that are skipped. */
+            bad_records?: number;
+            bytes?: number;
+            /** @description SHA-256 of the content, of which the blob store has a copy. Empty if the segment is broken. */
+            digest?: string;
+            /** @description Number of leading records that are skipped because the model was already trained on them. */
+            known_records?: number;
+            /** @description Path of the file in the source. */
+            name?: string;
+            /** @description Position in the stream, from 1. */
+            number?: number;
+            /** @description What was inferred about the file's format, as JSON. */
+            options?: string;
+            /** @description Why the segment is broken and therefore skipped, or empty. */
+            problem?: string;
+            /** @description Number of records to train on. */
+            records?: number;
+        };
         /** @description ServedVersion identifies a model version and has everything needed to load it. */
         ServedVersion: {
             /** @description For a checkpoint that the client specifies: the client's teams, one of which must own the run. Empty for a client with cluster-wide access. */
@@ -4173,6 +4299,8 @@ export interface components {
             prefix?: string;
             /** @description The version's runtime; empty for the built-in runtime. */
             runtime?: string;
+            /** @description Number of shards into which the embedding table is divided; 0 if each process holds all of it. */
+            shards?: number;
             version?: number;
         };
         SetAliasRequest: {
@@ -4280,6 +4408,8 @@ export interface components {
             deployment?: components["schemas"]["Deployment"];
             /** @description Live accuracy and other feedback on the deployment's predictions. Unset if no feedback has arrived, and in the response of ListDeployments. */
             feedback?: components["schemas"]["LiveFeedback"];
+            /** @description Progress of the join of requests with feedback. Unset without labels, and in the response of ListDeployments. */
+            labels?: components["schemas"]["LabelStatus"];
             /** @description One-sentence status. */
             summary?: string;
             /** @description Status of the rollout; unset unless a candidate is serving. */
@@ -4473,6 +4603,8 @@ export interface components {
             starts_short?: boolean;
             /** @enum {string} */
             state?: "unspecified" | "waiting" | "queued" | "running" | "succeeded" | "failed" | "skipped" | "cancelled";
+            /** @description The files that a streaming training job reads. */
+            stream?: components["schemas"]["Stream"];
             /** @description The current task in each slot of the gang. */
             tasks?: components["schemas"]["Task"][];
             /** @description Time limit per attempt; 0 means no limit. */
@@ -4522,6 +4654,29 @@ export interface components {
             /** @description Why the store is not writable; empty if it is. */
             problem?: string;
             total_bytes?: number;
+        };
+        /** @description Stream is the ordered list of files that a training job reads. */
+        Stream: {
+            /** @description Digest of the SegmentPage that precedes them, or empty. */
+            archive?: string;
+            bad_records?: number;
+            broken?: number;
+            /** @description Checkpoints of earlier lineages may have been trained on removed segments. */
+            clean_lineage?: number;
+            /** @description Totals of all segments, including archived and removed ones. */
+            count?: number;
+            /** @description No further segment is added. */
+            ended?: boolean;
+            /** @description The job adds the files that exist now, and then ends the stream. */
+            ending?: boolean;
+            records?: number;
+            /** @description Numbers of the segments that a retry has removed. */
+            removed?: number[];
+            /** @description The newest segments. */
+            segments?: components["schemas"]["Segment"][];
+            /** @description A window of window_records records takes window_steps training steps. */
+            window_records?: number;
+            window_steps?: number;
         };
         SubmitJobRequest: {
             /** @description Array indexes, such as "0-9:2%4". */
@@ -4699,8 +4854,11 @@ export interface components {
             change?: number;
             /** @description Permanent id. The id, the secret and the request's routing key determine which version serves a request. */
             id?: string;
+            /** @description For a candidate that follows a training job: the checkpoint that is loading, and the one that gateways may still request. Since log format 6. */
+            next?: components["schemas"]["ServedVersion"];
             /** @description The rollout policy: the step's settings as JSON. */
             plan?: string;
+            previous?: components["schemas"]["ServedVersion"];
             /** @description The candidate is serving. Until then, processes are loading it. */
             ready?: boolean;
             shadow?: boolean;
@@ -6954,6 +7112,41 @@ export interface operations {
             };
         };
     };
+    endStreamRUN: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["EndStreamRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EndStreamResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     watchRunRUN: {
         parameters: {
             query?: never;
@@ -7397,6 +7590,42 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ScaleRunResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    listSegmentsRUN: {
+        parameters: {
+            query?: {
+                /** @description Return only segments with a higher number. */
+                after?: number;
+                /** @description May be empty if the run has one stream. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListSegmentsResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
