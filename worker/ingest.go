@@ -23,6 +23,8 @@ const (
 	// segmentShare is the inverse of the share of a worker's memory that one segment may take. A worker holds up to three
 	// spans.
 	segmentShare = 4
+	// maxFinalListings is the number of attempts to list the source when the stream ends.
+	maxFinalListings = 3
 )
 
 // leaderLink implements operator.Leader with a task's session. Only one goroutine may use it.
@@ -59,6 +61,8 @@ type ingester struct {
 	log   stream.Log
 	known func(dataloader.File) int
 	index *stream.Index
+
+	finalListings int // failed since the stream began to end
 }
 
 // ingest runs until ctx is done. It retries after any error, which it reports as an obstacle.
@@ -92,8 +96,8 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 	if state.GetEnded() {
 		return false, nil
 	}
-	paths, err := in.step.ListSource(ctx, in.config.Data.Stream.Source)
-	if err != nil && !state.GetEnding() { // A source that has disappeared must not prevent the end.
+	paths, unlisted, err := in.list(ctx, state.GetEnding())
+	if err != nil {
 		return false, err
 	}
 	added, due := in.index.Select(paths, state.GetEnding())
@@ -101,6 +105,7 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	segments = append(segments, unlisted...)
 	paths = append(added, paths...)
 	settled := in.step.Settled(ctx, paths[:min(len(paths), stream.MaxAppend-len(segments))])
 	for _, path := range settled {
@@ -120,6 +125,20 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 	}
 	change.End = ends
 	return in.propose(ctx, change), nil
+}
+
+// list returns the files of the source. A source that has disappeared must not prevent the end of the stream, so the
+// last of several failures is then returned as a broken segment.
+func (in *ingester) list(ctx context.Context, isEnding bool) (paths []string, broken []*weirv1.Segment, err error) {
+	source := in.config.Data.Stream.Source
+	if paths, err = in.step.ListSource(ctx, source); err == nil || !isEnding {
+		return paths, nil, err
+	}
+	if in.finalListings++; in.finalListings < maxFinalListings {
+		return nil, nil, err
+	}
+	problem := fmt.Sprintf("%s: cannot list it at the end of the stream, so newer files may be unread: %v", source, err)
+	return nil, []*weirv1.Segment{{Name: source, Problem: problem}}, nil
 }
 
 // propose sends an append, and reports whether the stream has changed in time.
