@@ -36,6 +36,7 @@ type builder struct {
 	bagOffsets column[uint32]  // see Table.bagOffsets
 	bagEnd     uint32          // last value of bags
 	keys       column[uint64]  // distinct, ascending
+	inlineKeys column[uint64]  // see Table.inlineKeys
 	dictionary dictionary.Builder
 	raw        column[uint8]
 	rawOffsets column[uint64] // see Table.rawOffsets
@@ -228,7 +229,20 @@ func (b *builder) sortKeys() error {
 	if err := b.dictionary.Sort(b.keys.add); err != nil {
 		return err
 	}
-	return errors.Join(b.keys.flush(), b.categories.rewrite(b.dictionary.Translate))
+	if err := b.keys.flush(); err != nil {
+		return err
+	}
+	b.inlineKeys.file, b.inlineKeys.offset = b.keys.file, align(b.keys.offset+b.keys.written)
+	err := b.categories.rewrite(func(indexes []uint32) (err error) {
+		var keys []uint64
+		if b.dictionary.Spilled() {
+			if keys, err = b.inlineKeys.extend(len(indexes)); err != nil {
+				return err
+			}
+		}
+		return b.dictionary.Translate(indexes, keys)
+	})
+	return errors.Join(err, b.inlineKeys.flush())
 }
 
 // reserve preallocates memory for all records.

@@ -56,6 +56,7 @@ func (p *prefetcher) prefetch(t *Table, chunk int) {
 		first, end = int(t.bagOffsets[first]), int(t.bagOffsets[end])
 	}
 	fetchPart(p, t.categories, first, end)
+	fetchPart(p, t.inlineKeys, first, min(end, len(t.inlineKeys)))
 	fetchPart(p, t.listWeights, first, min(end, len(t.listWeights)))
 }
 

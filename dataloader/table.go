@@ -32,6 +32,9 @@ type Table struct {
 
 	prefetcher *prefetcher // nil unless ReadOnDemand enabled it
 	keys       []uint64    // distinct keys of all categories, ascending
+	// inlineKeys has the key of each element of categories. Only a file with very many keys has it, because it is read
+	// with its records, whereas random reads of keys would each need the disk.
+	inlineKeys []uint64
 }
 
 // Open reads the records of a dataset into memory. If a file has changed since Describe read it, the error names the
@@ -61,6 +64,22 @@ func (t *Table) Records() int { return t.records }
 
 // Keys returns the distinct keys of all categories in ascending order. The caller must not modify them.
 func (t *Table) Keys() []uint64 { return t.keys }
+
+// AppendInlineKeys appends the key of each category value of the given records to dst, if the table has so many keys
+// that this is faster than indexing Keys. Otherwise it appends nothing.
+func (t *Table) AppendInlineKeys(dst []uint64, records []int) []uint64 {
+	if len(t.inlineKeys) == 0 {
+		return dst
+	}
+	for _, r := range records {
+		first, end := r*t.numCategories, (r+1)*t.numCategories
+		if t.bagOffsets != nil {
+			first, end = int(t.bagOffsets[first]), int(t.bagOffsets[end])
+		}
+		dst = append(dst, t.inlineKeys[first:end]...)
+	}
+	return dst
+}
 
 // NumCategories returns the number of categories per record.
 func (t *Table) NumCategories() int { return t.numCategories }

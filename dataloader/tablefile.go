@@ -26,6 +26,7 @@ type tableHeader struct {
 	Bags       uint64 // values in the bags section
 	Indexes    uint64 // values in the categories section
 	Keys       uint64
+	Inline     uint64 // inline keys per value of the categories section: 0 or 1
 	Raw        uint64 // raw values per record
 	RawBytes   uint64
 	Weighted   uint64              // list weights per value of the categories section: 0 or 1
@@ -42,6 +43,7 @@ const (
 	bagsSection
 	categoriesSection
 	keysSection
+	inlineKeysSection
 	rawOffsetsSection
 	rawSection
 	listWeightsSection
@@ -63,7 +65,8 @@ var errCorruptTable = errors.New("the table file is damaged")
 func (h *tableHeader) sections() (offsets [numSections + 1]int64, sizes [numSections]int64) {
 	sizes = [numSections]int64{
 		4 * int64(h.Records*h.Features), 4 * int64(h.Records*max(h.Targets, 1)), 4 * int64(h.Records*h.Weights), 8 * int64(h.Records*h.Groups),
-		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 0, int64(h.RawBytes), 4 * int64(h.Indexes*h.Weighted),
+		4 * int64(h.Bags), 4 * int64(h.Indexes), 8 * int64(h.Keys), 8 * int64(h.Indexes*h.Inline),
+		0, int64(h.RawBytes), 4 * int64(h.Indexes*h.Weighted),
 	}
 	if h.Raw > 0 {
 		sizes[rawOffsetsSection] = 8 * int64(h.Records*h.Raw+1)
@@ -136,6 +139,9 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		return err
 	}
 	h.Indexes, h.Keys = uint64(b.categories.written/4), uint64(b.keys.written/8)
+	if b.dictionary.Spilled() {
+		h.Inline = 1
+	}
 	h.Raw = uint64(len(d.Schema.Raw))
 	offsets, _ = h.sections()
 	b.rawOffsets.file, b.rawOffsets.offset = file, offsets[rawOffsetsSection]
@@ -149,7 +155,10 @@ func Write(ctx context.Context, open Opener, d Dataset, file TableFile) error {
 		b.bagOffsets.flush(), b.rawOffsets.flush(), b.raw.flush()); err != nil {
 		return err
 	}
-	h.Sums = [numSections]uint32{b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, b.keys.sum, b.rawOffsets.sum, b.raw.sum}
+	h.Sums = [numSections]uint32{
+		b.features.sum, b.labels.sum, b.weights.sum, b.groups.sum, b.bagOffsets.sum, b.categories.sum, b.keys.sum,
+		b.inlineKeys.sum, b.rawOffsets.sum, b.raw.sum,
+	}
 	if b.needsListWeights {
 		h.Weighted = 1
 		offsets, _ = h.sections()
@@ -190,7 +199,7 @@ func readTableHeader(content []byte) (h tableHeader, err error) {
 			return h, errCorruptTable
 		}
 	}
-	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, h.Targets, 1) || h.Weights > 1 || h.Groups > 1 || h.Weighted > 1 {
+	if h.Records > maxTableValues/max(h.Features, h.Categories, h.Raw, h.Targets, 1) || h.Weights > 1 || h.Groups > 1 || h.Weighted > 1 || h.Inline > 1 {
 		return h, errCorruptTable
 	}
 	if hasLists := h.Bags == h.Records*h.Categories+1; !hasLists && (h.Bags > 0 || h.Indexes != h.Records*h.Categories) {
@@ -224,6 +233,9 @@ func Map(content []byte) (*Table, error) {
 	}
 	if h.Bags > 0 {
 		t.bagOffsets = valuesIn[uint32](section(bagsSection))
+	}
+	if h.Inline > 0 {
+		t.inlineKeys = valuesIn[uint64](section(inlineKeysSection))
 	}
 	if h.Weighted > 0 {
 		t.listWeights = valuesIn[float32](section(listWeightsSection))

@@ -152,7 +152,7 @@ func TestVerifyDetectsCorruption(t *testing.T) {
 		t.Fatal(err)
 	}
 	offsets, sizes := h.sections()
-	for i, size := range sizes[:rawOffsetsSection] { // The table has no raw values.
+	for i, size := range sizes[:inlineKeysSection] { // The later sections of this table are empty.
 		corrupt := bytes.Clone(valid)
 		corrupt[offsets[i]+size-1] ^= 1
 		if Verify(corrupt) == nil {

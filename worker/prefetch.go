@@ -33,6 +33,7 @@ type loadedBatch struct {
 	batch     model.Batch
 	buffer    model.Batch // buffer for records that must be copied
 	truncated model.Batch // buffer for lists that an embedding truncates to their last items
+	keys      []uint64    // key of each category value before truncation, or empty; see stepKeys
 	indices   []uint32    // the batch's categories as row numbers
 	table     []float32   // buffer for the rows
 	ids       []uint32    // id of each row
@@ -106,6 +107,9 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 			continue
 		}
 		r.next.batch = s.objective.model.Shorten(s.objective.table.View(r.records, &r.next.buffer), &r.next.truncated)
+		if a.narrowed != nil {
+			r.next.keys = s.objective.table.AppendInlineKeys(r.next.keys[:0], r.records)
+		}
 	}
 	a.index(s.replicas)
 	return a.needed[:]

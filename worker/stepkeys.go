@@ -37,14 +37,19 @@ func (s *stepKeys) renumber(replicas []*replica) []uint64 {
 		}
 		s.categories[uint32(use)] = uint32(len(s.ids) - 1)
 	}
+	s.keys = sparse.Resize(s.keys, len(s.ids))
 	rest := s.categories
 	for _, r := range replicas {
-		n := len(r.next.batch.Categories)
-		r.next.batch.Categories, rest = rest[:n], rest[n:]
-	}
-	s.keys = sparse.Resize(s.keys, len(s.ids))
-	for i, id := range s.ids {
-		s.keys[i] = s.dataset[id]
+		ids := r.next.batch.Categories
+		r.next.batch.Categories, rest = rest[:len(ids)], rest[len(ids):]
+		hasKeys := len(r.next.keys) == len(ids) // They are absent for sampled items, and do not match truncated lists.
+		for i, index := range r.next.batch.Categories {
+			if hasKeys {
+				s.keys[index] = r.next.keys[i]
+			} else {
+				s.keys[index] = s.dataset[ids[i]]
+			}
+		}
 	}
 	return s.keys
 }

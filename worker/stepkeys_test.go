@@ -26,6 +26,9 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 					ids[j] = random.Uint32N(1 + random.Uint32N(uint32(len(keys))))
 				}
 				want[i].next.batch.Categories, got[i].next.batch.Categories = ids, slices.Clone(ids)
+				for _, id := range ids[:len(ids)*(step%2)] {
+					got[i].next.keys = append(got[i].next.keys, keys[id])
+				}
 			}
 			whole.index(want)
 			narrowed.index(got)
@@ -33,6 +36,7 @@ func TestNarrowedKeysYieldTheSameRows(t *testing.T) {
 				t.Fatalf("%d replicas, step %d: the pulled rows differ", numReplicas, step)
 			}
 			for i := range want {
+				got[i].next.keys = nil
 				g, w := got[i].next, want[i].next
 				if g.ids, w.ids = nil, nil; !reflect.DeepEqual(g, w) {
 					t.Fatalf("%d replicas, step %d: the batch of replica %d differs", numReplicas, step, i)

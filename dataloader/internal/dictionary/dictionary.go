@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 )
 
-// Scratch is a temporary file. It needs 12 bytes for each distinct key of each run.
+// Scratch is a temporary file. It needs 16 bytes for each distinct key of each run.
 type Scratch interface {
 	io.ReaderAt
 	io.WriterAt
@@ -34,17 +34,18 @@ type Builder struct {
 	runKeys int // replaces MaxRunKeys in tests
 
 	// The current run.
-	index  sparse.Index // maps a key to its provisional index
-	keys   []uint64     // by provisional index
-	final  []uint32     // by provisional index
-	length int64        // keys added or, in Translate, keys that remain
+	index     sparse.Index // maps a key to its provisional index
+	keys      []uint64     // by provisional index, until they are sorted
+	positions []uint32     // in the sorted keys, by provisional index
+	final     []uint32     // final index of each sorted key; only for a spilled run
+	length    int64        // keys added or, in Translate, keys that remain
 
 	scratch Scratch
 	runs    []run // spilled, and not yet translated
 }
 
-// run is a part of the sequence. The scratch file has its distinct keys in ascending order, followed by the position of
-// each provisional index in that order. The merge overwrites each key with its final index.
+// run is a part of the sequence. The scratch file has its distinct keys in ascending order, the position of each
+// provisional index in that order, and the final index of each key, which the merge writes.
 type run struct {
 	offset   int64
 	distinct int
@@ -52,7 +53,8 @@ type run struct {
 }
 
 func (r run) positionsOffset() int64 { return r.offset + 8*int64(r.distinct) }
-func (r run) end() int64             { return r.offset + 12*int64(r.distinct) }
+func (r run) indexesOffset() int64   { return r.offset + 12*int64(r.distinct) }
+func (r run) end() int64             { return r.offset + 16*int64(r.distinct) }
 
 // Add appends keys to the sequence, and writes their provisional indexes to indexes.
 func (b *Builder) Add(indexes []uint32, keys []uint64) error {
@@ -80,16 +82,16 @@ func (b *Builder) Add(indexes []uint32, keys []uint64) error {
 	return nil
 }
 
-// sortRun sorts b.keys, and sets b.final to the position of each provisional index in them.
+// sortRun sorts b.keys, and sets b.positions to the position of each provisional index in them.
 func (b *Builder) sortRun() {
 	slices.Sort(b.keys)
-	b.final = sparse.Resize(b.final, len(b.keys))
+	b.positions = sparse.Resize(b.positions, len(b.keys))
 	var provisional [1024]uint32
 	position := uint32(0)
 	for keys := range slices.Chunk(b.keys, len(provisional)) {
 		b.index.FindAll(provisional[:], keys)
 		for _, index := range provisional[:len(keys)] {
-			b.final[index] = position
+			b.positions[index] = position
 			position++
 		}
 	}
@@ -105,7 +107,7 @@ func (b *Builder) spill() (err error) {
 	}
 	b.sortRun()
 	_, errKeys := b.scratch.WriteAt(raw.Bytes(b.keys), r.offset)
-	_, errPositions := b.scratch.WriteAt(raw.Bytes(b.final), r.positionsOffset())
+	_, errPositions := b.scratch.WriteAt(raw.Bytes(b.positions), r.positionsOffset())
 	b.runs, b.keys, b.length = append(b.runs, r), b.keys[:0], 0
 	b.index.Clear()
 	return errors.Join(errKeys, errPositions)
@@ -125,19 +127,22 @@ func (b *Builder) Sort(emit func(keys []uint64) error) error {
 	return merge(b.scratch, b.runs, emit)
 }
 
-// Translate replaces the next provisional indexes of the sequence by their final ones.
-func (b *Builder) Translate(indexes []uint32) error {
-	for len(indexes) > 0 {
-		if b.length == 0 {
+// Spilled reports whether the keys have exceeded one run.
+func (b *Builder) Spilled() bool { return b.scratch != nil }
+
+// Translate replaces the next provisional indexes of the sequence by their final ones. If the builder has Spilled, it
+// also writes their keys to keys.
+func (b *Builder) Translate(indexes []uint32, keys []uint64) error {
+	for i, index := range indexes {
+		for b.length == 0 {
 			if err := b.loadRun(); err != nil {
 				return err
 			}
 		}
-		n := min(int64(len(indexes)), b.length)
-		for i, index := range indexes[:n] {
-			indexes[i] = b.final[index]
+		b.length--
+		if indexes[i] = b.positions[index]; b.Spilled() {
+			keys[i], indexes[i] = b.keys[indexes[i]], b.final[indexes[i]]
 		}
-		indexes, b.length = indexes[n:], b.length-n
 	}
 	return nil
 }
@@ -146,16 +151,11 @@ func (b *Builder) Translate(indexes []uint32) error {
 func (b *Builder) loadRun() error {
 	r := b.runs[0]
 	b.runs, b.length = b.runs[1:], r.length
-	b.keys, b.final = sparse.Resize(b.keys, r.distinct), sparse.Resize(b.final, r.distinct)
-	_, errIndexes := b.scratch.ReadAt(raw.Bytes(b.keys), r.offset)
-	_, errPositions := b.scratch.ReadAt(raw.Bytes(b.final), r.positionsOffset())
-	if err := errors.Join(errIndexes, errPositions); err != nil {
-		return err
-	}
-	for i, position := range b.final {
-		b.final[i] = uint32(b.keys[position])
-	}
-	return nil
+	b.keys, b.positions, b.final = sparse.Resize(b.keys, r.distinct), sparse.Resize(b.positions, r.distinct), sparse.Resize(b.final, r.distinct)
+	_, errKeys := b.scratch.ReadAt(raw.Bytes(b.keys), r.offset)
+	_, errPositions := b.scratch.ReadAt(raw.Bytes(b.positions), r.positionsOffset())
+	_, errIndexes := b.scratch.ReadAt(raw.Bytes(b.final), r.indexesOffset())
+	return errors.Join(errKeys, errPositions, errIndexes)
 }
 
 var errTooManyKeys = fmt.Errorf("the categories have more than %d distinct values; train on the data in parts, as a stream or a chain of warm starts", uint32(math.MaxUint32))

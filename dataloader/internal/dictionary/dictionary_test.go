@@ -11,6 +11,7 @@ import (
 // encode returns the dictionary of keys and their final indexes. Both passes use blocks of random sizes.
 func encode(r *rand.Rand, b *Builder, keys []uint64) (sorted []uint64, indexes []uint32, err error) {
 	indexes = make([]uint32, len(keys))
+	translated := make([]uint64, len(keys))
 	for first, end := 0, 0; first < len(keys) && err == nil; first = end {
 		end = min(first+r.IntN(200), len(keys))
 		err = b.Add(indexes[first:end], keys[first:end])
@@ -20,7 +21,10 @@ func encode(r *rand.Rand, b *Builder, keys []uint64) (sorted []uint64, indexes [
 	}
 	for first, end := 0, 0; first < len(keys) && err == nil; first = end {
 		end = min(first+r.IntN(500), len(keys))
-		err = b.Translate(indexes[first:end])
+		err = b.Translate(indexes[first:end], translated[first:end])
+	}
+	if err == nil && b.Spilled() && !slices.Equal(translated, keys) {
+		err = errors.New("the translated keys differ")
 	}
 	return sorted, indexes, err
 }

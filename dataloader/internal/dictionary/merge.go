@@ -13,23 +13,22 @@ const (
 	minBufferKeys   = 64
 )
 
-// cursor reads the keys of a run through a buffer, and writes their final indexes back.
+// cursor reads the keys of a run through a buffer, and writes their final indexes.
 type cursor struct {
-	offset int64 // of buffer in the scratch file
-	unread int   // keys after buffer
-	buffer []uint64
-	next   int // position in buffer
+	run
+	first   int // position of keys[0] in the run
+	keys    []uint64
+	indexes []uint32 // of the consumed keys
 }
 
-// advance stores the current buffer and reads the next, which is empty at the end of the run.
+// advance stores the indexes and reads the next keys, of which there are none at the end of the run.
 func (c *cursor) advance(scratch Scratch) error {
-	if _, err := scratch.WriteAt(raw.Bytes(c.buffer), c.offset); err != nil {
+	if _, err := scratch.WriteAt(raw.Bytes(c.indexes), c.indexesOffset()+4*int64(c.first)); err != nil {
 		return err
 	}
-	c.offset += 8 * int64(len(c.buffer))
-	c.buffer, c.next = c.buffer[:min(cap(c.buffer), c.unread)], 0
-	c.unread -= len(c.buffer)
-	_, err := scratch.ReadAt(raw.Bytes(c.buffer), c.offset)
+	c.first += len(c.keys)
+	c.keys, c.indexes = c.keys[:min(cap(c.keys), c.distinct-c.first)], c.indexes[:0]
+	_, err := scratch.ReadAt(raw.Bytes(c.keys), c.offset+8*int64(c.first))
 	return err
 }
 
@@ -53,18 +52,18 @@ func (h *heads) Pop() any {
 	return last
 }
 
-// merge emits the distinct keys of all runs in ascending order, and replaces each key in the scratch file by its index
-// in that order.
+// merge emits the distinct keys of all runs in ascending order, and stores the index of each key in that order in
+// the scratch file.
 func merge(scratch Scratch, runs []run, emit func(keys []uint64) error) error {
 	var pending heads
 	for _, r := range runs {
 		size := min(max(mergeBufferKeys/len(runs), minBufferKeys), r.distinct)
-		c := &cursor{offset: r.offset, unread: r.distinct, buffer: make([]uint64, 0, size)}
+		c := &cursor{run: r, keys: make([]uint64, 0, size), indexes: make([]uint32, 0, size)}
 		if err := c.advance(scratch); err != nil {
 			return err
 		}
-		if len(c.buffer) > 0 {
-			heap.Push(&pending, head{c.buffer[0], c})
+		if len(c.keys) > 0 {
+			heap.Push(&pending, head{c.keys[0], c})
 		}
 	}
 	merged, count := make([]uint64, 0, 1<<12), uint64(0)
@@ -81,16 +80,15 @@ func merge(scratch Scratch, runs []run, emit func(keys []uint64) error) error {
 				return errTooManyKeys
 			}
 		}
-		c.buffer[c.next] = count - 1
-		if c.next++; c.next == len(c.buffer) {
+		if c.indexes = append(c.indexes, uint32(count-1)); len(c.indexes) == len(c.keys) {
 			if err := c.advance(scratch); err != nil {
 				return err
 			}
 		}
-		if len(c.buffer) == 0 {
+		if len(c.keys) == 0 {
 			heap.Pop(&pending)
 		} else {
-			pending[0].key = c.buffer[c.next]
+			pending[0].key = c.keys[len(c.indexes)]
 			heap.Fix(&pending, 0)
 		}
 	}
