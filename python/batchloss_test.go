@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/test/python"
 )
 
-func TestLossesMaskMissingLabelsAndApplyWeightsOnce(t *testing.T) {
+func TestPythonLossesMaskMissingLabelsAndApplyWeightsOnce(t *testing.T) {
 	command := exec.CommandContext(t.Context(), python.With(t, "torch"), "testdata/batch_loss.py")
 	command.Env = append(command.Environ(), "PYTHONPATH=.", "PYTHONDONTWRITEBYTECODE=1")
 	if out, err := command.CombinedOutput(); err != nil {
