@@ -13,7 +13,7 @@ const (
 	// reportInterval limits the reports about a file that keeps changing.
 	reportInterval = time.Minute
 
-	// RenameHint tells how to keep a stream from reading an incomplete file.
+	// RenameHint explains how to keep a stream from reading an incomplete file.
 	RenameHint = "write each file under a hidden name, and then rename it"
 )
 
@@ -24,7 +24,7 @@ type Stamp struct {
 	Modified int64
 }
 
-// Index tells which files of a source are new, and which have changed since they became segments (SG8).
+// Index determines which files of a source are new, and which have changed since they became segments (SG8).
 type Index struct {
 	files   map[string]*indexedFile
 	digests map[string]bool

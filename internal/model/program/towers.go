@@ -70,7 +70,7 @@ func (p *Program) towerGraph(ctx context.Context, name string, tower *model.Towe
 	if err != nil {
 		return nil, refuse(err.Error())
 	}
-	// Until the next selection, the process answers as a program that consists of this tower.
+	// Until the next selection, the process responds as a program that consists of this tower.
 	defer func(embeddings []model.Embedding, outputs int, features []float32) {
 		p.embeddings, p.outputs, p.cfg.Sample.Features = embeddings, outputs, features
 	}(p.embeddings, p.outputs, p.cfg.Sample.Features)

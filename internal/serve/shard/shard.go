@@ -1,5 +1,5 @@
 // Package shard serves embedding tables that are too large for the heap of one process. A [FileCache] maps row files
-// from the node's disk. [Peers] reads the rows that other processes hold, and [Respond] answers such lookups.
+// from the node's disk. [Peers] reads the rows that other processes hold, and [Respond] serves such lookups.
 //
 // A lookup is a mux request that names the version with its digest. All numbers are little-endian:
 //
@@ -46,7 +46,7 @@ const maxLookupBytes = 4 << 20
 
 func maxLookupKeys(dimension int) int { return max(maxLookupBytes/(8+4*dimension+1), 1) }
 
-// Respond answers a lookup from the rows of a part.
+// Respond serves a lookup from the rows of a part.
 func Respond(ctx context.Context, rows model.RowReader, part Part, dimension int, request []byte) (*mux.Answer, error) {
 	n := len(request) / 8
 	if len(request)%8 != 0 || n > maxLookupKeys(dimension) {
