@@ -113,7 +113,8 @@ class Embedding(torch.nn.Module):
             values = _values(field, separator) if self.length else [_to_string(field)]
             values = [value for value in values if value is not None or self._keeps_gaps or not self.length][-length:]
             for j, value in enumerate(values, length - len(values)):
-                indices[i, j], mask[i, j] = self._row_index(rowhash.key(category, value)), float(value is not None or not self.length)
+                if value is not None or not self.length:  # A gap in a list is padding, and has no row.
+                    indices[i, j], mask[i, j] = self._row_index(rowhash.key(category, value)), 1
         table = self._grow_table()
         lookup = table[indices] * mask[:, :, None]
         return (lookup, mask) if self.length else (lookup[:, 0], None)
