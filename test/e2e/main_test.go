@@ -11,6 +11,9 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/host/sandbox"
+	"github.com/weir-ml/weir/internal/host/uid"
 )
 
 // soak is true in the long suites.
@@ -18,6 +21,10 @@ var soak = os.Getenv("WEIR_SOAK") != ""
 
 // rootDir holds all files that the tests share. It is deleted when they end.
 var rootDir string
+
+// canIsolate reports whether agents can use sandboxes. It is set before any test starts a process, because the probe
+// ends a thread, and exitWithParent stops the processes that this thread has started.
+var canIsolate bool
 
 func TestMain(m *testing.M) {
 	if !soak {
@@ -30,6 +37,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("SKIPPED: end-to-end tests do not run with -short")
 		return
 	}
+	canIsolate = uid.CanSwitch() && sandbox.Probe() == nil
 	os.Exit(runTests(m))
 }
 

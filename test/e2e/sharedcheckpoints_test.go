@@ -11,7 +11,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -27,7 +26,7 @@ const (
 
 // startTwoAgents starts a cluster on which a gang of three one-CPU processes spans two agents.
 func startTwoAgents(t *testing.T, interpreter string, separation isolation) *faultyCluster {
-	if separation != noIsolation && (!uid.CanSwitch() || sandbox.Probe() != nil) {
+	if separation != noIsolation && !canIsolate {
 		t.Skip("SKIPPED: needs root and namespaces")
 	}
 	c := &faultyCluster{t: t, plane: startControlPlane(t, "local", []string{t.TempDir()})}
