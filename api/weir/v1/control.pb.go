@@ -5125,7 +5125,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
@@ -5523,7 +5523,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xb68\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd99\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5534,7 +5534,9 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"ReadFilter\x12\x1a.weir.v1.ReadFilterRequest\x1a\x1b.weir.v1.ReadFilterResponse\x12A\n" +
 	"\bWatchRun\x12\x18.weir.v1.WatchRunRequest\x1a\x19.weir.v1.WatchRunResponse0\x01\x12B\n" +
 	"\tCancelRun\x12\x19.weir.v1.CancelRunRequest\x1a\x1a.weir.v1.CancelRunResponse\x12?\n" +
-	"\bRetryRun\x12\x18.weir.v1.RetryRunRequest\x1a\x19.weir.v1.RetryRunResponse\x12?\n" +
+	"\bRetryRun\x12\x18.weir.v1.RetryRunRequest\x1a\x19.weir.v1.RetryRunResponse\x12N\n" +
+	"\rListApprovals\x12\x1d.weir.v1.ListApprovalsRequest\x1a\x1e.weir.v1.ListApprovalsResponse\x12Q\n" +
+	"\x0eDecideApproval\x12\x1e.weir.v1.DecideApprovalRequest\x1a\x1f.weir.v1.DecideApprovalResponse\x12?\n" +
 	"\bScaleRun\x12\x18.weir.v1.ScaleRunRequest\x1a\x19.weir.v1.ScaleRunResponse\x12K\n" +
 	"\fListSegments\x12\x1c.weir.v1.ListSegmentsRequest\x1a\x1d.weir.v1.ListSegmentsResponse\x12B\n" +
 	"\tEndStream\x12\x19.weir.v1.EndStreamRequest\x1a\x1a.weir.v1.EndStreamResponse\x12E\n" +
@@ -5769,135 +5771,139 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*FindNeedsRequest)(nil),           // 110: weir.v1.FindNeedsRequest
 	(*GetOverviewRequest)(nil),         // 111: weir.v1.GetOverviewRequest
 	(*ReadFilterRequest)(nil),          // 112: weir.v1.ReadFilterRequest
-	(*ListSegmentsRequest)(nil),        // 113: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),           // 114: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),          // 115: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),           // 116: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),           // 117: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),            // 118: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),          // 119: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),            // 120: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),          // 121: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),        // 122: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),           // 123: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),        // 124: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),            // 125: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 126: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 127: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 128: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 129: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),           // 130: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),            // 131: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 132: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 133: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 134: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 135: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 136: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 137: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 138: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 139: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 140: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 141: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 142: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 143: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 144: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 145: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 146: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 147: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 148: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 149: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 150: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 151: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 152: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 153: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 154: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 155: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 156: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 157: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 158: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 159: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 160: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 161: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 162: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 163: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 164: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 165: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 166: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 167: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 168: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 169: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 170: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 171: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 172: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 173: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 174: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 175: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 176: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 177: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 178: weir.v1.ReadFilterResponse
-	(*ListSegmentsResponse)(nil),       // 179: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),          // 180: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),         // 181: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 182: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 183: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 184: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 185: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 186: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 187: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 188: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 189: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),       // 190: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),           // 191: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 192: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 193: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 194: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 195: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 196: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 197: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 198: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 199: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 200: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 201: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 202: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 203: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 204: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 205: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 206: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 207: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 208: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 209: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 210: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 211: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 212: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 213: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 214: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 215: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 216: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 217: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 218: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 219: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 220: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 221: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 222: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 223: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 224: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 225: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 226: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 227: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 228: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 229: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 230: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 231: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 232: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 233: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 234: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 235: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 236: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 237: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 238: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 239: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 240: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 241: weir.v1.BackUpResponse
+	(*ListApprovalsRequest)(nil),       // 113: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),      // 114: weir.v1.DecideApprovalRequest
+	(*ListSegmentsRequest)(nil),        // 115: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),           // 116: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),          // 117: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),           // 118: weir.v1.ShowTimesRequest
+	(*SubmitJobRequest)(nil),           // 119: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),            // 120: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),          // 121: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),            // 122: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),          // 123: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),        // 124: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),           // 125: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),        // 126: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),            // 127: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 128: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 129: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 130: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 131: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),           // 132: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),            // 133: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 134: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 135: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 136: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 137: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 138: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 139: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 140: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 141: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 142: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 143: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 144: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 145: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 146: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 147: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 148: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 149: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 150: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 151: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 152: weir.v1.ShareNameRequest
+	(*CheckWorkflowRequest)(nil),       // 153: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 154: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 155: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 156: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 157: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 158: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 159: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 160: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 161: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 162: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 163: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 164: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 165: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 166: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 167: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 168: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 169: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 170: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 171: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 172: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 173: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 174: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 175: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 176: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 177: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 178: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 179: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 180: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),      // 181: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),     // 182: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),       // 183: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),          // 184: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),         // 185: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 186: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 187: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 188: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 189: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 190: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 191: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 192: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 193: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),       // 194: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),           // 195: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 196: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 197: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 198: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 199: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),          // 200: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),           // 201: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 202: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 203: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 204: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 205: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 206: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 207: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 208: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 209: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 210: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 211: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 212: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 213: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 214: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 215: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 216: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 217: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 218: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 219: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 220: weir.v1.ShareNameResponse
+	(*CheckWorkflowResponse)(nil),      // 221: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 222: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 223: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 224: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 225: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 226: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 227: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 228: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 229: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 230: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 231: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 232: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 233: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 234: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 235: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 236: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 237: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 238: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 239: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 240: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 241: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 242: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 243: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 244: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 245: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5981,197 +5987,201 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	9,   // 78: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
 	11,  // 79: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
 	13,  // 80: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	15,  // 81: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	113, // 82: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	114, // 83: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	115, // 84: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 85: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	116, // 86: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	117, // 87: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	118, // 88: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	119, // 89: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	120, // 90: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 91: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	121, // 92: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	122, // 93: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	123, // 94: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 95: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	124, // 96: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	125, // 97: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	126, // 98: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	127, // 99: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	128, // 100: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	129, // 101: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 102: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 103: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	130, // 104: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 105: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 106: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 107: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 108: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 109: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	131, // 110: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	132, // 111: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	133, // 112: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	134, // 113: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	135, // 114: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	136, // 115: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	137, // 116: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	138, // 117: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 118: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	139, // 119: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	140, // 120: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	141, // 121: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	142, // 122: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	143, // 123: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	144, // 124: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 125: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	145, // 126: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 127: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 128: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	146, // 129: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	147, // 130: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	148, // 131: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	149, // 132: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 133: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 134: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 135: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 136: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	150, // 137: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 138: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 139: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 140: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	151, // 141: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	152, // 142: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	153, // 143: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 144: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 145: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 146: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 147: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 148: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	154, // 149: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	155, // 150: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	156, // 151: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	157, // 152: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	158, // 153: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	159, // 154: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	160, // 155: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	161, // 156: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	162, // 157: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	163, // 158: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	164, // 159: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	165, // 160: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	166, // 161: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	167, // 162: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	168, // 163: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	169, // 164: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	170, // 165: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	171, // 166: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	172, // 167: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	173, // 168: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	174, // 169: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	175, // 170: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 171: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	176, // 172: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 173: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 174: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	177, // 175: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	178, // 176: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 177: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 178: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 179: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	16,  // 180: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	179, // 181: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	180, // 182: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	181, // 183: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 184: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	182, // 185: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	183, // 186: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	184, // 187: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	185, // 188: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	186, // 189: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 190: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	187, // 191: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	188, // 192: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	189, // 193: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 194: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	190, // 195: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	191, // 196: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	192, // 197: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	193, // 198: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	194, // 199: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	195, // 200: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 201: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 202: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	196, // 203: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 204: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 205: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 206: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 207: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 208: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	197, // 209: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	198, // 210: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	199, // 211: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	200, // 212: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	201, // 213: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	202, // 214: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	203, // 215: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	204, // 216: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 217: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	205, // 218: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	206, // 219: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	207, // 220: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	208, // 221: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	209, // 222: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	210, // 223: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 224: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	211, // 225: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 226: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 227: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	212, // 228: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	213, // 229: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	214, // 230: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	215, // 231: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 232: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 233: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 234: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 235: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	216, // 236: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 237: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 238: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 239: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	217, // 240: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	218, // 241: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	219, // 242: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 243: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 244: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 245: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 246: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 247: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	220, // 248: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	221, // 249: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	222, // 250: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	223, // 251: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	224, // 252: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	225, // 253: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	226, // 254: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	227, // 255: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	228, // 256: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	229, // 257: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	230, // 258: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	231, // 259: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	232, // 260: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	233, // 261: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	234, // 262: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	235, // 263: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	236, // 264: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	237, // 265: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	238, // 266: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	239, // 267: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	240, // 268: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	241, // 269: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	171, // [171:270] is the sub-list for method output_type
-	72,  // [72:171] is the sub-list for method input_type
+	113, // 81: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	114, // 82: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	15,  // 83: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	115, // 84: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	116, // 85: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	117, // 86: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 87: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	118, // 88: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	119, // 89: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	120, // 90: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	121, // 91: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	122, // 92: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 93: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	123, // 94: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	124, // 95: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	125, // 96: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 97: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	126, // 98: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	127, // 99: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	128, // 100: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	129, // 101: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	130, // 102: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	131, // 103: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 104: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 105: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	132, // 106: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 107: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 108: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 109: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 110: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 111: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	133, // 112: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	134, // 113: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	135, // 114: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	136, // 115: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	137, // 116: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	138, // 117: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	139, // 118: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	140, // 119: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 120: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	141, // 121: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	142, // 122: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	143, // 123: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	144, // 124: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	145, // 125: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	146, // 126: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 127: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	147, // 128: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 129: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 130: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	148, // 131: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	149, // 132: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	150, // 133: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	151, // 134: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 135: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 136: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 137: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 138: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	152, // 139: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 140: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 141: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 142: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	153, // 143: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	154, // 144: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	155, // 145: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 146: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 147: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 148: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 149: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 150: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	156, // 151: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	157, // 152: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	158, // 153: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	159, // 154: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	160, // 155: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	161, // 156: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	162, // 157: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	163, // 158: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	164, // 159: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	165, // 160: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	166, // 161: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	167, // 162: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	168, // 163: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	169, // 164: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	170, // 165: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	171, // 166: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	172, // 167: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	173, // 168: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	174, // 169: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	175, // 170: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	176, // 171: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	177, // 172: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 173: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	178, // 174: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 175: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 176: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	179, // 177: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	180, // 178: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 179: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 180: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 181: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	181, // 182: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	182, // 183: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 184: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	183, // 185: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	184, // 186: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	185, // 187: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 188: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	186, // 189: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	187, // 190: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	188, // 191: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	189, // 192: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	190, // 193: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 194: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	191, // 195: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	192, // 196: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	193, // 197: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 198: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	194, // 199: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	195, // 200: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	196, // 201: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	197, // 202: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	198, // 203: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	199, // 204: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 205: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 206: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	200, // 207: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 208: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 209: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 210: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 211: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 212: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	201, // 213: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	202, // 214: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	203, // 215: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	204, // 216: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	205, // 217: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	206, // 218: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	207, // 219: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	208, // 220: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 221: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	209, // 222: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	210, // 223: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	211, // 224: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	212, // 225: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	213, // 226: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	214, // 227: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 228: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	215, // 229: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 230: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 231: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	216, // 232: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	217, // 233: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	218, // 234: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	219, // 235: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 236: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 237: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 238: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 239: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	220, // 240: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 241: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 242: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 243: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	221, // 244: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	222, // 245: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	223, // 246: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 247: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 248: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 249: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 250: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 251: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	224, // 252: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	225, // 253: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	226, // 254: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	227, // 255: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	228, // 256: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	229, // 257: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	230, // 258: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	231, // 259: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	232, // 260: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	233, // 261: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	234, // 262: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	235, // 263: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	236, // 264: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	237, // 265: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	238, // 266: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	239, // 267: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	240, // 268: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	241, // 269: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	242, // 270: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	243, // 271: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	244, // 272: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	245, // 273: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	173, // [173:274] is the sub-list for method output_type
+	72,  // [72:173] is the sub-list for method input_type
 	72,  // [72:72] is the sub-list for extension type_name
 	72,  // [72:72] is the sub-list for extension extendee
 	0,   // [0:72] is the sub-list for field type_name
@@ -6182,6 +6192,7 @@ func file_weir_v1_control_proto_init() {
 	if File_weir_v1_control_proto != nil {
 		return
 	}
+	file_weir_v1_approval_proto_init()
 	file_weir_v1_ask_proto_init()
 	file_weir_v1_changes_proto_init()
 	file_weir_v1_cluster_proto_init()

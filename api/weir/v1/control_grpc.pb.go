@@ -30,6 +30,8 @@ const (
 	Control_WatchRun_FullMethodName           = "/weir.v1.Control/WatchRun"
 	Control_CancelRun_FullMethodName          = "/weir.v1.Control/CancelRun"
 	Control_RetryRun_FullMethodName           = "/weir.v1.Control/RetryRun"
+	Control_ListApprovals_FullMethodName      = "/weir.v1.Control/ListApprovals"
+	Control_DecideApproval_FullMethodName     = "/weir.v1.Control/DecideApproval"
 	Control_ScaleRun_FullMethodName           = "/weir.v1.Control/ScaleRun"
 	Control_ListSegments_FullMethodName       = "/weir.v1.Control/ListSegments"
 	Control_EndStream_FullMethodName          = "/weir.v1.Control/EndStream"
@@ -146,6 +148,10 @@ type ControlClient interface {
 	CancelRun(ctx context.Context, in *CancelRunRequest, opts ...grpc.CallOption) (*CancelRunResponse, error)
 	// Resumes a failed or cancelled run.
 	RetryRun(ctx context.Context, in *RetryRunRequest, opts ...grpc.CallOption) (*RetryRunResponse, error)
+	// Lists the approve steps that are waiting for a decision.
+	ListApprovals(ctx context.Context, in *ListApprovalsRequest, opts ...grpc.CallOption) (*ListApprovalsResponse, error)
+	// Approves or rejects a pending approval.
+	DecideApproval(ctx context.Context, in *DecideApprovalRequest, opts ...grpc.CallOption) (*DecideApprovalResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(ctx context.Context, in *ScaleRunRequest, opts ...grpc.CallOption) (*ScaleRunResponse, error)
 	// ListSegments returns the files that a streaming training job reads, in order.
@@ -414,6 +420,26 @@ func (c *controlClient) RetryRun(ctx context.Context, in *RetryRunRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RetryRunResponse)
 	err := c.cc.Invoke(ctx, Control_RetryRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListApprovals(ctx context.Context, in *ListApprovalsRequest, opts ...grpc.CallOption) (*ListApprovalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListApprovalsResponse)
+	err := c.cc.Invoke(ctx, Control_ListApprovals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) DecideApproval(ctx context.Context, in *DecideApprovalRequest, opts ...grpc.CallOption) (*DecideApprovalResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DecideApprovalResponse)
+	err := c.cc.Invoke(ctx, Control_DecideApproval_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1407,6 +1433,10 @@ type ControlServer interface {
 	CancelRun(context.Context, *CancelRunRequest) (*CancelRunResponse, error)
 	// Resumes a failed or cancelled run.
 	RetryRun(context.Context, *RetryRunRequest) (*RetryRunResponse, error)
+	// Lists the approve steps that are waiting for a decision.
+	ListApprovals(context.Context, *ListApprovalsRequest) (*ListApprovalsResponse, error)
+	// Approves or rejects a pending approval.
+	DecideApproval(context.Context, *DecideApprovalRequest) (*DecideApprovalResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error)
 	// ListSegments returns the files that a streaming training job reads, in order.
@@ -1608,6 +1638,12 @@ func (UnimplementedControlServer) CancelRun(context.Context, *CancelRunRequest) 
 }
 func (UnimplementedControlServer) RetryRun(context.Context, *RetryRunRequest) (*RetryRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryRun not implemented")
+}
+func (UnimplementedControlServer) ListApprovals(context.Context, *ListApprovalsRequest) (*ListApprovalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListApprovals not implemented")
+}
+func (UnimplementedControlServer) DecideApproval(context.Context, *DecideApprovalRequest) (*DecideApprovalResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecideApproval not implemented")
 }
 func (UnimplementedControlServer) ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScaleRun not implemented")
@@ -2051,6 +2087,42 @@ func _Control_RetryRun_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).RetryRun(ctx, req.(*RetryRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListApprovals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListApprovalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListApprovals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListApprovals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListApprovals(ctx, req.(*ListApprovalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_DecideApproval_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecideApprovalRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).DecideApproval(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_DecideApproval_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).DecideApproval(ctx, req.(*DecideApprovalRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3664,6 +3736,14 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RetryRun",
 			Handler:    _Control_RetryRun_Handler,
+		},
+		{
+			MethodName: "ListApprovals",
+			Handler:    _Control_ListApprovals_Handler,
+		},
+		{
+			MethodName: "DecideApproval",
+			Handler:    _Control_DecideApproval_Handler,
 		},
 		{
 			MethodName: "ScaleRun",

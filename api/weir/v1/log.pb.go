@@ -98,6 +98,7 @@ type Entry struct {
 	//	*Entry_Late
 	//	*Entry_ChangeJobs
 	//	*Entry_Preempt
+	//	*Entry_DecideApproval
 	//	*Entry_RemoveRuns
 	//	*Entry_RunsPurged
 	//	*Entry_SetStoreQuota
@@ -691,6 +692,15 @@ func (x *Entry) GetPreempt() *Preemptions {
 	return nil
 }
 
+func (x *Entry) GetDecideApproval() *ApprovalDecision {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_DecideApproval); ok {
+			return x.DecideApproval
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetRemoveRuns() *RunRemoval {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_RemoveRuns); ok {
@@ -987,6 +997,11 @@ type Entry_Preempt struct {
 	Preempt *Preemptions `protobuf:"bytes,200,opt,name=preempt,proto3,oneof"`
 }
 
+type Entry_DecideApproval struct {
+	// Since log format 6.
+	DecideApproval *ApprovalDecision `protobuf:"bytes,930,opt,name=decide_approval,json=decideApproval,proto3,oneof"`
+}
+
 type Entry_RemoveRuns struct {
 	// Since log format 6, as are the next two fields.
 	RemoveRuns *RunRemoval `protobuf:"bytes,380,opt,name=remove_runs,json=removeRuns,proto3,oneof"`
@@ -1119,6 +1134,8 @@ func (*Entry_Late) isEntry_Command() {}
 func (*Entry_ChangeJobs) isEntry_Command() {}
 
 func (*Entry_Preempt) isEntry_Command() {}
+
+func (*Entry_DecideApproval) isEntry_Command() {}
 
 func (*Entry_RemoveRuns) isEntry_Command() {}
 
@@ -1887,6 +1904,8 @@ type RunRetry struct {
 	Step string `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
 	// All steps of the run as submitted.
 	Steps []*Step `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The user who changes inputs or settings; see Run.editors. Since log format 6.
+	Editor string `protobuf:"bytes,930,opt,name=editor,proto3" json:"editor,omitempty"`
 	// Steps whose inputs changed. Since log format 3.
 	Changed []string `protobuf:"bytes,20,rep,name=changed,proto3" json:"changed,omitempty"`
 	// All inputs and files of the run, if any changed. Since log format 3.
@@ -1955,6 +1974,13 @@ func (x *RunRetry) GetSteps() []*Step {
 		return x.Steps
 	}
 	return nil
+}
+
+func (x *RunRetry) GetEditor() string {
+	if x != nil {
+		return x.Editor
+	}
+	return ""
 }
 
 func (x *RunRetry) GetChanged() []string {
@@ -3926,7 +3952,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x8f\x1c\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xd6\x1c\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4004,7 +4030,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x04late\x18\xaa\x01 \x01(\v2\x11.weir.v1.TaskLateH\x00R\x04late\x127\n" +
 	"\vchange_jobs\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobsChangeH\x00R\n" +
 	"changeJobs\x121\n" +
-	"\apreempt\x18\xc8\x01 \x01(\v2\x14.weir.v1.PreemptionsH\x00R\apreempt\x127\n" +
+	"\apreempt\x18\xc8\x01 \x01(\v2\x14.weir.v1.PreemptionsH\x00R\apreempt\x12E\n" +
+	"\x0fdecide_approval\x18\xa2\a \x01(\v2\x19.weir.v1.ApprovalDecisionH\x00R\x0edecideApproval\x127\n" +
 	"\vremove_runs\x18\xfc\x02 \x01(\v2\x13.weir.v1.RunRemovalH\x00R\n" +
 	"removeRuns\x127\n" +
 	"\vruns_purged\x18\xfd\x02 \x01(\v2\x13.weir.v1.RunsPurgedH\x00R\n" +
@@ -4067,11 +4094,12 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\fCoordinators\x128\n" +
 	"\fcoordinators\x18\x01 \x03(\v2\x14.weir.v1.CoordinatorR\fcoordinators\x12\x19\n" +
 	"\btls_only\x18d \x01(\bR\atlsOnly\x12%\n" +
-	"\x0efounded_format\x18e \x01(\rR\rfoundedFormat\"\xe4\x03\n" +
+	"\x0efounded_format\x18e \x01(\rR\rfoundedFormat\"\xfd\x03\n" +
 	"\bRunRetry\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12#\n" +
-	"\x05steps\x18\x03 \x03(\v2\r.weir.v1.StepR\x05steps\x12\x18\n" +
+	"\x05steps\x18\x03 \x03(\v2\r.weir.v1.StepR\x05steps\x12\x17\n" +
+	"\x06editor\x18\xa2\a \x01(\tR\x06editor\x12\x18\n" +
 	"\achanged\x18\x14 \x03(\tR\achanged\x125\n" +
 	"\x06inputs\x18\x15 \x03(\v2\x1d.weir.v1.RunRetry.InputsEntryR\x06inputs\x12(\n" +
 	"\x05files\x18\x16 \x03(\v2\x12.weir.v1.InputFileR\x05files\x12-\n" +
@@ -4351,34 +4379,35 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*TaskLate)(nil),                // 72: weir.v1.TaskLate
 	(*JobsChange)(nil),              // 73: weir.v1.JobsChange
 	(*Preemptions)(nil),             // 74: weir.v1.Preemptions
-	(*RunRemoval)(nil),              // 75: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 76: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 77: weir.v1.SetStoreQuotaRequest
-	(*StreamAppend)(nil),            // 78: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 79: weir.v1.StreamEnd
-	(*Coordinator)(nil),             // 80: weir.v1.Coordinator
-	(*Layout)(nil),                  // 81: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 82: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 83: weir.v1.Step
-	(*InputFile)(nil),               // 84: weir.v1.InputFile
-	(*Content)(nil),                 // 85: weir.v1.Content
-	(*NameUse)(nil),                 // 86: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 87: weir.v1.StreamRewind
-	(*Resources)(nil),               // 88: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 89: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 90: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 91: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 92: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 93: weir.v1.ModelVersion
-	(*Access)(nil),                  // 94: weir.v1.Access
-	(*LogArchive)(nil),              // 95: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 96: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 97: weir.v1.StoreState
-	(RunState)(0),                   // 98: weir.v1.RunState
-	(*LoggedData)(nil),              // 99: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 100: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 101: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 102: weir.v1.LoggedMetric
+	(*ApprovalDecision)(nil),        // 75: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 76: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 77: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 78: weir.v1.SetStoreQuotaRequest
+	(*StreamAppend)(nil),            // 79: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 80: weir.v1.StreamEnd
+	(*Coordinator)(nil),             // 81: weir.v1.Coordinator
+	(*Layout)(nil),                  // 82: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 83: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 84: weir.v1.Step
+	(*InputFile)(nil),               // 85: weir.v1.InputFile
+	(*Content)(nil),                 // 86: weir.v1.Content
+	(*NameUse)(nil),                 // 87: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 88: weir.v1.StreamRewind
+	(*Resources)(nil),               // 89: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 90: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 91: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 92: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 93: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 94: weir.v1.ModelVersion
+	(*Access)(nil),                  // 95: weir.v1.Access
+	(*LogArchive)(nil),              // 96: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 97: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 98: weir.v1.StoreState
+	(RunState)(0),                   // 99: weir.v1.RunState
+	(*LoggedData)(nil),              // 100: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 101: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 102: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 103: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4436,81 +4465,82 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	72,  // 52: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
 	73,  // 53: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
 	74,  // 54: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	75,  // 55: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	76,  // 56: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	77,  // 57: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	78,  // 58: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	79,  // 59: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	80,  // 60: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 61: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	63,  // 62: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 63: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 64: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	81,  // 65: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	82,  // 66: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 67: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 68: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 69: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 70: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 71: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	80,  // 72: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	83,  // 73: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 74: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	84,  // 75: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	85,  // 76: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	86,  // 77: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	87,  // 78: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	88,  // 79: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 80: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 81: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 82: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	88,  // 83: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	88,  // 84: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 85: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	89,  // 86: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	90,  // 87: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	91,  // 88: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 89: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	92,  // 90: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	93,  // 91: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 92: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 93: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 94: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	92,  // 95: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	80,  // 96: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 97: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 98: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 99: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 100: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	92,  // 101: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	94,  // 102: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	95,  // 103: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	64,  // 104: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	96,  // 105: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	67,  // 106: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	68,  // 107: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	69,  // 108: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	97,  // 109: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 110: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 111: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 112: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	98,  // 113: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 114: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 115: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 116: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 117: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	99,  // 118: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	100, // 119: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 120: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	101, // 121: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 122: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 123: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	102, // 124: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	125, // [125:125] is the sub-list for method output_type
-	125, // [125:125] is the sub-list for method input_type
-	125, // [125:125] is the sub-list for extension type_name
-	125, // [125:125] is the sub-list for extension extendee
-	0,   // [0:125] is the sub-list for field type_name
+	75,  // 55: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	76,  // 56: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	77,  // 57: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	78,  // 58: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	79,  // 59: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	80,  // 60: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	81,  // 61: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 62: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	63,  // 63: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	44,  // 64: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	3,   // 65: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	82,  // 66: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	83,  // 67: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 68: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 69: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 70: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 71: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 72: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	81,  // 73: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	84,  // 74: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 75: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	85,  // 76: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	86,  // 77: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	87,  // 78: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	88,  // 79: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	89,  // 80: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 81: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 82: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 83: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	89,  // 84: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	89,  // 85: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 86: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	90,  // 87: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	91,  // 88: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	92,  // 89: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 90: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	93,  // 91: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	94,  // 92: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 93: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 94: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 95: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	93,  // 96: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	81,  // 97: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 98: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 99: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 100: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 101: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	93,  // 102: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	95,  // 103: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	96,  // 104: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	64,  // 105: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	97,  // 106: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	67,  // 107: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	68,  // 108: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	69,  // 109: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	98,  // 110: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	39,  // 111: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 112: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 113: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	99,  // 114: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 115: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 116: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 117: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 118: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	100, // 119: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	101, // 120: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 121: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	102, // 122: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 123: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 124: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	103, // 125: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	126, // [126:126] is the sub-list for method output_type
+	126, // [126:126] is the sub-list for method input_type
+	126, // [126:126] is the sub-list for extension type_name
+	126, // [126:126] is the sub-list for extension extendee
+	0,   // [0:126] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4519,6 +4549,7 @@ func file_weir_v1_log_proto_init() {
 		return
 	}
 	file_weir_v1_access_proto_init()
+	file_weir_v1_approval_proto_init()
 	file_weir_v1_control_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()
@@ -4595,6 +4626,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_Late)(nil),
 		(*Entry_ChangeJobs)(nil),
 		(*Entry_Preempt)(nil),
+		(*Entry_DecideApproval)(nil),
 		(*Entry_RemoveRuns)(nil),
 		(*Entry_RunsPurged)(nil),
 		(*Entry_SetStoreQuota)(nil),

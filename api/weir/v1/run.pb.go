@@ -1242,6 +1242,10 @@ type Step struct {
 	Cached []*CachedResult `protobuf:"bytes,521,rep,name=cached,proto3" json:"cached,omitempty"`
 	// Set for a command that has saved a checkpoint or lost a process. Since log format 6.
 	CommandProgress *CommandProgress `protobuf:"bytes,570,opt,name=command_progress,json=commandProgress,proto3" json:"command_progress,omitempty"`
+	// Set once an approve step has asked for a decision. Since log format 6, as is the next field.
+	Approval *Approval `protobuf:"bytes,930,opt,name=approval,proto3" json:"approval,omitempty"`
+	// The step is an approve step, or its child runs contain one.
+	NeedsApproval bool `protobuf:"varint,931,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
@@ -1613,6 +1617,20 @@ func (x *Step) GetCommandProgress() *CommandProgress {
 		return x.CommandProgress
 	}
 	return nil
+}
+
+func (x *Step) GetApproval() *Approval {
+	if x != nil {
+		return x.Approval
+	}
+	return nil
+}
+
+func (x *Step) GetNeedsApproval() bool {
+	if x != nil {
+		return x.NeedsApproval
+	}
+	return false
 }
 
 func (x *Step) GetPython() *PythonEnvironment {
@@ -2905,6 +2923,8 @@ type Run struct {
 	Packs bool `protobuf:"varint,43,opt,name=packs,proto3" json:"packs,omitempty"`
 	// The step cache is bypassed: every step runs, even if another run has already computed its result.
 	Fresh bool `protobuf:"varint,90,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// The users who have retried the run with other inputs or settings, if it needs approval. Since log format 6.
+	Editors []string `protobuf:"bytes,930,rep,name=editors,proto3" json:"editors,omitempty"`
 	// Data that programs have logged to the run.
 	Logged   *Logged  `protobuf:"bytes,92,opt,name=logged,proto3" json:"logged,omitempty"`
 	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
@@ -3250,6 +3270,13 @@ func (x *Run) GetFresh() bool {
 		return x.Fresh
 	}
 	return false
+}
+
+func (x *Run) GetEditors() []string {
+	if x != nil {
+		return x.Editors
+	}
+	return nil
 }
 
 func (x *Run) GetLogged() *Logged {
@@ -5438,7 +5465,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5521,7 +5548,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\x86\x10\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xde\x10\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5579,7 +5606,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fstarts_short\x18\xcc\x01 \x01(\bR\vstartsShort\x12.\n" +
 	"\bsoftware\x18\x88\x04 \x01(\v2\x11.weir.v1.SoftwareR\bsoftware\x12.\n" +
 	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12D\n" +
-	"\x10command_progress\x18\xba\x04 \x01(\v2\x18.weir.v1.CommandProgressR\x0fcommandProgress\x123\n" +
+	"\x10command_progress\x18\xba\x04 \x01(\v2\x18.weir.v1.CommandProgressR\x0fcommandProgress\x12.\n" +
+	"\bapproval\x18\xa2\a \x01(\v2\x11.weir.v1.ApprovalR\bapproval\x12&\n" +
+	"\x0eneeds_approval\x18\xa3\a \x01(\bR\rneedsApproval\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
@@ -5701,7 +5730,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xa7\x10\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xc2\x10\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -5753,7 +5782,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"ownFolders\x12'\n" +
 	"\x04code\x18* \x03(\v2\x13.weir.v1.CodeFolderR\x04code\x12\x14\n" +
 	"\x05packs\x18+ \x01(\bR\x05packs\x12\x14\n" +
-	"\x05fresh\x18Z \x01(\bR\x05fresh\x12'\n" +
+	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x19\n" +
+	"\aeditors\x18\xa2\a \x03(\tR\aeditors\x12'\n" +
 	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12&\n" +
@@ -6144,16 +6174,17 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Software)(nil),              // 66: weir.v1.Software
 	(*CachedResult)(nil),          // 67: weir.v1.CachedResult
 	(*CommandProgress)(nil),       // 68: weir.v1.CommandProgress
-	(*PythonEnvironment)(nil),     // 69: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 70: weir.v1.Stream
-	(*Logged)(nil),                // 71: weir.v1.Logged
-	(*JobControl)(nil),            // 72: weir.v1.JobControl
-	(*Trial)(nil),                 // 73: weir.v1.Trial
-	(*ServedVersion)(nil),         // 74: weir.v1.ServedVersion
-	(*Layout)(nil),                // 75: weir.v1.Layout
-	(*Measures)(nil),              // 76: weir.v1.Measures
-	(*LabelWindow)(nil),           // 77: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 78: weir.v1.RemovedRun
+	(*Approval)(nil),              // 69: weir.v1.Approval
+	(*PythonEnvironment)(nil),     // 70: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 71: weir.v1.Stream
+	(*Logged)(nil),                // 72: weir.v1.Logged
+	(*JobControl)(nil),            // 73: weir.v1.JobControl
+	(*Trial)(nil),                 // 74: weir.v1.Trial
+	(*ServedVersion)(nil),         // 75: weir.v1.ServedVersion
+	(*Layout)(nil),                // 76: weir.v1.Layout
+	(*Measures)(nil),              // 77: weir.v1.Measures
+	(*LabelWindow)(nil),           // 78: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 79: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6191,103 +6222,104 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	66,  // 32: weir.v1.Step.software:type_name -> weir.v1.Software
 	67,  // 33: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
 	68,  // 34: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	69,  // 35: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	70,  // 36: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	14,  // 37: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 38: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 39: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 40: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 41: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 42: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 43: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 44: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 45: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 46: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 47: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 48: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 49: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 50: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 51: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 52: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 53: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 54: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 55: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 56: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 57: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 58: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 59: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 60: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 61: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 62: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 63: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 64: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 65: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 66: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 67: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 68: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 69: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 70: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 71: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 72: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 73: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 74: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	71,  // 75: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 76: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	72,  // 77: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 78: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 79: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 80: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 81: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 82: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 83: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 84: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 85: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 86: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 87: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 88: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 89: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 90: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	73,  // 91: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	74,  // 92: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 93: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 94: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	75,  // 95: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 96: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	76,  // 97: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	77,  // 98: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 99: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	74,  // 100: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 101: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 102: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 103: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 104: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 105: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 106: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 107: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 108: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 109: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 110: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 111: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 112: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 113: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 114: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 115: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 116: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 117: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 118: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	78,  // 119: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 120: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 121: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 122: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 123: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 124: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 125: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 126: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	127, // [127:127] is the sub-list for method output_type
-	127, // [127:127] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	69,  // 35: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	70,  // 36: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	71,  // 37: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	14,  // 38: weir.v1.Children.list:type_name -> weir.v1.Child
+	0,   // 39: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 40: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 41: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 42: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 43: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 44: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 45: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 46: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 47: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 48: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 49: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 50: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 51: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 52: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 53: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 54: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 55: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 56: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 57: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 58: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 59: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 60: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 61: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 62: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 63: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 64: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 65: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 66: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 67: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 68: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 69: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 70: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 71: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 72: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 73: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	23,  // 74: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 75: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	72,  // 76: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 77: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	73,  // 78: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 79: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 80: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 81: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 82: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 83: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 84: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 85: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 86: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 87: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 88: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 89: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 90: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 91: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	74,  // 92: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	75,  // 93: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 94: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 95: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	76,  // 96: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 97: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	77,  // 98: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	78,  // 99: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 100: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	75,  // 101: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 102: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 103: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 104: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 105: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 106: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 107: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 108: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 109: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 110: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 111: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 112: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 113: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 114: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 115: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 116: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 117: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 118: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 119: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	79,  // 120: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 121: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 122: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 123: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 124: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 125: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 126: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 127: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	128, // [128:128] is the sub-list for method output_type
+	128, // [128:128] is the sub-list for method input_type
+	128, // [128:128] is the sub-list for extension type_name
+	128, // [128:128] is the sub-list for extension extendee
+	0,   // [0:128] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6295,6 +6327,7 @@ func file_weir_v1_run_proto_init() {
 	if File_weir_v1_run_proto != nil {
 		return
 	}
+	file_weir_v1_approval_proto_init()
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_labels_proto_init()
