@@ -234,7 +234,10 @@ type SubmitRunRequest struct {
 	// Overrides the priority in the spec.
 	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
 	// Conditions for starting the run; unset to start immediately.
-	Terms         *JobTerms `protobuf:"bytes,220,opt,name=terms,proto3" json:"terms,omitempty"`
+	Terms *JobTerms `protobuf:"bytes,220,opt,name=terms,proto3" json:"terms,omitempty"`
+	// The run's logical time: a date or a time in the zone of the workflow's cron trigger, or an RFC 3339 time. A date
+	// means its first scheduled time, or else its start. Default: that of "like", or else now.
+	Time          string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -407,6 +410,13 @@ func (x *SubmitRunRequest) GetTerms() *JobTerms {
 		return x.Terms
 	}
 	return nil
+}
+
+func (x *SubmitRunRequest) GetTime() string {
+	if x != nil {
+		return x.Time
+	}
+	return ""
 }
 
 type SubmitRunResponse struct {
@@ -3808,6 +3818,13 @@ type Schedule struct {
 	Authority *ScheduleAuthority `protobuf:"bytes,131,opt,name=authority,proto3" json:"authority,omitempty"`
 	// Why the schedule starts no runs until a user takes it over; empty unless it is suspended. Since log format 6.
 	Suspended string `protobuf:"bytes,132,opt,name=suspended,proto3" json:"suspended,omitempty"`
+	// Which scheduled times run after an outage or a pause: "all", "latest" or "none". If it is empty, the latest one runs
+	// after an outage, and none after a pause. Since log format 6, as are the next two fields.
+	CatchUp string `protobuf:"bytes,900,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
+	// See Run.deadline_ms.
+	DeadlineMs uint64 `protobuf:"varint,901,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// The current or last backfill.
+	Backfill *Backfill `protobuf:"bytes,902,opt,name=backfill,proto3" json:"backfill,omitempty"`
 	// The registered names behind the values that the request took from its base. Since log format 6.
 	Names         []*NameUse `protobuf:"bytes,270,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3991,6 +4008,27 @@ func (x *Schedule) GetSuspended() string {
 	return ""
 }
 
+func (x *Schedule) GetCatchUp() string {
+	if x != nil {
+		return x.CatchUp
+	}
+	return ""
+}
+
+func (x *Schedule) GetDeadlineMs() uint64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *Schedule) GetBackfill() *Backfill {
+	if x != nil {
+		return x.Backfill
+	}
+	return nil
+}
+
 func (x *Schedule) GetNames() []*NameUse {
 	if x != nil {
 		return x.Names
@@ -4091,7 +4129,11 @@ type Firing struct {
 	// See Run.chain.
 	Chain []string `protobuf:"bytes,4,rep,name=chain,proto3" json:"chain,omitempty"`
 	// The version that triggered the firing. The run uses it wherever the spec references that name, as in clicks@latest.
-	Version       *NameUse `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	Version *NameUse `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	// The logical time that a user specified, or that of the triggering run. Since log format 6, as is the next field.
+	LogicalTime *LogicalTime `protobuf:"bytes,900,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
+	// See Run.deadline_at. If it is unset, the deadline counts from the submission of the run.
+	DeadlineAt    *timestamppb.Timestamp `protobuf:"bytes,901,opt,name=deadline_at,json=deadlineAt,proto3" json:"deadline_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4157,6 +4199,20 @@ func (x *Firing) GetChain() []string {
 func (x *Firing) GetVersion() *NameUse {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *Firing) GetLogicalTime() *LogicalTime {
+	if x != nil {
+		return x.LogicalTime
+	}
+	return nil
+}
+
+func (x *Firing) GetDeadlineAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeadlineAt
 	}
 	return nil
 }
@@ -4363,7 +4419,9 @@ type ChangeScheduleRequest struct {
 	// Schedule name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The action: pause, resume, trigger, take_over or remove.
-	Action        ScheduleAction `protobuf:"varint,3,opt,name=action,proto3,enum=weir.v1.ScheduleAction" json:"action,omitempty"`
+	Action ScheduleAction `protobuf:"varint,3,opt,name=action,proto3,enum=weir.v1.ScheduleAction" json:"action,omitempty"`
+	// For trigger: the run's logical time, as in SubmitRunRequest. Default: now.
+	Time          string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4417,6 +4475,13 @@ func (x *ChangeScheduleRequest) GetAction() ScheduleAction {
 		return x.Action
 	}
 	return ScheduleAction_SCHEDULE_ACTION_UNSPECIFIED
+}
+
+func (x *ChangeScheduleRequest) GetTime() string {
+	if x != nil {
+		return x.Time
+	}
+	return ""
 }
 
 type ChangeScheduleResponse struct {
@@ -5125,10 +5190,10 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xdd\a\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
 	"\x10SubmitRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1b\n" +
@@ -5151,7 +5216,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x15\n" +
 	"\x05drill\x18\xaa\x01 \x01(\tR\x05drill\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12(\n" +
-	"\x05terms\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobTermsR\x05terms\x1a9\n" +
+	"\x05terms\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobTermsR\x05terms\x12\x13\n" +
+	"\x04time\x18\x84\a \x01(\tR\x04time\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -5418,7 +5484,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05alias\x18\x04 \x01(\tR\x05alias\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\".\n" +
 	"\x10SetAliasResponse\x12\x1a\n" +
-	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xaa\x06\n" +
+	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\x98\a\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\arequest\x12&\n" +
@@ -5443,20 +5509,27 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\tdescribed\x182 \x03(\tR\tdescribed\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x129\n" +
 	"\tauthority\x18\x83\x01 \x01(\v2\x1a.weir.v1.ScheduleAuthorityR\tauthority\x12\x1d\n" +
-	"\tsuspended\x18\x84\x01 \x01(\tR\tsuspended\x12'\n" +
+	"\tsuspended\x18\x84\x01 \x01(\tR\tsuspended\x12\x1a\n" +
+	"\bcatch_up\x18\x84\a \x01(\tR\acatchUp\x12 \n" +
+	"\vdeadline_ms\x18\x85\a \x01(\x04R\n" +
+	"deadlineMs\x12.\n" +
+	"\bbackfill\x18\x86\a \x01(\v2\x11.weir.v1.BackfillR\bbackfill\x12'\n" +
 	"\x05names\x18\x8e\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\"k\n" +
 	"\x05Start\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\tR\x04data\x12\x14\n" +
 	"\x05model\x18\x04 \x01(\tR\x05model\x12\x10\n" +
-	"\x03run\x18\x05 \x01(\tR\x03run\"\xa8\x01\n" +
+	"\x03run\x18\x05 \x01(\tR\x03run\"\xa0\x02\n" +
 	"\x06Firing\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x14\n" +
 	"\x05chain\x18\x04 \x03(\tR\x05chain\x12*\n" +
-	"\aversion\x18\x05 \x01(\v2\x10.weir.v1.NameUseR\aversion\"`\n" +
+	"\aversion\x18\x05 \x01(\v2\x10.weir.v1.NameUseR\aversion\x128\n" +
+	"\flogical_time\x18\x84\a \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12<\n" +
+	"\vdeadline_at\x18\x85\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"deadlineAt\"`\n" +
 	"\x12PutScheduleRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12+\n" +
@@ -5467,12 +5540,13 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x14ListSchedulesRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
 	"\x15ListSchedulesResponse\x12/\n" +
-	"\tschedules\x18\x01 \x03(\v2\x11.weir.v1.ScheduleR\tschedules\"{\n" +
+	"\tschedules\x18\x01 \x03(\v2\x11.weir.v1.ScheduleR\tschedules\"\x90\x01\n" +
 	"\x15ChangeScheduleRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12/\n" +
-	"\x06action\x18\x03 \x01(\x0e2\x17.weir.v1.ScheduleActionR\x06action\"\x18\n" +
+	"\x06action\x18\x03 \x01(\x0e2\x17.weir.v1.ScheduleActionR\x06action\x12\x13\n" +
+	"\x04time\x18\x84\a \x01(\tR\x04time\"\x18\n" +
 	"\x16ChangeScheduleResponse\">\n" +
 	"\x12LocateFilesRequest\x12(\n" +
 	"\x05files\x18\x01 \x03(\v2\x12.weir.v1.InputFileR\x05files\"-\n" +
@@ -5523,7 +5597,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xd99\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xcc;\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5609,6 +5683,9 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vPutSchedule\x12\x1b.weir.v1.PutScheduleRequest\x1a\x1c.weir.v1.PutScheduleResponse\x12N\n" +
 	"\rListSchedules\x12\x1d.weir.v1.ListSchedulesRequest\x1a\x1e.weir.v1.ListSchedulesResponse\x12Q\n" +
 	"\x0eChangeSchedule\x12\x1e.weir.v1.ChangeScheduleRequest\x1a\x1f.weir.v1.ChangeScheduleResponse\x12N\n" +
+	"\rStartBackfill\x12\x1d.weir.v1.StartBackfillRequest\x1a\x1e.weir.v1.StartBackfillResponse\x12Q\n" +
+	"\x0eCancelBackfill\x12\x1e.weir.v1.CancelBackfillRequest\x1a\x1f.weir.v1.CancelBackfillResponse\x12N\n" +
+	"\rListIntervals\x12\x1d.weir.v1.ListIntervalsRequest\x1a\x1e.weir.v1.ListIntervalsResponse\x12N\n" +
 	"\rCheckWorkflow\x12\x1d.weir.v1.CheckWorkflowRequest\x1a\x1e.weir.v1.CheckWorkflowResponse\x12H\n" +
 	"\vInspectData\x12\x1b.weir.v1.InspectDataRequest\x1a\x1c.weir.v1.InspectDataResponse\x12T\n" +
 	"\x0fProposeWorkflow\x12\x1f.weir.v1.ProposeWorkflowRequest\x1a .weir.v1.ProposeWorkflowResponse\x12H\n" +
@@ -5765,145 +5842,153 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*NamedVersion)(nil),               // 104: weir.v1.NamedVersion
 	(RunState)(0),                      // 105: weir.v1.RunState
 	(*ScheduleAuthority)(nil),          // 106: weir.v1.ScheduleAuthority
-	(*NameUse)(nil),                    // 107: weir.v1.NameUse
-	(*Content)(nil),                    // 108: weir.v1.Content
-	(*TeamStoreUsage)(nil),             // 109: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),           // 110: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),         // 111: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),          // 112: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),       // 113: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),      // 114: weir.v1.DecideApprovalRequest
-	(*ListSegmentsRequest)(nil),        // 115: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),           // 116: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),          // 117: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),           // 118: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),           // 119: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),            // 120: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),          // 121: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),            // 122: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),          // 123: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),        // 124: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),           // 125: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),        // 126: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),            // 127: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 128: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 129: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 130: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 131: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),           // 132: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),            // 133: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 134: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 135: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 136: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 137: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 138: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 139: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 140: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 141: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 142: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 143: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 144: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 145: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 146: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 147: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 148: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 149: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 150: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 151: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 152: weir.v1.ShareNameRequest
-	(*CheckWorkflowRequest)(nil),       // 153: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 154: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 155: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 156: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 157: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 158: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 159: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 160: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 161: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 162: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 163: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 164: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 165: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 166: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 167: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 168: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 169: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 170: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 171: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 172: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 173: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 174: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 175: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 176: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 177: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 178: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 179: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 180: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),      // 181: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),     // 182: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),       // 183: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),          // 184: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),         // 185: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 186: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 187: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 188: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 189: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 190: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 191: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 192: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 193: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),       // 194: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),           // 195: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 196: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 197: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 198: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 199: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 200: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 201: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 202: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 203: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 204: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 205: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 206: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 207: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 208: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 209: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 210: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 211: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 212: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 213: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 214: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 215: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 216: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 217: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 218: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 219: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 220: weir.v1.ShareNameResponse
-	(*CheckWorkflowResponse)(nil),      // 221: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 222: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 223: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 224: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 225: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 226: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 227: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 228: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 229: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 230: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 231: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 232: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 233: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 234: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 235: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 236: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 237: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 238: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 239: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 240: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 241: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 242: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 243: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 244: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 245: weir.v1.BackUpResponse
+	(*Backfill)(nil),                   // 107: weir.v1.Backfill
+	(*NameUse)(nil),                    // 108: weir.v1.NameUse
+	(*LogicalTime)(nil),                // 109: weir.v1.LogicalTime
+	(*Content)(nil),                    // 110: weir.v1.Content
+	(*TeamStoreUsage)(nil),             // 111: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),           // 112: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),         // 113: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),          // 114: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),       // 115: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),      // 116: weir.v1.DecideApprovalRequest
+	(*ListSegmentsRequest)(nil),        // 117: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),           // 118: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),          // 119: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),           // 120: weir.v1.ShowTimesRequest
+	(*SubmitJobRequest)(nil),           // 121: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),            // 122: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),          // 123: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),            // 124: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),          // 125: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),        // 126: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),           // 127: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),        // 128: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),            // 129: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),          // 130: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),          // 131: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),          // 132: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),         // 133: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),           // 134: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),            // 135: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),         // 136: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),       // 137: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),             // 138: weir.v1.PredictRequest
+	(*ListQueueRequest)(nil),           // 139: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 140: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 141: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 142: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 143: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 144: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 145: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 146: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 147: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 148: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 149: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 150: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 151: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 152: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 153: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 154: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),       // 155: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),      // 156: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),       // 157: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),       // 158: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 159: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 160: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 161: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 162: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 163: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 164: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 165: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 166: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 167: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 168: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 169: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 170: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 171: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 172: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 173: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 174: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 175: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 176: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 177: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 178: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 179: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 180: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 181: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 182: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 183: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 184: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 185: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),      // 186: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),     // 187: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),       // 188: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),          // 189: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),         // 190: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 191: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 192: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 193: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 194: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 195: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 196: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 197: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 198: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),       // 199: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),           // 200: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 201: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 202: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 203: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 204: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),          // 205: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),           // 206: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 207: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 208: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 209: weir.v1.PredictResponse
+	(*ListQueueResponse)(nil),          // 210: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 211: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 212: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 213: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 214: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 215: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 216: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 217: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 218: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 219: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 220: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 221: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 222: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 223: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 224: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 225: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),      // 226: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),     // 227: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),      // 228: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),      // 229: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 230: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 231: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 232: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 233: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 234: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 235: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 236: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 237: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 238: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 239: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 240: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 241: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 242: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 243: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 244: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 245: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 246: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 247: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 248: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 249: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 250: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 251: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 252: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 253: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -5963,228 +6048,237 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	94,  // 54: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
 	105, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
 	106, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	107, // 57: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	94,  // 58: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	107, // 59: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	3,   // 60: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 61: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 62: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 63: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 64: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 65: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	108, // 66: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 67: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 68: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	109, // 69: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	94,  // 70: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 71: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 72: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	110, // 73: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 74: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 75: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	111, // 76: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	112, // 77: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 78: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 79: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 80: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	113, // 81: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	114, // 82: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	15,  // 83: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	115, // 84: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	116, // 85: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	117, // 86: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 87: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	118, // 88: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	119, // 89: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	120, // 90: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	121, // 91: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	122, // 92: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 93: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	123, // 94: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	124, // 95: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	125, // 96: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 97: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	126, // 98: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	127, // 99: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	128, // 100: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	129, // 101: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	130, // 102: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	131, // 103: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 104: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 105: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	132, // 106: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 107: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 108: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 109: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 110: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 111: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	133, // 112: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	134, // 113: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	135, // 114: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	136, // 115: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	137, // 116: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	138, // 117: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	139, // 118: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	140, // 119: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 120: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	141, // 121: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	142, // 122: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	143, // 123: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	144, // 124: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	145, // 125: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	146, // 126: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 127: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	147, // 128: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 129: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 130: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	148, // 131: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	149, // 132: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	150, // 133: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	151, // 134: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 135: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 136: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 137: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 138: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	152, // 139: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 140: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 141: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 142: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	153, // 143: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	154, // 144: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	155, // 145: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 146: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 147: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 148: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 149: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 150: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	156, // 151: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	157, // 152: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	158, // 153: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	159, // 154: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	160, // 155: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	161, // 156: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	162, // 157: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	163, // 158: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	164, // 159: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	165, // 160: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	166, // 161: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	167, // 162: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	168, // 163: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	169, // 164: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	170, // 165: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	171, // 166: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	172, // 167: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	173, // 168: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	174, // 169: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	175, // 170: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	176, // 171: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	177, // 172: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 173: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	178, // 174: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 175: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 176: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	179, // 177: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	180, // 178: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 179: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 180: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 181: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	181, // 182: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	182, // 183: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 184: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	183, // 185: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	184, // 186: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	185, // 187: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 188: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	186, // 189: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	187, // 190: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	188, // 191: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	189, // 192: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	190, // 193: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 194: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	191, // 195: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	192, // 196: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	193, // 197: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 198: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	194, // 199: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	195, // 200: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	196, // 201: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	197, // 202: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	198, // 203: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	199, // 204: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 205: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 206: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	200, // 207: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 208: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 209: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 210: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 211: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 212: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	201, // 213: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	202, // 214: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	203, // 215: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	204, // 216: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	205, // 217: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	206, // 218: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	207, // 219: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	208, // 220: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 221: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	209, // 222: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	210, // 223: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	211, // 224: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	212, // 225: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	213, // 226: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	214, // 227: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 228: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	215, // 229: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 230: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 231: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	216, // 232: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	217, // 233: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	218, // 234: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	219, // 235: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 236: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 237: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 238: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 239: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	220, // 240: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 241: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 242: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 243: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	221, // 244: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	222, // 245: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	223, // 246: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 247: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 248: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 249: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 250: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 251: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	224, // 252: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	225, // 253: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	226, // 254: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	227, // 255: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	228, // 256: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	229, // 257: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	230, // 258: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	231, // 259: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	232, // 260: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	233, // 261: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	234, // 262: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	235, // 263: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	236, // 264: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	237, // 265: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	238, // 266: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	239, // 267: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	240, // 268: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	241, // 269: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	242, // 270: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	243, // 271: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	244, // 272: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	245, // 273: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	173, // [173:274] is the sub-list for method output_type
-	72,  // [72:173] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	107, // 57: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	108, // 58: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	94,  // 59: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	108, // 60: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	109, // 61: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	94,  // 62: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 63: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 64: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	56,  // 65: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 66: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	85,  // 67: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	68,  // 68: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	110, // 69: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	74,  // 70: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	75,  // 71: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	111, // 72: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	94,  // 73: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	75,  // 74: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 75: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	112, // 76: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 77: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 78: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	113, // 79: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	114, // 80: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 81: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 82: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 83: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	115, // 84: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	116, // 85: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	15,  // 86: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	117, // 87: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	118, // 88: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	119, // 89: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 90: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	120, // 91: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	121, // 92: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	122, // 93: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	123, // 94: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	124, // 95: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 96: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	125, // 97: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	126, // 98: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	127, // 99: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 100: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	128, // 101: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	129, // 102: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	130, // 103: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	131, // 104: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	132, // 105: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	133, // 106: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 107: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 108: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	134, // 109: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 110: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 111: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 112: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 113: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 114: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	135, // 115: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	136, // 116: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	137, // 117: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	138, // 118: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	139, // 119: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	140, // 120: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	141, // 121: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	142, // 122: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 123: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	143, // 124: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	144, // 125: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	145, // 126: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	146, // 127: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	147, // 128: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	148, // 129: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 130: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	149, // 131: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 132: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 133: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	150, // 134: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	151, // 135: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	152, // 136: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	153, // 137: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 138: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 139: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 140: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 141: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	154, // 142: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 143: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 144: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 145: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	155, // 146: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	156, // 147: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	157, // 148: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	158, // 149: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	159, // 150: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	160, // 151: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 152: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 153: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 154: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 155: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 156: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	161, // 157: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	162, // 158: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	163, // 159: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	164, // 160: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	165, // 161: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	166, // 162: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	167, // 163: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	168, // 164: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	169, // 165: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	170, // 166: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	171, // 167: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	172, // 168: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	173, // 169: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	174, // 170: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	175, // 171: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	176, // 172: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	177, // 173: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	178, // 174: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	179, // 175: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	180, // 176: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	181, // 177: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	182, // 178: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 179: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	183, // 180: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 181: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 182: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	184, // 183: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	185, // 184: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 185: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 186: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 187: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	186, // 188: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	187, // 189: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 190: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	188, // 191: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	189, // 192: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	190, // 193: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 194: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	191, // 195: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	192, // 196: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	193, // 197: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	194, // 198: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	195, // 199: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 200: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	196, // 201: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	197, // 202: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	198, // 203: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 204: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	199, // 205: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	200, // 206: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	201, // 207: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	202, // 208: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	203, // 209: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	204, // 210: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 211: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 212: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	205, // 213: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 214: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 215: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 216: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 217: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 218: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	206, // 219: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	207, // 220: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	208, // 221: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	209, // 222: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	210, // 223: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	211, // 224: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	212, // 225: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	213, // 226: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 227: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	214, // 228: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	215, // 229: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	216, // 230: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	217, // 231: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	218, // 232: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	219, // 233: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 234: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	220, // 235: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 236: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 237: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	221, // 238: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	222, // 239: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	223, // 240: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	224, // 241: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 242: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 243: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 244: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 245: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	225, // 246: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 247: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 248: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 249: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	226, // 250: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	227, // 251: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	228, // 252: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	229, // 253: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	230, // 254: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	231, // 255: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 256: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 257: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 258: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 259: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 260: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	232, // 261: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	233, // 262: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	234, // 263: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	235, // 264: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	236, // 265: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	237, // 266: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	238, // 267: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	239, // 268: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	240, // 269: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	241, // 270: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	242, // 271: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	243, // 272: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	244, // 273: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	245, // 274: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	246, // 275: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	247, // 276: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	248, // 277: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	249, // 278: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	250, // 279: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	251, // 280: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	252, // 281: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	253, // 282: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	179, // [179:283] is the sub-list for method output_type
+	75,  // [75:179] is the sub-list for method input_type
+	75,  // [75:75] is the sub-list for extension type_name
+	75,  // [75:75] is the sub-list for extension extendee
+	0,   // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6194,6 +6288,7 @@ func file_weir_v1_control_proto_init() {
 	}
 	file_weir_v1_approval_proto_init()
 	file_weir_v1_ask_proto_init()
+	file_weir_v1_backfill_proto_init()
 	file_weir_v1_changes_proto_init()
 	file_weir_v1_cluster_proto_init()
 	file_weir_v1_curves_proto_init()
@@ -6205,6 +6300,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_join_proto_init()
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_login_proto_init()
 	file_weir_v1_loglines_proto_init()
 	file_weir_v1_needs_proto_init()

@@ -92,6 +92,9 @@ const (
 	Control_PutSchedule_FullMethodName        = "/weir.v1.Control/PutSchedule"
 	Control_ListSchedules_FullMethodName      = "/weir.v1.Control/ListSchedules"
 	Control_ChangeSchedule_FullMethodName     = "/weir.v1.Control/ChangeSchedule"
+	Control_StartBackfill_FullMethodName      = "/weir.v1.Control/StartBackfill"
+	Control_CancelBackfill_FullMethodName     = "/weir.v1.Control/CancelBackfill"
+	Control_ListIntervals_FullMethodName      = "/weir.v1.Control/ListIntervals"
 	Control_CheckWorkflow_FullMethodName      = "/weir.v1.Control/CheckWorkflow"
 	Control_InspectData_FullMethodName        = "/weir.v1.Control/InspectData"
 	Control_ProposeWorkflow_FullMethodName    = "/weir.v1.Control/ProposeWorkflow"
@@ -264,6 +267,12 @@ type ControlClient interface {
 	PutSchedule(ctx context.Context, in *PutScheduleRequest, opts ...grpc.CallOption) (*PutScheduleResponse, error)
 	ListSchedules(ctx context.Context, in *ListSchedulesRequest, opts ...grpc.CallOption) (*ListSchedulesResponse, error)
 	ChangeSchedule(ctx context.Context, in *ChangeScheduleRequest, opts ...grpc.CallOption) (*ChangeScheduleResponse, error)
+	// Runs a schedule's workflow for a range of past scheduled times.
+	StartBackfill(ctx context.Context, in *StartBackfillRequest, opts ...grpc.CallOption) (*StartBackfillResponse, error)
+	// Stops the backfill of a schedule, and cancels its active runs.
+	CancelBackfill(ctx context.Context, in *CancelBackfillRequest, opts ...grpc.CallOption) (*CancelBackfillResponse, error)
+	// Lists the runs of a schedule by logical time, including scheduled times without a run.
+	ListIntervals(ctx context.Context, in *ListIntervalsRequest, opts ...grpc.CallOption) (*ListIntervalsResponse, error)
 	// Validates a workflow and returns its errors, inputs and estimated cost, without running it.
 	CheckWorkflow(ctx context.Context, in *CheckWorkflowRequest, opts ...grpc.CallOption) (*CheckWorkflowResponse, error)
 	// Profiles a dataset and proposes a starter workflow.
@@ -1091,6 +1100,36 @@ func (c *controlClient) ChangeSchedule(ctx context.Context, in *ChangeScheduleRe
 	return out, nil
 }
 
+func (c *controlClient) StartBackfill(ctx context.Context, in *StartBackfillRequest, opts ...grpc.CallOption) (*StartBackfillResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartBackfillResponse)
+	err := c.cc.Invoke(ctx, Control_StartBackfill_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CancelBackfill(ctx context.Context, in *CancelBackfillRequest, opts ...grpc.CallOption) (*CancelBackfillResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelBackfillResponse)
+	err := c.cc.Invoke(ctx, Control_CancelBackfill_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListIntervals(ctx context.Context, in *ListIntervalsRequest, opts ...grpc.CallOption) (*ListIntervalsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListIntervalsResponse)
+	err := c.cc.Invoke(ctx, Control_ListIntervals_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) CheckWorkflow(ctx context.Context, in *CheckWorkflowRequest, opts ...grpc.CallOption) (*CheckWorkflowResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckWorkflowResponse)
@@ -1549,6 +1588,12 @@ type ControlServer interface {
 	PutSchedule(context.Context, *PutScheduleRequest) (*PutScheduleResponse, error)
 	ListSchedules(context.Context, *ListSchedulesRequest) (*ListSchedulesResponse, error)
 	ChangeSchedule(context.Context, *ChangeScheduleRequest) (*ChangeScheduleResponse, error)
+	// Runs a schedule's workflow for a range of past scheduled times.
+	StartBackfill(context.Context, *StartBackfillRequest) (*StartBackfillResponse, error)
+	// Stops the backfill of a schedule, and cancels its active runs.
+	CancelBackfill(context.Context, *CancelBackfillRequest) (*CancelBackfillResponse, error)
+	// Lists the runs of a schedule by logical time, including scheduled times without a run.
+	ListIntervals(context.Context, *ListIntervalsRequest) (*ListIntervalsResponse, error)
 	// Validates a workflow and returns its errors, inputs and estimated cost, without running it.
 	CheckWorkflow(context.Context, *CheckWorkflowRequest) (*CheckWorkflowResponse, error)
 	// Profiles a dataset and proposes a starter workflow.
@@ -1824,6 +1869,15 @@ func (UnimplementedControlServer) ListSchedules(context.Context, *ListSchedulesR
 }
 func (UnimplementedControlServer) ChangeSchedule(context.Context, *ChangeScheduleRequest) (*ChangeScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeSchedule not implemented")
+}
+func (UnimplementedControlServer) StartBackfill(context.Context, *StartBackfillRequest) (*StartBackfillResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartBackfill not implemented")
+}
+func (UnimplementedControlServer) CancelBackfill(context.Context, *CancelBackfillRequest) (*CancelBackfillResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelBackfill not implemented")
+}
+func (UnimplementedControlServer) ListIntervals(context.Context, *ListIntervalsRequest) (*ListIntervalsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListIntervals not implemented")
 }
 func (UnimplementedControlServer) CheckWorkflow(context.Context, *CheckWorkflowRequest) (*CheckWorkflowResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckWorkflow not implemented")
@@ -3172,6 +3226,60 @@ func _Control_ChangeSchedule_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_StartBackfill_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartBackfillRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).StartBackfill(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_StartBackfill_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).StartBackfill(ctx, req.(*StartBackfillRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_CancelBackfill_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelBackfillRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CancelBackfill(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CancelBackfill_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CancelBackfill(ctx, req.(*CancelBackfillRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListIntervals_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListIntervalsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListIntervals(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListIntervals_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListIntervals(ctx, req.(*ListIntervalsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_CheckWorkflow_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CheckWorkflowRequest)
 	if err := dec(in); err != nil {
@@ -3964,6 +4072,18 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeSchedule",
 			Handler:    _Control_ChangeSchedule_Handler,
+		},
+		{
+			MethodName: "StartBackfill",
+			Handler:    _Control_StartBackfill_Handler,
+		},
+		{
+			MethodName: "CancelBackfill",
+			Handler:    _Control_CancelBackfill_Handler,
+		},
+		{
+			MethodName: "ListIntervals",
+			Handler:    _Control_ListIntervals_Handler,
 		},
 		{
 			MethodName: "CheckWorkflow",

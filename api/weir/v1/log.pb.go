@@ -80,6 +80,7 @@ type Entry struct {
 	//	*Entry_ScheduleInstant
 	//	*Entry_ScheduleFailure
 	//	*Entry_ScheduleOwner
+	//	*Entry_ChangeBackfill
 	//	*Entry_Reuses
 	//	*Entry_AddJoinToken
 	//	*Entry_MachineJoined
@@ -530,6 +531,15 @@ func (x *Entry) GetScheduleOwner() *ScheduleOwner {
 	return nil
 }
 
+func (x *Entry) GetChangeBackfill() *BackfillChange {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_ChangeBackfill); ok {
+			return x.ChangeBackfill
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetReuses() *Reuses {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_Reuses); ok {
@@ -919,6 +929,10 @@ type Entry_ScheduleOwner struct {
 	ScheduleOwner *ScheduleOwner `protobuf:"bytes,77,opt,name=schedule_owner,json=scheduleOwner,proto3,oneof"`
 }
 
+type Entry_ChangeBackfill struct {
+	ChangeBackfill *BackfillChange `protobuf:"bytes,900,opt,name=change_backfill,json=changeBackfill,proto3,oneof"`
+}
+
 type Entry_Reuses struct {
 	// Since log format 3.
 	Reuses *Reuses `protobuf:"bytes,90,opt,name=reuses,proto3,oneof"`
@@ -1098,6 +1112,8 @@ func (*Entry_ScheduleInstant) isEntry_Command() {}
 func (*Entry_ScheduleFailure) isEntry_Command() {}
 
 func (*Entry_ScheduleOwner) isEntry_Command() {}
+
+func (*Entry_ChangeBackfill) isEntry_Command() {}
 
 func (*Entry_Reuses) isEntry_Command() {}
 
@@ -3263,7 +3279,9 @@ type ScheduleInstant struct {
 	Schedule string                 `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	Instant  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=instant,proto3" json:"instant,omitempty"`
 	// Number of earlier scheduled times that were missed because no coordinator was available.
-	Missed        uint64 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
+	Missed uint64 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
+	// The time itself was missed too, and starts no run. Since log format 6.
+	Skipped       bool `protobuf:"varint,900,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3317,6 +3335,13 @@ func (x *ScheduleInstant) GetMissed() uint64 {
 		return x.Missed
 	}
 	return 0
+}
+
+func (x *ScheduleInstant) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
 }
 
 // ScheduleFailure records why a firing started no run.
@@ -3952,7 +3977,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xd6\x1c\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x9b\x1d\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4009,7 +4034,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x0fchange_schedule\x18J \x01(\v2\x1e.weir.v1.ChangeScheduleRequestH\x00R\x0echangeSchedule\x12E\n" +
 	"\x10schedule_instant\x18K \x01(\v2\x18.weir.v1.ScheduleInstantH\x00R\x0fscheduleInstant\x12E\n" +
 	"\x10schedule_failure\x18L \x01(\v2\x18.weir.v1.ScheduleFailureH\x00R\x0fscheduleFailure\x12?\n" +
-	"\x0eschedule_owner\x18M \x01(\v2\x16.weir.v1.ScheduleOwnerH\x00R\rscheduleOwner\x12)\n" +
+	"\x0eschedule_owner\x18M \x01(\v2\x16.weir.v1.ScheduleOwnerH\x00R\rscheduleOwner\x12C\n" +
+	"\x0fchange_backfill\x18\x84\a \x01(\v2\x17.weir.v1.BackfillChangeH\x00R\x0echangeBackfill\x12)\n" +
 	"\x06reuses\x18Z \x01(\v2\x0f.weir.v1.ReusesH\x00R\x06reuses\x12:\n" +
 	"\x0eadd_join_token\x18n \x01(\v2\x12.weir.v1.JoinTokenH\x00R\faddJoinToken\x12>\n" +
 	"\x0emachine_joined\x18o \x01(\v2\x15.weir.v1.MachineEntryH\x00R\rmachineJoined\x12@\n" +
@@ -4218,11 +4244,12 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"sharedWith\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"{\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x96\x01\n" +
 	"\x0fScheduleInstant\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x124\n" +
 	"\ainstant\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ainstant\x12\x16\n" +
-	"\x06missed\x18\x03 \x01(\x04R\x06missed\"_\n" +
+	"\x06missed\x18\x03 \x01(\x04R\x06missed\x12\x19\n" +
+	"\askipped\x18\x84\a \x01(\bR\askipped\"_\n" +
 	"\x0fScheduleFailure\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x16\n" +
 	"\x06firing\x18\x02 \x01(\x04R\x06firing\x12\x18\n" +
@@ -4363,51 +4390,52 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*Schedule)(nil),                // 56: weir.v1.Schedule
 	(*ChangeScheduleRequest)(nil),   // 57: weir.v1.ChangeScheduleRequest
 	(*ScheduleOwner)(nil),           // 58: weir.v1.ScheduleOwner
-	(*JoinToken)(nil),               // 59: weir.v1.JoinToken
-	(*MachineEntry)(nil),            // 60: weir.v1.MachineEntry
-	(*SecretsChange)(nil),           // 61: weir.v1.SecretsChange
-	(*AccessChange)(nil),            // 62: weir.v1.AccessChange
-	(*ReserveNumbers)(nil),          // 63: weir.v1.ReserveNumbers
-	(*AuditBacklog)(nil),            // 64: weir.v1.AuditBacklog
-	(*JoinedMachine)(nil),           // 65: weir.v1.JoinedMachine
-	(*ShareNameRequest)(nil),        // 66: weir.v1.ShareNameRequest
-	(*QueueSettings)(nil),           // 67: weir.v1.QueueSettings
-	(*Usage)(nil),                   // 68: weir.v1.Usage
-	(*Heads)(nil),                   // 69: weir.v1.Heads
-	(*SetPriorityRequest)(nil),      // 70: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 71: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 72: weir.v1.TaskLate
-	(*JobsChange)(nil),              // 73: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 74: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 75: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 76: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 77: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 78: weir.v1.SetStoreQuotaRequest
-	(*StreamAppend)(nil),            // 79: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 80: weir.v1.StreamEnd
-	(*Coordinator)(nil),             // 81: weir.v1.Coordinator
-	(*Layout)(nil),                  // 82: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 83: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 84: weir.v1.Step
-	(*InputFile)(nil),               // 85: weir.v1.InputFile
-	(*Content)(nil),                 // 86: weir.v1.Content
-	(*NameUse)(nil),                 // 87: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 88: weir.v1.StreamRewind
-	(*Resources)(nil),               // 89: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 90: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 91: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 92: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 93: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 94: weir.v1.ModelVersion
-	(*Access)(nil),                  // 95: weir.v1.Access
-	(*LogArchive)(nil),              // 96: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 97: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 98: weir.v1.StoreState
-	(RunState)(0),                   // 99: weir.v1.RunState
-	(*LoggedData)(nil),              // 100: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 101: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 102: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 103: weir.v1.LoggedMetric
+	(*BackfillChange)(nil),          // 59: weir.v1.BackfillChange
+	(*JoinToken)(nil),               // 60: weir.v1.JoinToken
+	(*MachineEntry)(nil),            // 61: weir.v1.MachineEntry
+	(*SecretsChange)(nil),           // 62: weir.v1.SecretsChange
+	(*AccessChange)(nil),            // 63: weir.v1.AccessChange
+	(*ReserveNumbers)(nil),          // 64: weir.v1.ReserveNumbers
+	(*AuditBacklog)(nil),            // 65: weir.v1.AuditBacklog
+	(*JoinedMachine)(nil),           // 66: weir.v1.JoinedMachine
+	(*ShareNameRequest)(nil),        // 67: weir.v1.ShareNameRequest
+	(*QueueSettings)(nil),           // 68: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 69: weir.v1.Usage
+	(*Heads)(nil),                   // 70: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 71: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 72: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 73: weir.v1.TaskLate
+	(*JobsChange)(nil),              // 74: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 75: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 76: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 77: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 78: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 79: weir.v1.SetStoreQuotaRequest
+	(*StreamAppend)(nil),            // 80: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 81: weir.v1.StreamEnd
+	(*Coordinator)(nil),             // 82: weir.v1.Coordinator
+	(*Layout)(nil),                  // 83: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 84: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 85: weir.v1.Step
+	(*InputFile)(nil),               // 86: weir.v1.InputFile
+	(*Content)(nil),                 // 87: weir.v1.Content
+	(*NameUse)(nil),                 // 88: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 89: weir.v1.StreamRewind
+	(*Resources)(nil),               // 90: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 91: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 92: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 93: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 94: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 95: weir.v1.ModelVersion
+	(*Access)(nil),                  // 96: weir.v1.Access
+	(*LogArchive)(nil),              // 97: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 98: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 99: weir.v1.StoreState
+	(RunState)(0),                   // 100: weir.v1.RunState
+	(*LoggedData)(nil),              // 101: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 102: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 103: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 104: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4447,100 +4475,101 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
 	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
 	58,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
-	5,   // 37: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	59,  // 38: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	60,  // 39: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	61,  // 40: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	62,  // 41: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
-	1,   // 42: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	63,  // 43: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
-	64,  // 44: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
-	65,  // 45: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
-	66,  // 46: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	67,  // 47: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
-	68,  // 48: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	69,  // 49: weir.v1.Entry.heads:type_name -> weir.v1.Heads
-	70,  // 50: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	71,  // 51: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	72,  // 52: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	73,  // 53: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	74,  // 54: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	75,  // 55: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	76,  // 56: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	77,  // 57: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	78,  // 58: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	79,  // 59: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	80,  // 60: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	81,  // 61: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 62: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	63,  // 63: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 64: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 65: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	82,  // 66: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	83,  // 67: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 68: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 69: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 70: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 71: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 72: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	81,  // 73: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	84,  // 74: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 75: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	85,  // 76: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	86,  // 77: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	87,  // 78: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	88,  // 79: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	89,  // 80: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 81: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 82: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 83: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	89,  // 84: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	89,  // 85: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 86: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	90,  // 87: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	91,  // 88: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	92,  // 89: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 90: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	93,  // 91: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	94,  // 92: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 93: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 94: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 95: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	93,  // 96: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	81,  // 97: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 98: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 99: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 100: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 101: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	93,  // 102: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	95,  // 103: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	96,  // 104: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	64,  // 105: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	97,  // 106: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	67,  // 107: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	68,  // 108: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	69,  // 109: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	98,  // 110: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 111: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 112: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 113: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	99,  // 114: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 115: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 116: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 117: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 118: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	100, // 119: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	101, // 120: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 121: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	102, // 122: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 123: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 124: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	103, // 125: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	126, // [126:126] is the sub-list for method output_type
-	126, // [126:126] is the sub-list for method input_type
-	126, // [126:126] is the sub-list for extension type_name
-	126, // [126:126] is the sub-list for extension extendee
-	0,   // [0:126] is the sub-list for field type_name
+	59,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
+	5,   // 38: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
+	60,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	61,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	62,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	63,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	1,   // 43: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
+	64,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
+	65,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
+	66,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
+	67,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	68,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	69,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	70,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	71,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	72,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	73,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	74,  // 54: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	75,  // 55: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	76,  // 56: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	77,  // 57: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	78,  // 58: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	79,  // 59: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	80,  // 60: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	81,  // 61: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	82,  // 62: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 63: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	64,  // 64: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	44,  // 65: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	3,   // 66: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	83,  // 67: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	84,  // 68: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 69: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 70: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 71: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 72: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 73: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	82,  // 74: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	85,  // 75: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 76: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	86,  // 77: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	87,  // 78: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	88,  // 79: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	89,  // 80: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	90,  // 81: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 82: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 83: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 84: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	90,  // 85: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	90,  // 86: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 87: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	91,  // 88: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	92,  // 89: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	93,  // 90: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 91: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	94,  // 92: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	95,  // 93: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 94: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 95: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 96: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	94,  // 97: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	82,  // 98: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 99: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 100: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 101: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 102: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	94,  // 103: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	96,  // 104: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	97,  // 105: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	65,  // 106: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	98,  // 107: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	68,  // 108: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	69,  // 109: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	70,  // 110: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	99,  // 111: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	39,  // 112: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 113: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 114: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	100, // 115: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 116: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 117: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 118: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 119: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	101, // 120: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	102, // 121: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 122: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	103, // 123: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 124: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 125: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	104, // 126: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	127, // [127:127] is the sub-list for method output_type
+	127, // [127:127] is the sub-list for method input_type
+	127, // [127:127] is the sub-list for extension type_name
+	127, // [127:127] is the sub-list for extension extendee
+	0,   // [0:127] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4550,6 +4579,7 @@ func file_weir_v1_log_proto_init() {
 	}
 	file_weir_v1_access_proto_init()
 	file_weir_v1_approval_proto_init()
+	file_weir_v1_backfill_proto_init()
 	file_weir_v1_control_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()
@@ -4608,6 +4638,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_ScheduleInstant)(nil),
 		(*Entry_ScheduleFailure)(nil),
 		(*Entry_ScheduleOwner)(nil),
+		(*Entry_ChangeBackfill)(nil),
 		(*Entry_Reuses)(nil),
 		(*Entry_AddJoinToken)(nil),
 		(*Entry_MachineJoined)(nil),

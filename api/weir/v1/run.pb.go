@@ -2912,6 +2912,16 @@ type Run struct {
 	FiredAt *timestamppb.Timestamp `protobuf:"bytes,74,opt,name=fired_at,json=firedAt,proto3" json:"fired_at,omitempty"`
 	// The trigger if it was not a time, such as a new version of a dataset.
 	Cause string `protobuf:"bytes,75,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The time that the run is for. Unset for batch jobs and logged runs. Since log format 6, as are the next four fields.
+	LogicalTime *LogicalTime `protobuf:"bytes,900,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
+	// Backfill.id, if a backfill started the run.
+	Backfill uint64 `protobuf:"varint,901,opt,name=backfill,proto3" json:"backfill,omitempty"`
+	// The workflow's deadline; 0 for none.
+	DeadlineMs uint64 `protobuf:"varint,902,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// When the deadline expires. A retry sets it again.
+	DeadlineAt *timestamppb.Timestamp `protobuf:"bytes,903,opt,name=deadline_at,json=deadlineAt,proto3" json:"deadline_at,omitempty"`
+	// The run has failed, and ended at or after its deadline.
+	DeadlineMissed bool `protobuf:"varint,904,opt,name=deadline_missed,json=deadlineMissed,proto3" json:"deadline_missed,omitempty"`
 	// Reference to an InputFiles object that replaces files if the list is long.
 	FileList *Content `protobuf:"bytes,40,opt,name=file_list,json=fileList,proto3" json:"file_list,omitempty"`
 	// Each command has a separate work directory. Otherwise commands run in the agent's directory, as clients of release
@@ -3235,6 +3245,41 @@ func (x *Run) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *Run) GetLogicalTime() *LogicalTime {
+	if x != nil {
+		return x.LogicalTime
+	}
+	return nil
+}
+
+func (x *Run) GetBackfill() uint64 {
+	if x != nil {
+		return x.Backfill
+	}
+	return 0
+}
+
+func (x *Run) GetDeadlineMs() uint64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *Run) GetDeadlineAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DeadlineAt
+	}
+	return nil
+}
+
+func (x *Run) GetDeadlineMissed() bool {
+	if x != nil {
+		return x.DeadlineMissed
+	}
+	return false
 }
 
 func (x *Run) GetFileList() *Content {
@@ -5250,6 +5295,12 @@ type RunSummary struct {
 	MainMetricDirectionUnknown bool `protobuf:"varint,55,opt,name=main_metric_direction_unknown,json=mainMetricDirectionUnknown,proto3" json:"main_metric_direction_unknown,omitempty"`
 	// Digests of the models for which the run has an evaluation report.
 	EvaluatedModels []string `protobuf:"bytes,56,rep,name=evaluated_models,json=evaluatedModels,proto3" json:"evaluated_models,omitempty"`
+	// The schedule that started the run. The next three fields are set only for such runs.
+	Schedule    string       `protobuf:"bytes,900,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	LogicalTime *LogicalTime `protobuf:"bytes,901,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
+	// The names of the steps, and their states in the same order.
+	StepNames  []string    `protobuf:"bytes,902,rep,name=step_names,json=stepNames,proto3" json:"step_names,omitempty"`
+	StepStates []StepState `protobuf:"varint,903,rep,packed,name=step_states,json=stepStates,proto3,enum=weir.v1.StepState" json:"step_states,omitempty"`
 	// The owning team.
 	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5454,6 +5505,34 @@ func (x *RunSummary) GetEvaluatedModels() []string {
 	return nil
 }
 
+func (x *RunSummary) GetSchedule() string {
+	if x != nil {
+		return x.Schedule
+	}
+	return ""
+}
+
+func (x *RunSummary) GetLogicalTime() *LogicalTime {
+	if x != nil {
+		return x.LogicalTime
+	}
+	return nil
+}
+
+func (x *RunSummary) GetStepNames() []string {
+	if x != nil {
+		return x.StepNames
+	}
+	return nil
+}
+
+func (x *RunSummary) GetStepStates() []StepState {
+	if x != nil {
+		return x.StepStates
+	}
+	return nil
+}
+
 func (x *RunSummary) GetTeam() string {
 	if x != nil {
 		return x.Team
@@ -5465,7 +5544,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5730,7 +5809,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xc2\x10\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xa3\x12\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -5776,7 +5855,14 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06firing\x18H \x01(\x04R\x06firing\x12\x14\n" +
 	"\x05chain\x18I \x03(\tR\x05chain\x125\n" +
 	"\bfired_at\x18J \x01(\v2\x1a.google.protobuf.TimestampR\afiredAt\x12\x14\n" +
-	"\x05cause\x18K \x01(\tR\x05cause\x12-\n" +
+	"\x05cause\x18K \x01(\tR\x05cause\x128\n" +
+	"\flogical_time\x18\x84\a \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12\x1b\n" +
+	"\bbackfill\x18\x85\a \x01(\x04R\bbackfill\x12 \n" +
+	"\vdeadline_ms\x18\x86\a \x01(\x04R\n" +
+	"deadlineMs\x12<\n" +
+	"\vdeadline_at\x18\x87\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"deadlineAt\x12(\n" +
+	"\x0fdeadline_missed\x18\x88\a \x01(\bR\x0edeadlineMissed\x12-\n" +
 	"\tfile_list\x18( \x01(\v2\x10.weir.v1.ContentR\bfileList\x12\x1f\n" +
 	"\vown_folders\x18) \x01(\bR\n" +
 	"ownFolders\x12'\n" +
@@ -6001,7 +6087,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xce\b\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xfb\t\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -6032,7 +6118,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04name\x185 \x01(\tR\x04name\x12\x18\n" +
 	"\adeleted\x186 \x01(\bR\adeleted\x12A\n" +
 	"\x1dmain_metric_direction_unknown\x187 \x01(\bR\x1amainMetricDirectionUnknown\x12)\n" +
-	"\x10evaluated_models\x188 \x03(\tR\x0fevaluatedModels\x12\x13\n" +
+	"\x10evaluated_models\x188 \x03(\tR\x0fevaluatedModels\x12\x1b\n" +
+	"\bschedule\x18\x84\a \x01(\tR\bschedule\x128\n" +
+	"\flogical_time\x18\x85\a \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12\x1e\n" +
+	"\n" +
+	"step_names\x18\x86\a \x03(\tR\tstepNames\x124\n" +
+	"\vstep_states\x18\x87\a \x03(\x0e2\x12.weir.v1.StepStateR\n" +
+	"stepStates\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -6177,14 +6269,15 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Approval)(nil),              // 69: weir.v1.Approval
 	(*PythonEnvironment)(nil),     // 70: weir.v1.PythonEnvironment
 	(*Stream)(nil),                // 71: weir.v1.Stream
-	(*Logged)(nil),                // 72: weir.v1.Logged
-	(*JobControl)(nil),            // 73: weir.v1.JobControl
-	(*Trial)(nil),                 // 74: weir.v1.Trial
-	(*ServedVersion)(nil),         // 75: weir.v1.ServedVersion
-	(*Layout)(nil),                // 76: weir.v1.Layout
-	(*Measures)(nil),              // 77: weir.v1.Measures
-	(*LabelWindow)(nil),           // 78: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 79: weir.v1.RemovedRun
+	(*LogicalTime)(nil),           // 72: weir.v1.LogicalTime
+	(*Logged)(nil),                // 73: weir.v1.Logged
+	(*JobControl)(nil),            // 74: weir.v1.JobControl
+	(*Trial)(nil),                 // 75: weir.v1.Trial
+	(*ServedVersion)(nil),         // 76: weir.v1.ServedVersion
+	(*Layout)(nil),                // 77: weir.v1.Layout
+	(*Measures)(nil),              // 78: weir.v1.Measures
+	(*LabelWindow)(nil),           // 79: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 80: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6261,65 +6354,69 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	51,  // 71: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
 	26,  // 72: weir.v1.Run.names:type_name -> weir.v1.NameUse
 	58,  // 73: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	23,  // 74: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 75: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	72,  // 76: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 77: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	73,  // 78: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 79: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 80: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 81: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 82: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 83: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 84: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 85: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 86: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 87: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 88: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 89: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 90: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 91: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	74,  // 92: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	75,  // 93: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 94: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 95: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	76,  // 96: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 97: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	77,  // 98: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	78,  // 99: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 100: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	75,  // 101: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 102: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 103: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 104: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 105: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 106: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 107: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 108: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 109: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 110: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 111: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 112: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 113: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 114: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 115: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 116: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 117: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 118: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 119: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	79,  // 120: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 121: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 122: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 123: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 124: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 125: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 126: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 127: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	128, // [128:128] is the sub-list for method output_type
-	128, // [128:128] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	72,  // 74: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 75: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 76: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 77: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	73,  // 78: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 79: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	74,  // 80: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 81: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 82: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 83: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 84: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 85: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 86: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 87: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 88: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 89: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 90: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 91: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 92: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 93: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	75,  // 94: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	76,  // 95: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 96: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 97: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	77,  // 98: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 99: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	78,  // 100: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	79,  // 101: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 102: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	76,  // 103: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 104: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 105: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 106: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 107: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 108: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 109: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 110: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 111: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 112: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 113: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 114: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 115: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 116: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 117: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 118: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 119: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 120: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 121: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	80,  // 122: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 123: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 124: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 125: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 126: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 127: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 128: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 129: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	72,  // 130: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 131: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	132, // [132:132] is the sub-list for method output_type
+	132, // [132:132] is the sub-list for method input_type
+	132, // [132:132] is the sub-list for extension type_name
+	132, // [132:132] is the sub-list for extension extendee
+	0,   // [0:132] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6333,6 +6430,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
