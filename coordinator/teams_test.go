@@ -101,6 +101,12 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"GetReport": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.GetReportRequest{Run: of.run}, &weirv1.GetReportRequest{Model: of.name + "@1"}}
 	},
+	"CallEndpoint": func(of resources) []proto.Message {
+		return []proto.Message{
+			&weirv1.CallEndpointRequest{Model: of.name, Resource: "docs"},
+			&weirv1.CallEndpointRequest{Model: of.name + "@1", Resource: "predict", Body: []byte("{}")},
+		}
+	},
 	"Predict": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.PredictRequest{Model: of.name, Records: []string{`{"x":1}`}}}
 	},

@@ -5190,7 +5190,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
@@ -5597,7 +5597,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xcc;\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x99<\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5650,7 +5650,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\bListLoad\x12\x18.weir.v1.ListLoadRequest\x1a\x19.weir.v1.ListLoadResponse\x12H\n" +
 	"\vShowRecords\x12\x1b.weir.v1.ShowRecordsRequest\x1a\x1c.weir.v1.ShowRecordsResponse\x12N\n" +
 	"\rDescribeModel\x12\x1d.weir.v1.DescribeModelRequest\x1a\x1e.weir.v1.DescribeModelResponse\x12<\n" +
-	"\aPredict\x12\x17.weir.v1.PredictRequest\x1a\x18.weir.v1.PredictResponse\x12B\n" +
+	"\aPredict\x12\x17.weir.v1.PredictRequest\x1a\x18.weir.v1.PredictResponse\x12K\n" +
+	"\fCallEndpoint\x12\x1c.weir.v1.CallEndpointRequest\x1a\x1d.weir.v1.CallEndpointResponse\x12B\n" +
 	"\tListQueue\x12\x19.weir.v1.ListQueueRequest\x1a\x1a.weir.v1.ListQueueResponse\x12E\n" +
 	"\n" +
 	"ShowShares\x12\x1a.weir.v1.ShowSharesRequest\x1a\x1b.weir.v1.ShowSharesResponse\x12W\n" +
@@ -5874,121 +5875,123 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ShowRecordsRequest)(nil),         // 136: weir.v1.ShowRecordsRequest
 	(*DescribeModelRequest)(nil),       // 137: weir.v1.DescribeModelRequest
 	(*PredictRequest)(nil),             // 138: weir.v1.PredictRequest
-	(*ListQueueRequest)(nil),           // 139: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 140: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 141: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 142: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 143: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 144: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 145: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 146: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 147: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 148: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 149: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 150: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 151: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 152: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 153: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 154: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),       // 155: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),      // 156: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),       // 157: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),       // 158: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 159: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 160: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 161: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 162: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 163: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 164: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 165: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 166: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 167: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 168: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 169: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 170: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 171: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 172: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 173: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 174: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 175: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 176: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 177: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 178: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 179: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 180: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 181: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 182: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 183: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 184: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 185: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),      // 186: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),     // 187: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),       // 188: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),          // 189: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),         // 190: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 191: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 192: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 193: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 194: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 195: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 196: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 197: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 198: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),       // 199: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),           // 200: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 201: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 202: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 203: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 204: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 205: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 206: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 207: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 208: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 209: weir.v1.PredictResponse
-	(*ListQueueResponse)(nil),          // 210: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 211: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 212: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 213: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 214: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 215: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 216: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 217: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 218: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 219: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 220: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 221: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 222: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 223: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 224: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 225: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),      // 226: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),     // 227: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),      // 228: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),      // 229: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 230: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 231: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 232: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 233: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 234: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 235: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 236: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 237: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 238: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 239: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 240: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 241: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 242: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 243: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 244: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 245: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 246: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 247: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 248: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 249: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 250: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 251: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 252: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 253: weir.v1.BackUpResponse
+	(*CallEndpointRequest)(nil),        // 139: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),           // 140: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),          // 141: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),    // 142: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),         // 143: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),           // 144: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),         // 145: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),          // 146: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),     // 147: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),           // 148: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),      // 149: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),         // 150: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),          // 151: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),     // 152: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),  // 153: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),        // 154: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),           // 155: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),       // 156: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),      // 157: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),       // 158: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),       // 159: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),         // 160: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),     // 161: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),           // 162: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),       // 163: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),        // 164: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),         // 165: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),            // 166: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),           // 167: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),         // 168: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),          // 169: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),         // 170: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),           // 171: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),          // 172: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),        // 173: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),              // 174: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),        // 175: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),       // 176: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),        // 177: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),           // 178: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),               // 179: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),           // 180: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),         // 181: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),        // 182: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),              // 183: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),          // 184: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),        // 185: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),         // 186: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),      // 187: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),     // 188: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),       // 189: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),          // 190: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),         // 191: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),          // 192: weir.v1.ShowTimesResponse
+	(*SubmitJobResponse)(nil),          // 193: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),           // 194: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),         // 195: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),           // 196: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),         // 197: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),       // 198: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),          // 199: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),       // 200: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),           // 201: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),         // 202: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),         // 203: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),         // 204: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),        // 205: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),          // 206: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),           // 207: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),        // 208: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),      // 209: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),            // 210: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),       // 211: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),          // 212: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),         // 213: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),   // 214: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),        // 215: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),          // 216: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),        // 217: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),         // 218: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),    // 219: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),          // 220: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),     // 221: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),        // 222: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),         // 223: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),    // 224: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil), // 225: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),       // 226: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),          // 227: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),      // 228: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),     // 229: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),      // 230: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),      // 231: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),        // 232: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),    // 233: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),          // 234: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),      // 235: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),       // 236: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),        // 237: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),           // 238: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),          // 239: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),        // 240: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),         // 241: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),        // 242: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),          // 243: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),         // 244: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),       // 245: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),             // 246: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),       // 247: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),      // 248: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),       // 249: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),          // 250: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),              // 251: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),          // 252: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),        // 253: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),       // 254: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),             // 255: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6110,172 +6113,174 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	136, // 116: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
 	137, // 117: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
 	138, // 118: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	139, // 119: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	140, // 120: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	141, // 121: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	142, // 122: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 123: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	143, // 124: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	144, // 125: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	145, // 126: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	146, // 127: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	147, // 128: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	148, // 129: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 130: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	149, // 131: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 132: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 133: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	150, // 134: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	151, // 135: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	152, // 136: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	153, // 137: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 138: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 139: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 140: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 141: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	154, // 142: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 143: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 144: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 145: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	155, // 146: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	156, // 147: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	157, // 148: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	158, // 149: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	159, // 150: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	160, // 151: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 152: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 153: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 154: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 155: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 156: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	161, // 157: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	162, // 158: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	163, // 159: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	164, // 160: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	165, // 161: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	166, // 162: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	167, // 163: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	168, // 164: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	169, // 165: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	170, // 166: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	171, // 167: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	172, // 168: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	173, // 169: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	174, // 170: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	175, // 171: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	176, // 172: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	177, // 173: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	178, // 174: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	179, // 175: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	180, // 176: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	181, // 177: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	182, // 178: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 179: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	183, // 180: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 181: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 182: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	184, // 183: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	185, // 184: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 185: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 186: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 187: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	186, // 188: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	187, // 189: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 190: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	188, // 191: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	189, // 192: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	190, // 193: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 194: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	191, // 195: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	192, // 196: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	193, // 197: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	194, // 198: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	195, // 199: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 200: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	196, // 201: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	197, // 202: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	198, // 203: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 204: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	199, // 205: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	200, // 206: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	201, // 207: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	202, // 208: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	203, // 209: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	204, // 210: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 211: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 212: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	205, // 213: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 214: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 215: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 216: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 217: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 218: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	206, // 219: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	207, // 220: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	208, // 221: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	209, // 222: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	210, // 223: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	211, // 224: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	212, // 225: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	213, // 226: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 227: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	214, // 228: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	215, // 229: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	216, // 230: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	217, // 231: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	218, // 232: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	219, // 233: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 234: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	220, // 235: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 236: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 237: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	221, // 238: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	222, // 239: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	223, // 240: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	224, // 241: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 242: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 243: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 244: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 245: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	225, // 246: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 247: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 248: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 249: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	226, // 250: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	227, // 251: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	228, // 252: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	229, // 253: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	230, // 254: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	231, // 255: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 256: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 257: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 258: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 259: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 260: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	232, // 261: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	233, // 262: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	234, // 263: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	235, // 264: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	236, // 265: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	237, // 266: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	238, // 267: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	239, // 268: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	240, // 269: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	241, // 270: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	242, // 271: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	243, // 272: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	244, // 273: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	245, // 274: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	246, // 275: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	247, // 276: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	248, // 277: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	249, // 278: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	250, // 279: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	251, // 280: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	252, // 281: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	253, // 282: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	179, // [179:283] is the sub-list for method output_type
-	75,  // [75:179] is the sub-list for method input_type
+	139, // 119: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	140, // 120: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	141, // 121: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	142, // 122: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	143, // 123: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 124: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	144, // 125: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	145, // 126: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	146, // 127: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	147, // 128: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	148, // 129: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	149, // 130: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 131: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	150, // 132: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 133: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 134: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	151, // 135: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	152, // 136: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	153, // 137: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	154, // 138: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 139: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 140: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 141: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 142: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	155, // 143: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 144: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 145: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 146: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	156, // 147: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	157, // 148: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	158, // 149: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	159, // 150: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	160, // 151: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	161, // 152: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 153: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 154: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 155: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 156: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 157: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	162, // 158: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	163, // 159: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	164, // 160: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	165, // 161: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	166, // 162: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	167, // 163: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	168, // 164: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	169, // 165: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	170, // 166: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	171, // 167: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	172, // 168: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	173, // 169: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	174, // 170: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	175, // 171: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	176, // 172: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	177, // 173: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	178, // 174: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	179, // 175: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	180, // 176: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	181, // 177: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	182, // 178: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	183, // 179: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 180: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	184, // 181: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 182: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 183: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	185, // 184: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	186, // 185: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 186: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 187: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 188: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	187, // 189: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	188, // 190: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 191: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	189, // 192: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	190, // 193: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	191, // 194: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 195: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	192, // 196: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	193, // 197: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	194, // 198: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	195, // 199: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	196, // 200: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 201: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	197, // 202: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	198, // 203: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	199, // 204: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 205: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	200, // 206: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	201, // 207: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	202, // 208: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	203, // 209: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	204, // 210: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	205, // 211: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 212: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 213: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	206, // 214: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 215: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 216: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 217: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 218: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 219: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	207, // 220: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	208, // 221: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	209, // 222: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	210, // 223: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	211, // 224: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	212, // 225: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	213, // 226: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	214, // 227: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	215, // 228: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 229: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	216, // 230: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	217, // 231: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	218, // 232: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	219, // 233: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	220, // 234: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	221, // 235: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 236: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	222, // 237: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 238: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 239: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	223, // 240: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	224, // 241: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	225, // 242: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	226, // 243: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 244: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 245: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 246: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 247: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	227, // 248: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 249: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 250: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 251: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	228, // 252: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	229, // 253: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	230, // 254: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	231, // 255: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	232, // 256: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	233, // 257: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 258: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 259: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 260: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 261: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 262: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	234, // 263: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	235, // 264: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	236, // 265: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	237, // 266: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	238, // 267: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	239, // 268: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	240, // 269: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	241, // 270: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	242, // 271: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	243, // 272: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	244, // 273: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	245, // 274: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	246, // 275: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	247, // 276: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	248, // 277: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	249, // 278: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	250, // 279: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	251, // 280: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	252, // 281: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	253, // 282: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	254, // 283: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	255, // 284: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	180, // [180:285] is the sub-list for method output_type
+	75,  // [75:180] is the sub-list for method input_type
 	75,  // [75:75] is the sub-list for extension type_name
 	75,  // [75:75] is the sub-list for extension extendee
 	0,   // [0:75] is the sub-list for field type_name
@@ -6295,6 +6300,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_debug_proto_init()
 	file_weir_v1_drafts_proto_init()
 	file_weir_v1_drill_proto_init()
+	file_weir_v1_endpoint_proto_init()
 	file_weir_v1_explain_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_join_proto_init()

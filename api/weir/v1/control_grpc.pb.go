@@ -65,6 +65,7 @@ const (
 	Control_ShowRecords_FullMethodName        = "/weir.v1.Control/ShowRecords"
 	Control_DescribeModel_FullMethodName      = "/weir.v1.Control/DescribeModel"
 	Control_Predict_FullMethodName            = "/weir.v1.Control/Predict"
+	Control_CallEndpoint_FullMethodName       = "/weir.v1.Control/CallEndpoint"
 	Control_ListQueue_FullMethodName          = "/weir.v1.Control/ListQueue"
 	Control_ShowShares_FullMethodName         = "/weir.v1.Control/ShowShares"
 	Control_SetQueueSettings_FullMethodName   = "/weir.v1.Control/SetQueueSettings"
@@ -218,6 +219,8 @@ type ControlClient interface {
 	// Returns predictions for a few records. Applications should use the gateways, which serve thousands of requests per
 	// second.
 	Predict(ctx context.Context, in *PredictRequest, opts ...grpc.CallOption) (*PredictResponse, error)
+	// Forwards a request to the plain JSON endpoint of a model at a gateway.
+	CallEndpoint(ctx context.Context, in *CallEndpointRequest, opts ...grpc.CallOption) (*CallEndpointResponse, error)
 	// Lists waiting work in scheduling order, with reasons and expected start times.
 	ListQueue(ctx context.Context, in *ListQueueRequest, opts ...grpc.CallOption) (*ListQueueResponse, error)
 	// Returns the fair-share settings and usage of teams and users.
@@ -815,6 +818,16 @@ func (c *controlClient) Predict(ctx context.Context, in *PredictRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PredictResponse)
 	err := c.cc.Invoke(ctx, Control_Predict_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) CallEndpoint(ctx context.Context, in *CallEndpointRequest, opts ...grpc.CallOption) (*CallEndpointResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CallEndpointResponse)
+	err := c.cc.Invoke(ctx, Control_CallEndpoint_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1539,6 +1552,8 @@ type ControlServer interface {
 	// Returns predictions for a few records. Applications should use the gateways, which serve thousands of requests per
 	// second.
 	Predict(context.Context, *PredictRequest) (*PredictResponse, error)
+	// Forwards a request to the plain JSON endpoint of a model at a gateway.
+	CallEndpoint(context.Context, *CallEndpointRequest) (*CallEndpointResponse, error)
 	// Lists waiting work in scheduling order, with reasons and expected start times.
 	ListQueue(context.Context, *ListQueueRequest) (*ListQueueResponse, error)
 	// Returns the fair-share settings and usage of teams and users.
@@ -1788,6 +1803,9 @@ func (UnimplementedControlServer) DescribeModel(context.Context, *DescribeModelR
 }
 func (UnimplementedControlServer) Predict(context.Context, *PredictRequest) (*PredictResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Predict not implemented")
+}
+func (UnimplementedControlServer) CallEndpoint(context.Context, *CallEndpointRequest) (*CallEndpointResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CallEndpoint not implemented")
 }
 func (UnimplementedControlServer) ListQueue(context.Context, *ListQueueRequest) (*ListQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListQueue not implemented")
@@ -2743,6 +2761,24 @@ func _Control_Predict_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).Predict(ctx, req.(*PredictRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_CallEndpoint_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CallEndpointRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).CallEndpoint(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_CallEndpoint_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).CallEndpoint(ctx, req.(*CallEndpointRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3968,6 +4004,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Predict",
 			Handler:    _Control_Predict_Handler,
+		},
+		{
+			MethodName: "CallEndpoint",
+			Handler:    _Control_CallEndpoint_Handler,
 		},
 		{
 			MethodName: "ListQueue",

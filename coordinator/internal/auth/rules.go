@@ -123,6 +123,7 @@ var rules = map[string]Rule{
 	weirv1.Control_DescribeModel_FullMethodName:    readRule,
 	weirv1.Control_GetReport_FullMethodName:        readRule,
 	weirv1.Control_Predict_FullMethodName:          readRule,
+	weirv1.Control_CallEndpoint_FullMethodName:     readRule,
 	weirv1.Control_ShowCluster_FullMethodName:      readRule,
 	weirv1.Control_ListQueue_FullMethodName:        readRule,
 	weirv1.Control_ShowShares_FullMethodName:       readRule,
