@@ -222,6 +222,12 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 			}
 			return nil, fmt.Errorf("-p %s: the workflow has no such input (available: %s)", name, strings.Join(names, ", "))
 		}
+		if path, isFile := strings.CutPrefix(text, "@"); isFile && declared[i].Kind == workflow.List {
+			var err error
+			if text, err = readList(path); err != nil {
+				return nil, fmt.Errorf("-p %s: %w", name, err)
+			}
+		}
 		value, err := declared[i].Encode(text)
 		if err != nil {
 			return nil, fmt.Errorf("-p %s: %w", name, err)
@@ -229,6 +235,20 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 		values[name] = value
 	}
 	return values, nil
+}
+
+// readList returns the text of a file that holds the items of a list input.
+func readList(path string) (string, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer file.Close()
+	content, err := io.ReadAll(io.LimitReader(file, maxSpecBytes+1))
+	if len(content) > maxSpecBytes {
+		return "", fmt.Errorf("%s is larger than 1 MiB, the limit for a list; pass it as a file, and output its items from a step", path)
+	}
+	return string(content), err
 }
 
 // findFiles makes a path or glob absolute and hashes the files that it matches. A URL is returned unchanged. If this

@@ -241,7 +241,7 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 	if !strings.Contains(child.Body, "#") {
 		return child, bindInputs(child, step.Children.With)
 	}
-	child.Inputs = parent.Inputs
+	child.Inputs = withoutLists(parent.Inputs)
 	child.Results = make(map[string]string)
 	for _, output := range step.Children.Wanted {
 		switch {
@@ -298,6 +298,9 @@ func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	c := s.newCompiler(d, nil)
 	c.known = run.Around
 	c.inputs = d.declaredInputs()
+	for i := range c.inputs {
+		c.inputs[i].deferred = isInline && c.inputs[i].Kind == List // See withoutLists.
+	}
 	assignInputs(c.inputs, run.Inputs, &operator.Checker{Report: d.Report}, d.root.At)
 	var w *Workflow
 	if !isInline {

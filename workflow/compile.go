@@ -76,7 +76,9 @@ func (w *Workflow) Values() map[string]string {
 		}
 	}
 	for _, in := range w.inputs {
-		values[in.Name] = in.Value
+		if in.Kind != List || in.Value != "" { // See withoutLists.
+			values[in.Name] = in.Value
+		}
 	}
 	return values
 }
@@ -252,6 +254,9 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 // compileWorkflow compiles a whole file.
 func (c *compiler) compileWorkflow() *Workflow {
 	w := &Workflow{inputs: c.inputs}
+	if slices.ContainsFunc(c.inputs, func(in Input) bool { return in.Kind == List }) {
+		c.minEdition = max(c.minEdition, edition.ListValues)
+	}
 	if steps := c.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
 	}

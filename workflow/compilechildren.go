@@ -2,6 +2,7 @@ package workflow
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -206,17 +207,16 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 			c.applyDefault(f, d, in, values)
 			continue
 		}
-		value, ok := c.checker.Check(Type{Kind: in.Kind}, n, operator.Location{Path: "with." + in.Name, At: n.At})
+		value, ok := c.checker.Check(typeOfInput(in.Kind, in.items), n, operator.Location{Path: "with." + in.Name, At: n.At})
 		if !ok || in.Kind == "" {
 			in.Kind = "" // This suppresses follow-up problems.
 			continue
 		}
-		values[in.Name], _ = shared.checker.Check(Type{Kind: in.Kind}, n, operator.Location{Path: "with." + in.Name, At: n.At})
-		text, _ := value.(string)
-		if found, _ := expression.References(text); len(found) > 0 {
+		values[in.Name], _ = shared.checker.Check(typeOfInput(in.Kind, in.items), n, operator.Location{Path: "with." + in.Name, At: n.At})
+		if hasReferences(value) {
 			in.deferred = true
 		} else {
-			in.Value = syntax.EncodeJSON(unescapeValue(value))
+			in.Value = syntax.EncodeJSON(unescapeAll(value))
 		}
 	}
 	if with != nil {
@@ -233,12 +233,18 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 	return inner.compileWorkflow().steps
 }
 
-// unescapeValue unescapes a checked value if it is a string.
-func unescapeValue(value any) any {
-	if text, ok := value.(string); ok {
-		return expression.Unescape(text)
+// hasReferences reports whether a checked value contains a reference at any level.
+func hasReferences(value any) bool {
+	switch value := value.(type) {
+	case string:
+		found, _ := expression.References(value)
+		return len(found) > 0
+	case []any:
+		return slices.ContainsFunc(value, hasReferences)
+	case map[string]any:
+		return slices.ContainsFunc(slices.Collect(maps.Values(value)), hasReferences)
 	}
-	return value
+	return false
 }
 
 // applyDefault sets an input that the calling step omits to its default.
@@ -260,9 +266,5 @@ func (c *compiler) applyDefault(f syntax.Field, d *document, in *Input, values m
 		in.Kind = ""
 		return
 	}
-	value := in.value()
-	if text, ok := value.(string); ok {
-		value = expression.Escape(text)
-	}
-	values[in.Name] = value
+	values[in.Name], _ = c.literal(in.node(f.At)) // This escapes its strings.
 }

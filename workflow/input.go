@@ -13,10 +13,11 @@ import (
 )
 
 // inputKinds are the types that an input can have.
-var inputKinds = []string{string(File), string(Text), string(Integer), string(Number), string(Boolean)}
+var inputKinds = []string{string(File), string(Text), string(Integer), string(Number), string(Boolean), string(List)}
 
 var inputType = operator.ObjectOf(
 	Setting{Name: "type", Required: true, Type: operator.OneOf(inputKinds...), Doc: "Type of the value. For a file, the run records the content."},
+	Setting{Name: "items", Type: operator.OneOf(itemKinds...), Doc: "Type of the items of a list. Default: any JSON value."},
 	Setting{Name: "default", Type: Type{Kind: Any}, Doc: "Value to use if none is given at submission. A file path is relative to the workflow file."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the input."},
 )
@@ -29,7 +30,9 @@ type Input struct {
 	// Default and Value are JSON, or empty if there is none.
 	Default, Value string
 
-	at syntax.Span
+	// items is the kind of the items of a list, or empty if they may be any JSON value.
+	items Kind
+	at    syntax.Span
 	// deferred is set if the value will be known only when the run starts.
 	deferred bool
 }
@@ -52,6 +55,8 @@ func (in Input) Encode(text string) (string, error) {
 		if text == "true" || text == "false" {
 			return text, nil
 		}
+	case List:
+		return in.encodeList(text)
 	default:
 		return syntax.EncodeJSON(text), nil
 	}
@@ -125,8 +130,14 @@ func declaredInput(f syntax.Field, c *operator.Checker) Input {
 	}
 	settings := value.(map[string]any)
 	kind := Kind(settings["type"].(string))
+	if items, ok := settings["items"].(string); ok {
+		if in.items = Kind(items); kind != List {
+			c.Report(syntax.LocateSetting(f.Value, "items", f.At), "'items' applies only to an input of type list")
+			return in
+		}
+	}
 	if defaultValue := f.Value.Get("default"); defaultValue != nil {
-		value, ok := c.Check(Type{Kind: kind}, defaultValue, location.Field("default", defaultValue.At, false))
+		value, ok := c.Check(typeOfInput(kind, in.items), defaultValue, location.Field("default", defaultValue.At, false))
 		if !ok {
 			return in
 		}
@@ -161,7 +172,16 @@ func assignInputs(inputs []Input, values map[string]string, c *operator.Checker,
 			c.Report(in.at, "the value given for input %s is not JSON: %v", in.Name, err)
 			continue
 		}
-		if value, ok := c.Check(Type{Kind: in.Kind}, syntax.NodeOf(value, in.at), operator.Location{Path: "input " + in.Name, At: in.at}); ok {
+		n := syntax.NodeOf(value, in.at)
+		if in.Kind == List && n.IsBlobRef() { // A step has produced a long list, which is loaded where it is used.
+			in.Value, in.deferred = given, true
+			continue
+		}
+		if in.Kind == List && len(given) > maxListBytes {
+			c.Report(in.at, "input %s has %d bytes as JSON, but the limit for a list is %d; pass a file, and output its items from a step", in.Name, len(given), maxListBytes)
+			continue
+		}
+		if value, ok := c.Check(typeOfInput(in.Kind, in.items), n, operator.Location{Path: "input " + in.Name, At: in.at}); ok {
 			in.Value = syntax.EncodeJSON(value)
 		}
 	}

@@ -34,6 +34,9 @@ func (c *compiler) resolveReference(path []string, at syntax.Span) (operator.Ref
 		if in.deferred {
 			return operator.Referent{Kind: in.Kind}, true
 		}
+		if in.Kind == List { // Its items are checked against the setting, as those of a literal list are.
+			return operator.Referent{Value: in.node(at)}, true
+		}
 		return operator.Referent{Kind: in.Kind, Value: in.node(at)}, true
 	case "each":
 		return c.referToEach(name, at)

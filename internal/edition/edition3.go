@@ -56,6 +56,9 @@ const (
 	// FailureValues adds the references ${failure.step}, ${failure.reason}, ${run.number} and ${run.id}.
 	FailureValues Edition = 3
 
+	// ListValues adds inputs of type list, and passes a list or mapping from an input or a loop to a command as JSON.
+	ListValues Edition = 3
+
 	// PausedLoops lets successive halving pause and resume a custom training loop.
 	PausedLoops Edition = 3
 )

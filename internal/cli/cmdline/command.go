@@ -157,7 +157,7 @@ func (l *Lifetime) Proto() *durationpb.Duration {
 
 // AddParameterFlag defines the flag -p, which sets workflow inputs.
 func AddParameterFlag(cmd *cobra.Command, parameters *[]string) {
-	cmd.Flags().StringArrayVarP(parameters, "param", "p", nil, "workflow input as `name=value` (repeatable)")
+	cmd.Flags().StringArrayVarP(parameters, "param", "p", nil, "workflow input as `name=value`; a list is a,b or a JSON array or @FILE (repeatable)")
 }
 
 // NewRequestID returns a random idempotency key, so that a retried request takes effect only once.

@@ -52,6 +52,9 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 	case t.Kind == Text && target.isComposite():
 		c.MinEdition = max(c.MinEdition, edition.Names)
 		return forceString(n), true
+	case t.JSON && !target.FromStep && isCollection(target.Value):
+		c.MinEdition = max(c.MinEdition, edition.ListValues)
+		return syntax.NodeOf(target.Value.EmbeddedText(), n.At), false
 	}
 	c.MinEdition = max(c.MinEdition, t.editionFor(target.Kind))
 	switch {
@@ -67,7 +70,12 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 // isComposite reports whether the target is a list or a mapping, such as a model. A file is not, because the step that
 // reads it gets a path.
 func (r Referent) isComposite() bool {
-	return r.Kind.IsArtifact() || r.Kind == List || r.Kind == "" && r.FromStep && r.Value.Form == syntax.FormList || r.Kind == "" && r.FromStep && r.Value.Form == syntax.FormMapping && r.Value.Get("$file") == nil
+	return r.Kind.IsArtifact() || r.Kind == List || r.Kind == "" && r.FromStep && isCollection(r.Value)
+}
+
+// isCollection reports whether n is a known list, or a known mapping other than a file.
+func isCollection(n *syntax.Node) bool {
+	return n != nil && (n.Form == syntax.FormList || n.Form == syntax.FormMapping && n.Get("$file") == nil)
 }
 
 // forceString makes a reference expand to a JSON string instead of a list or mapping. It appends a space, which turns

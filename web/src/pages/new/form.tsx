@@ -14,9 +14,16 @@ function formatInput(value: unknown): string {
   return String(value).replace(/^\/stored\/[0-9a-f]{64}\//, '')
 }
 
-/** parseInput converts a field's text to a value. An invalid number is sent as a string, for the server to report. */
+/** parseInput converts a field's text to a value. An invalid number or list is sent as a string, for the server to report. */
 function parseInput(text: string, type?: string): unknown {
   if ((type === 'integer' || type === 'number') && text.trim() !== '' && Number.isFinite(Number(text))) return Number(text)
+  if (type === 'list') {
+    try {
+      return JSON.parse(text)
+    } catch {
+      return text
+    }
+  }
   return text
 }
 
@@ -65,7 +72,7 @@ export function Field({ input, label, untouched, problem, data, onChange }: Fiel
             type="text"
             inputMode={input.type === 'integer' ? 'numeric' : input.type === 'number' ? 'decimal' : undefined}
             list={input.type === 'file' ? `${id}-data` : undefined}
-            placeholder={input.type === 'file' ? 'Dataset, or path on the nodes' : input.type}
+            placeholder={input.type === 'file' ? 'Dataset, or path on the nodes' : input.type === 'list' ? '["a", "b"]' : input.type}
             value={text}
             spellCheck={false}
             onFocus={() => setTyping(true)}
