@@ -193,6 +193,43 @@ except ValueError as error:
 	}
 }
 
+// A value that does not match its annotation is an error, because JSON would silently turn it into another value.
+func TestTypedValuesAreRestoredOrRejected(t *testing.T) {
+	got, _ := interpret(t, "testdata", "-c", `
+import dataclasses, datetime as dt, enum, weir
+
+Plan = enum.Enum("Plan", {"FREE": "free"})
+Job = dataclasses.make_dataclass("Job", [("day", dt.date), ("plans", tuple[Plan, ...])])
+Nested = dataclasses.make_dataclass("Nested", [("table", weir.Table)])
+
+def check(annotation, value):
+    def take(x): return repr(x)
+    take.__annotations__ = {"x": annotation, "return": str}
+    try:
+        print(weir.workflow(lambda: weir.operator(take)(value), name="w").run()["value"])
+    except (TypeError, ValueError) as error:
+        print(str(error).split("take: ")[-1].split(";")[0])
+
+check(dict[str, Job], {"a": {"day": "2026-03-01", "plans": ["free"]}})
+check(list[dt.datetime], ["2026-03-01T03:00:00Z"])
+check(dict[str, Job], {"a": {"day": "2026-03-01", "plans": ["paid"]}})
+check(list[dt.date], ["2026-03-01T03:00:00Z"])
+check(dt.date, dt.datetime(2026, 3, 1, 3))
+check(dt.date | str, "2026-03-01")
+check(dict[str, Nested], {})`)
+	const want = `{'a': Job(day=datetime.date(2026, 3, 1), plans=(<Plan.FREE: 'free'>,))}
+[datetime.datetime(2026, 3, 1, 3, 0, tzinfo=datetime.timezone.utc)]
+plans: expected a value of Plan ('free'), got 'paid'
+expected a date such as 2026-03-01, got '2026-03-01T03:00:00Z'
+argument x expects date, got datetime.datetime(2026, 3, 1, 3, 0)
+parameter x has the unsupported type datetime.date | str
+parameter x has the unsupported type dict[str, types.Nested]
+`
+	if strings.ReplaceAll(got, "__main__.Nested", "types.Nested") != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
 // Operators accept models only as step outputs, so a local run adds a pass-through step for a function's model.
 func TestLocalRunPassesModelToCluster(t *testing.T) {
 	yaml, ok := interpret(t, "testdata", "-c", `

@@ -13,10 +13,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir import fitted, frames, task
+from weir import arrays, fitted, frames, task, values
 from weir.function import Function, location_of
 from weir.graph import PACKAGE
-from weir.kinds import Kind, to_builtin
+from weir.kinds import Kind
 from weir.source import is_installed
 
 
@@ -27,11 +27,11 @@ def call(function: Function, argv: Sequence[str]) -> None:
     """
     if len(argv) == 1 and argv[0].startswith("@"):  # The agent passes long argument lists in a file.
         argv = json.loads(Path(argv[0][1:]).read_text("utf-8"))
-    arguments = {name: _parse_value(function.parameters[name], name, text) for name, text in _parse_arguments(function, argv).items()}
-    outputs = function.named_outputs(function.function(**arguments))
-    values = {name: value for name, value in outputs.items() if not store(function.outputs or {}, name, value)}
-    if values:
-        task.output(**{name: to_builtin(value) for name, value in values.items()})
+    arguments = {name: _parse_value(function.arguments[name], name, text) for name, text in _parse_arguments(function, argv).items()}
+    outputs = function.invoke(arguments)
+    plain = {name: value for name, value in outputs.items() if not store(function.outputs or {}, name, value)}
+    if plain:
+        task.output(**values.encode(plain))
 
 
 def _parse_value(kind: Kind, name: str, text: str) -> Any:
@@ -47,14 +47,15 @@ def _parse_arguments(function: Function, argv: Sequence[str]) -> dict[str, str]:
     rest = list(argv)
     while rest:
         name, equals, text = rest.pop(0).partition("=")
-        known = ", ".join(f"--{name}" for name in function.parameters)
-        if not name.startswith("--") or name[2:].replace("-", "_") not in function.parameters:
+        known = ", ".join(f"--{name}" for name in function.arguments)
+        if not name.startswith("--") or name[2:].replace("-", "_") not in function.arguments:
             raise UsageError(f"{function.__name__}: unknown argument {name} (available: {known or 'none'})")
         if not equals and not rest:
             raise UsageError(f"{name}: missing value")
         found[name[2:].replace("-", "_")] = text if equals else rest.pop(0)
+    given = {name.partition(".")[0] for name in found}
     for name, parameter in function.signature.parameters.items():
-        if parameter.default is inspect.Parameter.empty and name not in found:
+        if parameter.default is inspect.Parameter.empty and name not in given:
             raise UsageError(f"{function.__name__}: missing required argument --{name}")
     return found
 
@@ -66,6 +67,8 @@ def store(kinds: Mapping[str, Kind], name: str, value: Any) -> bool:
         return False
     if kind.name == "table":
         frames.write(value, name)
+    elif kind.name == "array":
+        arrays.write(value, name)
     else:
         path = model_file(value, name) if kind.name == "model" else Path(value)
         if not path.exists():

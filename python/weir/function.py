@@ -6,12 +6,14 @@ import dataclasses
 import functools
 import inspect
 import sys
+import types
 import typing
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir.kinds import ANY, Kind, kind_of, to_builtin
+from weir import values
+from weir.kinds import ANY, Kind, has_nested_files, kind_of, to_builtin
 
 
 @dataclasses.dataclass(frozen=True)
@@ -58,6 +60,44 @@ class Function:
             found[name] = kind_of_parameter(self, parameter, self._hints)
         return found
 
+    def record_of(self, parameter: str) -> tuple[Any, bool]:
+        """Return the dataclass that a parameter takes, or None, and whether it takes a list of them."""
+        annotation = self.parameters[parameter].annotation
+        is_list = typing.get_origin(annotation) in (list, Sequence)
+        record = values.without_none(typing.get_args(annotation)[0]) if is_list else annotation
+        return record if dataclasses.is_dataclass(record) else None, is_list
+
+    @functools.cached_property
+    def arguments(self) -> dict[str, Kind]:
+        """The kinds of the command's arguments: the parameters, and the fields of dataclasses under names such as config.rate.
+
+        Each field is an argument of its own, so that it can be a file or come from another step. For a list of
+        dataclasses, each field is a list, as the outputs of a loop are.
+        """
+        found = dict(self.parameters)
+        for name in self.parameters:
+            record, is_list = self.record_of(name)
+            for field, annotation in values.fields(record).items() if record else ():
+                kind = kind_of(types.GenericAlias(list, annotation) if is_list else annotation)
+                if kind is None or has_nested_files(annotation):
+                    raise TypeError(f"{self}: field {field} of parameter {name} has the unsupported type {annotation!r}; {SUPPORTED_TYPES}")
+                found[f"{name}.{field}"] = kind
+            if not record and has_nested_files(self.parameters[name].annotation):
+                raise TypeError(f"{self}: parameter {name} has the unsupported type {self._hints[name]!r}; {SUPPORTED_TYPES}")
+        return found
+
+    def invoke(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Call the function with parsed arguments, and return its outputs by name."""
+        joined: dict[str, Any] = {}
+        fields: dict[str, dict[str, Any]] = {}
+        for name, value in arguments.items():
+            parameter, _, field = name.partition(".")
+            (fields.setdefault(parameter, {}) if field else joined)[field or parameter] = value
+        for parameter, members in fields.items():
+            record, is_list = self.record_of(parameter)
+            joined[parameter] = _records(record, members) if is_list else record(**members)
+        return self.named_outputs(self.function(**joined))
+
     @functools.cached_property
     def _hints(self) -> dict[str, Any]:
         return hints(self, self.function)
@@ -79,11 +119,11 @@ class Function:
         if self._return_type is inspect.Parameter.empty:
             raise TypeError(f"{self}: missing return annotation; add one such as -> weir.Table, -> float or -> None")
         if fields := _fields(self._return_type):
-            kinds = {name: kind_of(annotation) for name, annotation in fields.items()}
+            kinds = {name: _output_kind(annotation) for name, annotation in fields.items()}
         elif typing.get_origin(self._return_type) is dict or self._return_type in (dict, Mapping):
             return {}
         else:
-            kind = kind_of(self._return_type)
+            kind = _output_kind(self._return_type)
             kinds = {kind.name if kind and kind.is_file else "value": kind}
         if unsupported := [name for name, kind in kinds.items() if kind is None]:
             raise TypeError(f"{self}: output {unsupported[0]} of {self._return_type!r} has an unsupported type; {SUPPORTED_TYPES}")
@@ -94,26 +134,40 @@ class Function:
         if self.outputs is None:
             return {}
         if self.has_single_output:
-            values = {next(iter(self.outputs)): result}
+            outputs = {next(iter(self.outputs)): result}
         elif isinstance(result, Mapping):
-            values = {str(name): to_builtin(value) for name, value in result.items()}
+            outputs = {str(name): to_builtin(value) for name, value in result.items()}
         elif dataclasses.is_dataclass(result) and not isinstance(result, type):
-            values = {item.name: getattr(result, item.name) for item in dataclasses.fields(result)}
+            outputs = {item.name: getattr(result, item.name) for item in dataclasses.fields(result)}
         elif hasattr(result, "_asdict"):
-            values = result._asdict()
+            outputs = result._asdict()
         else:
             raise TypeError(f"{self.__name__}: returned {type(result).__name__}, but is annotated as {self._return_type!r}")
-        for name, value in values.items():
+        for name, value in outputs.items():
             kind = self.outputs.get(name, ANY)
             if not kind.matches(value):
                 raise TypeError(f"{self.__name__}: returned {type(value).__name__} for output {name}, which is annotated as {kind}")
-        return values
+        return outputs
 
     def __str__(self) -> str:
         return f"{location_of(self.function)}: {self.__name__}"
 
 
-SUPPORTED_TYPES = "use weir.Table, weir.File, weir.Folder, weir.Model, float, int, str, bool, list or dict"
+SUPPORTED_TYPES = (
+    "use weir.Table, weir.File, weir.Folder, weir.Model, numpy.ndarray, float, int, str, bool, list, dict, a type of the datetime "
+    "module, an Enum or a dataclass; tables, arrays and files cannot be nested deeper than in a field"
+)
+
+
+def _output_kind(annotation: Any) -> Kind | None:
+    kind = kind_of(annotation)
+    return None if kind is None or kind.items == "array" or has_nested_files(annotation) else kind
+
+
+def _records(record: Any, columns: Mapping[str, list[Any]]) -> list[Any]:
+    """Join the lists that a loop outputs into one instance of a dataclass per iteration, or None if it has no outputs."""
+    rows = zip(*columns.values(), strict=True)
+    return [None if all(item is None for item in row) else record(**dict(zip(columns, row, strict=True))) for row in rows]
 
 
 def hints(owner: object, function: Callable[..., Any]) -> dict[str, Any]:
@@ -132,7 +186,7 @@ def kind_of_parameter(owner: object, parameter: inspect.Parameter, annotations: 
             raise TypeError(
                 f"{owner}: parameter {parameter.name} has the unsupported type {annotations[parameter.name]!r}; {SUPPORTED_TYPES}"
             )
-        return Kind(kind.name, True) if parameter.default is None else kind
+        return dataclasses.replace(kind, optional=True) if parameter.default is None else kind
     if parameter.default in (parameter.empty, None):
         raise TypeError(
             f"{owner}: parameter {parameter.name} has no type annotation; add one such as {parameter.name}: weir.Table or "

@@ -1,15 +1,17 @@
-"""The input and output types of Python operators and workflows: tables, files, models and plain values."""
+"""The input and output types of Python operators and workflows: tables, arrays, files, models and values."""
 
 from __future__ import annotations
 
+import dataclasses
+import datetime as dt
+import enum
 import json
 import types
 import typing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union
 
-from weir import frames
+from weir import arrays, frames, values
 
 if TYPE_CHECKING:
     import pandas
@@ -36,16 +38,20 @@ else:
         """
 
 
-@dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True)
 class Kind:
     """The type of a value that is passed between steps."""
 
-    # A file kind ("table", "file", "folder", "model"), a value kind ("number", "integer", "boolean", "string", "list")
-    # or "any". Built-in operators have more kinds, such as "dataset".
+    # A file kind ("table", "array", "file", "folder", "model"), a value kind ("number", "integer", "boolean", "string",
+    # "list") or "any". Built-in operators have more kinds, such as "dataset".
     name: str
     optional: bool = False
     # For a list of files, such as a loop's output, the kind of each element.
     items: str = ""
+    # The annotation that values are decoded as, if it has dates, enums or dataclasses. The name is that of their JSON.
+    annotation: Any = None
+    # For a list of strings, numbers or booleans, the kind of each element.
+    scalars: str = dataclasses.field(default="", compare=False)
 
     @property
     def is_file(self) -> bool:
@@ -55,6 +61,8 @@ class Kind:
         """Report whether a value of kind `other` is assignable to this kind."""
         if "any" in (self.name, other.name) or self.name == other.name:
             return True
+        if (self.name, other.name) == ("array", "list"):
+            return True
         if self.is_file:
             return other.name == "file" or self.name == "file" and other.is_file
         return (self.name, other.name) in (("number", "integer"), ("string", "integer"), ("string", "number"))
@@ -63,8 +71,14 @@ class Kind:
         """Parse a command-line argument."""
         if self.optional and text == "null":
             return None
+        value = self._parse(text)
+        return value if self.annotation is None else values.decode(self.annotation, value)
+
+    def _parse(self, text: str) -> Any:
         if self.name == "table":
             return frames.read(Path(text))
+        if self.name == "array":
+            return arrays.read(text)
         if self.is_file:
             return Path(text)
         if self.name == "string":
@@ -76,12 +90,14 @@ class Kind:
                 return text
             raise ValueError(f"expected {self}, got {text!r}") from None
         if self.items:
-            return [None if item is None else Kind(self.items).read(item) for item in value]
+            return [None if item is None else Kind(self.items).read(Kind(self.items).write(item)) for item in value]
         return float(value) if self.name == "number" and isinstance(value, int) else value
 
     def write(self, value: Any) -> str:
         """Format a plain value as a command-line argument."""
-        return str(value) if self.is_file or isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+        value = values.encode(value)
+        is_text = isinstance(value, str) or self.is_file and not isinstance(value, list)
+        return str(value) if is_text else json.dumps(value, ensure_ascii=False)
 
     def matches(self, value: Any) -> bool:
         """Report whether a value has this kind. NumPy scalars count as numbers."""
@@ -89,8 +105,12 @@ class Kind:
             return self.optional or self.name == "any"
         if self.name == "table":
             return hasattr(value, "to_csv")
+        if self.name == "array":
+            return arrays.is_array(value)
         if self.name in ("file", "folder"):
             return isinstance(value, (str, Path))
+        if isinstance(self.annotation, type):  # A datetime is an instance of date, but is not read back as one.
+            return isinstance(value, self.annotation) and not (self.annotation is dt.date and isinstance(value, dt.datetime))
         value = to_builtin(value)
         expected: Any = {"number": (int, float), "integer": int, "boolean": bool, "string": str, "list": (list, tuple, dict)}.get(
             self.name, object
@@ -98,10 +118,12 @@ class Kind:
         return isinstance(value, expected) and (not isinstance(value, bool) or self.name not in ("number", "integer"))
 
     def __str__(self) -> str:
+        if isinstance(self.annotation, type):
+            return self.annotation.__name__
         return {"list": "list or dictionary", "any": "value"}.get(self.name, self.name)
 
 
-FILE_KINDS = ("table", "file", "folder", "model")
+FILE_KINDS = ("table", "array", "file", "folder", "model")
 ANY = Kind("any")
 
 
@@ -112,9 +134,32 @@ def to_builtin(value: Any) -> Any:
 
 def kind_of(annotation: Any) -> Kind | None:
     """Return the kind for an annotation, or None if such values cannot be passed between steps."""
+    kind = _stored_kind(annotation)
+    if kind is None or not values.needs_decoding(annotation):
+        return kind
+    annotation = values.without_none(annotation)
+    if typing.get_origin(annotation) in (Union, types.UnionType):  # JSON does not record which of the types a value has.
+        return None
+    return dataclasses.replace(kind, annotation=annotation)
+
+
+def has_nested_files(annotation: Any, seen: tuple[Any, ...] = ()) -> bool:
+    """Report whether an annotation has a table, array or file inside a dataclass, where JSON cannot hold it."""
+    if arguments := typing.get_args(annotation):
+        return any(has_nested_files(argument, seen) for argument in arguments)
+    if not dataclasses.is_dataclass(annotation) or annotation in seen:
+        return False
+    kinds = {field: _stored_kind(field) for field in values.fields(annotation).values()}
+    return any(kind is None or kind.is_file or kind.items or has_nested_files(field, (*seen, annotation)) for field, kind in kinds.items())
+
+
+def _stored_kind(annotation: Any) -> Kind | None:
+    """Return the kind in which values of an annotation are stored."""
     origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
-        return kind_of(arguments[0])
+        return _stored_kind(arguments[0])
+    if arrays.is_array_type(origin or annotation):
+        return Kind("array")
     if origin in (Union, types.UnionType):
         rest = [argument for argument in arguments if argument is not type(None)]
         kinds = {kind_of(argument) for argument in rest}
@@ -139,14 +184,24 @@ def kind_of(annotation: Any) -> Kind | None:
         int: "integer",
         float: "number",
         str: "string",
+        dt.date: "string",
+        dt.datetime: "string",
+        dt.time: "string",
+        dt.timedelta: "number",
     }
     if base in named:
         return Kind(named[base])
+    if issubclass(base, enum.Enum):
+        kinds = {kind_of(type(values.encode(member))) for member in base}
+        return kinds.pop() if len(kinds) == 1 else ANY
+    if dataclasses.is_dataclass(base):
+        return Kind("list")
     if base.__module__.partition(".")[0] == "pandas" and base.__name__ == "DataFrame":
         return Kind("table")
     if issubclass(base, Path):
         return Kind("file")
     if issubclass(base, (list, tuple, dict)) or base.__module__ in ("collections.abc", "typing"):
         items = kind_of(arguments[0]) if arguments and not issubclass(base, dict) else None
-        return Kind("list", items=items.name if items and items.is_file else "")
+        is_scalar = items and base is not tuple and not items.optional and items.name in ("string", "integer", "number", "boolean")
+        return Kind("list", items=items.name if items and items.is_file else "", scalars=items.name if items and is_scalar else "")
     return None

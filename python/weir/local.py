@@ -14,7 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import frames, graph, transfer
+from weir import arrays, frames, graph, transfer
+from weir import values as json_values
 from weir.errors import NoOutput
 from weir.graph import Expression, Reference, Scope, Step
 from weir.kinds import ANY, Kind
@@ -83,6 +84,8 @@ class _RemoteOutput:
 
     def _open(self, kind: Kind) -> Any:
         path = self._run.save(self._name, frames.temp_directory())
+        if kind.name == "array":
+            return arrays.read(str(path))
         return frames.read(path) if kind.name == "table" or kind == ANY and frames.is_table(path) else path
 
 
@@ -191,13 +194,13 @@ class _LocalRun:
     def _call(self, step: Step) -> dict[str, Any]:
         """Call a function as a command step would, with copied arguments and outputs converted as for the next step."""
         assert step.function is not None
-        arguments = {name: self._argument(step.function.parameters[name], value) for name, value in step.arguments.items()}
-        produced = step.function.named_outputs(step.function.function(**arguments))
+        arguments = {name: self._argument(step.function.arguments[name], value) for name, value in step.arguments.items()}
+        produced = step.function.invoke(arguments)
         kinds = step.function.outputs or {}
         return {name: transfer.as_output(kinds.get(name, ANY), name, value) for name, value in produced.items()}
 
     def _argument(self, kind: Kind, value: Any) -> Any:
-        return transfer.as_argument(kind, self.resolve(value, kind))
+        return transfer.as_argument(kind, self.resolve(value if kind.is_file else json_values.encode(value), kind))
 
     def _loop(self, step: Step, inner: Scope) -> dict[str, Any]:
         """Run a loop of functions sequentially, and collect their outputs in lists."""
@@ -289,6 +292,7 @@ class _SubsetWriter(Writer):
         name = "_".join([*([step.name] if step else []), *reference.names])
         if name not in self.inputs:
             value = self._local_run.resolve(reference)
+            value = Path(transfer.format_value(value)) if arrays.is_array(value) else value
             self.inputs[name] = frames.write(value, str(frames.temp_directory() / "table")) if frames.is_frame(value) else value
         if reference.kind.name == "model" and isinstance(self.inputs[name], Path):
             self._models[f"{name}_from_here"] = name
@@ -296,7 +300,7 @@ class _SubsetWriter(Writer):
         return f"inputs.{name}"
 
     def embedded(self, reference: Reference, scope: Scope) -> str:
-        """Inline function outputs that would change if passed as inputs: floats are reparsed, and lists have no input type."""
+        """Inline function outputs that would change if passed as inputs, because floats are reparsed."""
         if reference.step and not container_of(reference.step, self._steps) and not reference.kind.is_file and not reference.kind.items:
             value = self._local_run.resolve(reference)
             if value is None or isinstance(value, (float, list, dict)):
@@ -336,7 +340,7 @@ class _SubsetWriter(Writer):
 
 def _type(value: Any) -> str:
     """Return the workflow input type for a value."""
-    kinds = {Path: "file", bool: "boolean", int: "integer", float: "number"}
+    kinds = {Path: "file", bool: "boolean", int: "integer", float: "number", list: "list"}
     return next((name for kind, name in kinds.items() if isinstance(value, kind)), "string")
 
 

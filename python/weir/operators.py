@@ -7,7 +7,7 @@ import typing
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
-from weir import graph
+from weir import graph, values
 from weir.function import Function
 from weir.graph import Expression, Reference
 from weir.kinds import Kind
@@ -28,12 +28,14 @@ class Operator(Function, Generic[P, R]):
 
     def _step(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> Any:
         """Add a step to the current workflow and return references to its outputs."""
-        bound = self.signature.bind(*args, **kwargs)
-        for name, value in bound.arguments.items():
-            if self.parameters[name].name in ("table", "file") and _is_dataset(value):
-                value = bound.arguments[name] = _as_table(value)  # noqa: PLW2901
-            self._check(name, value)
-        step = graph.current().add(self.__name__, self.options, function=self, arguments=dict(bound.arguments))
+        arguments: dict[str, Any] = {}
+        for name, value in self.signature.bind(*args, **kwargs).arguments.items():
+            arguments |= self._split(name, value)
+        for name, value in arguments.items():
+            if self.arguments[name].name in ("table", "file") and _is_dataset(value):
+                arguments[name] = _as_table(value)
+            self._check(name, arguments[name])
+        step = graph.current().add(self.__name__, self.options, function=self, arguments=arguments)
         if self.outputs is None:
             return graph.Outputs(step, {})
         if self.has_single_output:
@@ -41,9 +43,20 @@ class Operator(Function, Generic[P, R]):
             return Reference(step, (name,), kind)
         return graph.Outputs(step, self.outputs)
 
+    def _split(self, name: str, value: Any) -> dict[str, Any]:
+        """Return the arguments for a parameter: one per field if it takes a dataclass, and otherwise one."""
+        record, is_list = self.record_of(name)
+        if record and isinstance(value, graph.Outputs):
+            members = {field: value[field] for field in values.fields(record)}
+        elif record and not is_list and isinstance(value, record):
+            members = values.members(value)
+        else:
+            members = {}
+        return {f"{name}.{field}": member for field, member in members.items()} or {name: value}
+
     def _check(self, name: str, value: Any) -> None:
         """Check an argument's type before anything runs."""
-        kind = self.parameters[name]
+        kind = self.arguments[name]
         if isinstance(value, graph.Outputs):
             raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got all outputs of {value!r}; select one")
         if isinstance(value, Expression):
@@ -57,6 +70,10 @@ class Operator(Function, Generic[P, R]):
         elif kind.name == "table" and hasattr(value, "to_csv"):
             raise TypeError(
                 f"{self.__name__}: argument {name} is a data frame, which cannot be embedded in a workflow; pass it as a workflow input"
+            )
+        elif kind.name == "array" and kind.matches(value) and value is not None:
+            raise TypeError(
+                f"{self.__name__}: argument {name} is an array, which cannot be embedded in a workflow; pass it as a workflow input"
             )
         elif not (kind.matches(value) or kind.is_file and isinstance(value, str)):
             raise TypeError(f"{self.__name__}: argument {name} expects {kind}, got {value!r}")
@@ -86,8 +103,9 @@ def operator(**options: Any) -> Callable[[Callable[P, R]], Operator[P, R]]: ...
 def operator(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
     """Decorate a function so that calling it in a workflow adds a step. Anywhere else it runs normally.
 
-    Annotations declare the inputs and outputs: `weir.Table`, `weir.File`, `weir.Folder`, `weir.Model`, `float`, `int`,
-    `str`, `bool`, lists and dictionaries. For several outputs, return a `NamedTuple` or a dataclass.
+    Annotations declare the inputs and outputs: `weir.Table`, `weir.File`, `weir.Folder`, `weir.Model`, NumPy arrays,
+    `float`, `int`, `str`, `bool`, lists, dictionaries, dates and times, enums and dataclasses. For several outputs, return a
+    `NamedTuple` or a dataclass.
 
     Args:
         function: The function, when the decorator is used without arguments.

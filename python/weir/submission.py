@@ -19,6 +19,7 @@ from weir import directories, frames, requirements, symlinks
 from weir.errors import Invalid
 from weir.spec import Spec, Workflow
 from weir.transport import API
+from weir.values import encode
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
 MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
@@ -93,9 +94,12 @@ def _value(name: str, value: Any) -> Any:
         return value.item()
     if isinstance(value, os.PathLike):
         return os.fspath(value)
+    value = encode(list(value) if isinstance(value, range) else value)
     if value is None or isinstance(value, (str, int, float, list, tuple, dict)):
         return value
-    raise TypeError(f"input {name}: expected a number, string, path, or pandas or polars data frame, got {type(value).__name__}")
+    raise TypeError(
+        f"input {name}: expected a number, string, date, list, path, or pandas or polars data frame, got {type(value).__name__}"
+    )
 
 
 def _upload_frame(cluster: API, frame: Any) -> dict[str, Any]:

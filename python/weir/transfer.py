@@ -11,7 +11,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from weir import call, frames
+from weir import arrays, call, frames, values
 from weir.kinds import Kind, to_builtin
 
 
@@ -21,10 +21,12 @@ def as_output(kind: Kind, name: str, value: Any) -> Any:
     A table makes a round trip through its file format. Files are copied, because the function may overwrite them later.
     """
     if value is None or not kind.is_file:
-        return _json_round_trip(to_builtin(value))
+        return _json_round_trip(values.encode(value))
     directory = frames.temp_directory()
     if kind.name == "table":
         return frames.read(frames.write(value, str(directory / name)))
+    if kind.name == "array":
+        return arrays.read(str(arrays.write(value, str(directory / name))))
     path = call.model_file(value, str(frames.temp_directory() / name)) if kind.name == "model" else Path(value)
     if not path.exists():
         raise FileNotFoundError(f"output {name}: {path} does not exist")
@@ -41,6 +43,8 @@ def as_argument(kind: Kind, value: Any) -> Any:
         return [None if item is None else as_argument(Kind(kind.items), item) for item in value]
     if kind.name == "table":
         return value.copy() if frames.is_frame(value) else frames.read(Path(value))
+    if kind.name == "array":
+        return value.copy() if arrays.is_array(value) else kind.read(kind.write(value))
     value = _with_paths(value)
     return Path(value) if kind.is_file else kind.read(value if isinstance(value, str) else _encode(value))
 
@@ -68,8 +72,8 @@ def literal(value: Any) -> Any:
         return {name: literal(item) for name, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [literal(item) for item in value]
-    value = to_builtin(value)
-    if isinstance(value, list):
+    value = values.encode(value)
+    if isinstance(value, (list, dict)):
         return literal(value)
     return _Literal(value) if isinstance(value, float) and math.isfinite(value) else value
 
@@ -95,9 +99,11 @@ def _json_round_trip(value: Any) -> Any:
 
 
 def _with_paths(value: Any) -> Any:
-    """Return a value with the path of a private copy in place of each table, and of each file that a function has returned."""
+    """Return a value with the path of a private copy in place of each table, array and file that a function has returned."""
     if frames.is_frame(value):
         return str(frames.write(value, str(frames.temp_directory() / "table")))
+    if arrays.is_array(value):
+        return str(arrays.write(value, str(frames.temp_directory() / "array")))
     if isinstance(value, Path) and value in _outputs:
         return str(_duplicate(value, frames.temp_directory() / value.name))
     if isinstance(value, list):

@@ -6,14 +6,16 @@ import contextlib
 import functools
 import inspect
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import typing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, overload
 
-from weir import graph, source, spec
+from weir import arrays, frames, graph, source, spec
 from weir.function import hints, kind_of_parameter, location_of
 from weir.graph import Reference
 from weir.kinds import Kind
+from weir.values import without_none
 from weir.writer import Writer, inputs_of
 
 if TYPE_CHECKING:
@@ -78,7 +80,11 @@ class Workflow:
 
     def bind(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
         """Map arguments to input names."""
-        return dict(inspect.signature(self.function).bind(*args, **kwargs).arguments)
+        arguments = dict(inspect.signature(self.function).bind(*args, **kwargs).arguments)
+        for name, value in arguments.items():
+            if self.inputs[name][0].name == "array" and arrays.is_array(value):
+                arguments[name] = arrays.write(value, str(frames.temp_directory() / name))
+        return arguments
 
     @functools.cached_property
     def inputs(self) -> dict[str, tuple[Kind, Any]]:
@@ -87,10 +93,10 @@ class Workflow:
         found = {}
         for name, parameter in inspect.signature(self.function).parameters.items():
             kind = kind_of_parameter(self, parameter, annotations)
-            if kind.name in ("list", "any"):
+            if kind.name == "any" or kind.items or kind.name == "list" and not _is_list(annotations.get(name, type(parameter.default))):
                 raise TypeError(
-                    f"{self}: input {name} has the unsupported type {kind}; workflow inputs must be tables, files, numbers, "
-                    "strings or booleans"
+                    f"{self}: input {name} has the unsupported type {kind}; workflow inputs must be tables, arrays, files, numbers, "
+                    "strings, booleans, dates, enums or lists of values"
                 )
             found[name] = (kind, None if parameter.default is parameter.empty else parameter.default)
         return found
@@ -133,6 +139,12 @@ class Workflow:
 
     def __str__(self) -> str:
         return f"{location_of(self.function)}: {self.__name__}"
+
+
+def _is_list(annotation: Any) -> bool:
+    annotation = without_none(annotation)
+    base = typing.get_origin(annotation) or annotation
+    return isinstance(base, type) and issubclass(base, Sequence)
 
 
 def _named(result: Any) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from weir import source, yamlformat
+from weir import source, values, yamlformat
 from weir.function import Location
 from weir.graph import Expression, Graph, Outputs, Reference, Scope, Step
 from weir.kinds import Kind, to_builtin
@@ -15,7 +15,7 @@ from weir.spec import DefinitionError
 from weir.yamlformat import Verbatim
 
 # The glob that matches a function's file output, by kind. See weir.call.store.
-PATTERNS = {"table": "{}.*", "model": "{}.*", "file": "{}/*", "folder": "{}"}
+PATTERNS = {"table": "{}.*", "array": "{}.npy", "model": "{}.*", "file": "{}/*", "folder": "{}"}
 
 
 class Writer:
@@ -99,9 +99,9 @@ class Writer:
         assert step.function is not None
         command: list[Any] = ["python3", "-m", "weir", self._include_code(step.function.function)]
         for name, value in step.arguments.items():
-            if _is_default(step.function.signature.parameters[name].default, value):
+            if "." not in name and _is_default(step.function.signature.parameters[name].default, value):
                 continue
-            command += [f"--{name}", value if isinstance(value, Reference) else step.function.parameters[name].write(to_builtin(value))]
+            command += [f"--{name}", value if isinstance(value, Reference) else step.function.arguments[name].write(value)]
         files = {name: PATTERNS[kind.name].format(name) for name, kind in (step.function.outputs or {}).items() if kind.is_file}
         return {"command": command, **({"files": files} if files else {})}
 
@@ -119,7 +119,9 @@ class Writer:
 
     def _resolve(self, value: Any, scope: Scope) -> Any:
         """Return a value with its references replaced by interpolation strings."""
-        value = to_builtin(value)
+        if values.is_record(value):  # Unlike in settings, None is kept, because the field's default may differ.
+            return {name: self._resolve(item, scope) for name, item in values.members(value).items()}
+        value = values.encode(value) if values.needs_decoding(type(value)) else to_builtin(value)
         if isinstance(value, Reference):
             return f"${{{self.name(value, scope)}}}"
         if isinstance(value, Expression):
@@ -157,4 +159,4 @@ def _is_default(default: Any, value: Any) -> bool:
 def inputs_of(parameters: Mapping[str, tuple[Kind, Any]]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the name and declaration of each workflow input."""
     for name, (kind, default) in parameters.items():
-        yield name, {"type": "file" if kind.is_file else kind.name, **({} if default is None else {"default": default})}
+        yield name, {"type": "file" if kind.is_file else kind.name, "items": kind.scalars or None, "default": default}

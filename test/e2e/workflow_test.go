@@ -207,6 +207,17 @@ func TestPythonStepsAgreeWithLocalRunsAndInstalledPackages(t *testing.T) {
 		}
 	})
 
+	t.Run("arrays, dates, enums and dataclasses keep their types", func(t *testing.T) {
+		const want = `datetime.date(2026, 3, 1) float16 [[1.5, nan]] 2026-02-28 03:00:00.000005+05:30 23:00:00 None {<Level.HIGH: 2>: [datetime.date(2026, 2, 28)]}
+datetime.date(2027, 1, 1) float16 [[1.5, nan]] 2026-12-31 03:00:00.000005+05:30 23:00:00 None {<Level.HIGH: 2>: [datetime.date(2026, 12, 31)]}
+(1, 2) 2026-01-01 00:00:00 2.0 <Level.HIGH: 2>
+1:30:00 None Thu
+`
+		if got := script(t, "typed.py"); got != want {
+			t.Errorf("got\n%s\nwant\n%s", got, want)
+		}
+	})
+
 	t.Run("values are written into strings as in a local run", func(t *testing.T) {
 		if got := script(t, "spelling.py"); got != "model-1-0.00001-1e-7-true\n" {
 			t.Error(got)
