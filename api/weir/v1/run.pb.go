@@ -1692,7 +1692,9 @@ type Children struct {
 	// Time limit per child run; 0 means no limit.
 	TimeoutMs uint64 `protobuf:"varint,10,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// Successive halving: the runs train in rounds, and only the best third advances to the next round.
-	Halving       bool `protobuf:"varint,20,opt,name=halving,proto3" json:"halving,omitempty"`
+	Halving bool `protobuf:"varint,20,opt,name=halving,proto3" json:"halving,omitempty"`
+	// Set if the loop samples with TPE or prunes. Since log format 6.
+	Search        *Search `protobuf:"bytes,950,opt,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1804,6 +1806,13 @@ func (x *Children) GetHalving() bool {
 	return false
 }
 
+func (x *Children) GetSearch() *Search {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
 // Child is a parent run's record of one child run.
 type Child struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1819,7 +1828,11 @@ type Child struct {
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The last round in which the run takes part, starting at 0. Its outputs are from the previous round until this round
 	// finishes.
-	Round         uint32 `protobuf:"varint,20,opt,name=round,proto3" json:"round,omitempty"`
+	Round uint32 `protobuf:"varint,20,opt,name=round,proto3" json:"round,omitempty"`
+	// A search stopped this trial early; its state is CANCELLED. Since log format 6, as is the next field.
+	Pruned bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	// The run has ended, and the history of the search has all its results.
+	Recorded      bool `protobuf:"varint,951,opt,name=recorded,proto3" json:"recorded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1901,6 +1914,20 @@ func (x *Child) GetRound() uint32 {
 		return x.Round
 	}
 	return 0
+}
+
+func (x *Child) GetPruned() bool {
+	if x != nil {
+		return x.Pruned
+	}
+	return false
+}
+
+func (x *Child) GetRecorded() bool {
+	if x != nil {
+		return x.Recorded
+	}
+	return false
 }
 
 // Member is a task that holds replicas or partitions.
@@ -2946,7 +2973,11 @@ type Run struct {
 	// that format.
 	LogFormat uint32 `protobuf:"varint,520,opt,name=log_format,json=logFormat,proto3" json:"log_format,omitempty"`
 	// Why a scheduled run could not start. Only its failure handlers run. Since log format 6.
-	StartError    string `protobuf:"bytes,521,opt,name=start_error,json=startError,proto3" json:"start_error,omitempty"`
+	StartError string `protobuf:"bytes,521,opt,name=start_error,json=startError,proto3" json:"start_error,omitempty"`
+	// Why a search stopped this trial early; empty if it did not. Since log format 6, as is the next field.
+	Pruned string `protobuf:"bytes,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
+	// Id of the run that this one reproduces, whose searches it replays.
+	Replays       string `protobuf:"bytes,951,opt,name=replays,proto3" json:"replays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3362,6 +3393,20 @@ func (x *Run) GetLogFormat() uint32 {
 func (x *Run) GetStartError() string {
 	if x != nil {
 		return x.StartError
+	}
+	return ""
+}
+
+func (x *Run) GetPruned() string {
+	if x != nil {
+		return x.Pruned
+	}
+	return ""
+}
+
+func (x *Run) GetReplays() string {
+	if x != nil {
+		return x.Replays
 	}
 	return ""
 }
@@ -5302,7 +5347,9 @@ type RunSummary struct {
 	StepNames  []string    `protobuf:"bytes,902,rep,name=step_names,json=stepNames,proto3" json:"step_names,omitempty"`
 	StepStates []StepState `protobuf:"varint,903,rep,packed,name=step_states,json=stepStates,proto3,enum=weir.v1.StepState" json:"step_states,omitempty"`
 	// The owning team.
-	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	// A search stopped this trial early.
+	Pruned        bool `protobuf:"varint,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5540,11 +5587,18 @@ func (x *RunSummary) GetTeam() string {
 	return ""
 }
 
+func (x *RunSummary) GetPruned() bool {
+	if x != nil {
+		return x.Pruned
+	}
+	return false
+}
+
 var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5696,7 +5750,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_preemptible\"\x96\x02\n" +
+	"\f_preemptible\"\xc0\x02\n" +
 	"\bChildren\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\tR\x04body\x12\x12\n" +
 	"\x04loop\x18\x02 \x01(\bR\x04loop\x12\x17\n" +
@@ -5710,7 +5764,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\n" +
 	" \x01(\x04R\ttimeoutMs\x12\x18\n" +
-	"\ahalving\x18\x14 \x01(\bR\ahalving\"\x94\x02\n" +
+	"\ahalving\x18\x14 \x01(\bR\ahalving\x12(\n" +
+	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xca\x02\n" +
 	"\x05Child\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
@@ -5718,7 +5773,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04each\x18\x04 \x01(\tR\x04each\x125\n" +
 	"\aoutputs\x18\x05 \x03(\v2\x1b.weir.v1.Child.OutputsEntryR\aoutputs\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05round\x18\x14 \x01(\rR\x05round\x1a:\n" +
+	"\x05round\x18\x14 \x01(\rR\x05round\x12\x17\n" +
+	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x12\x1b\n" +
+	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
@@ -5809,7 +5866,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xa3\x12\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xd7\x12\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -5877,7 +5934,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"log_format\x18\x88\x04 \x01(\rR\tlogFormat\x12 \n" +
 	"\vstart_error\x18\x89\x04 \x01(\tR\n" +
-	"startError\x1a9\n" +
+	"startError\x12\x17\n" +
+	"\x06pruned\x18\xb6\a \x01(\tR\x06pruned\x12\x19\n" +
+	"\areplays\x18\xb7\a \x01(\tR\areplays\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -6087,7 +6146,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xfb\t\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\x94\n" +
+	"\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
@@ -6125,7 +6185,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"step_names\x18\x86\a \x03(\tR\tstepNames\x124\n" +
 	"\vstep_states\x18\x87\a \x03(\x0e2\x12.weir.v1.StepStateR\n" +
 	"stepStates\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\x1a7\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x17\n" +
+	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -6269,15 +6330,16 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Approval)(nil),              // 69: weir.v1.Approval
 	(*PythonEnvironment)(nil),     // 70: weir.v1.PythonEnvironment
 	(*Stream)(nil),                // 71: weir.v1.Stream
-	(*LogicalTime)(nil),           // 72: weir.v1.LogicalTime
-	(*Logged)(nil),                // 73: weir.v1.Logged
-	(*JobControl)(nil),            // 74: weir.v1.JobControl
-	(*Trial)(nil),                 // 75: weir.v1.Trial
-	(*ServedVersion)(nil),         // 76: weir.v1.ServedVersion
-	(*Layout)(nil),                // 77: weir.v1.Layout
-	(*Measures)(nil),              // 78: weir.v1.Measures
-	(*LabelWindow)(nil),           // 79: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 80: weir.v1.RemovedRun
+	(*Search)(nil),                // 72: weir.v1.Search
+	(*LogicalTime)(nil),           // 73: weir.v1.LogicalTime
+	(*Logged)(nil),                // 74: weir.v1.Logged
+	(*JobControl)(nil),            // 75: weir.v1.JobControl
+	(*Trial)(nil),                 // 76: weir.v1.Trial
+	(*ServedVersion)(nil),         // 77: weir.v1.ServedVersion
+	(*Layout)(nil),                // 78: weir.v1.Layout
+	(*Measures)(nil),              // 79: weir.v1.Measures
+	(*LabelWindow)(nil),           // 80: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 81: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6319,104 +6381,105 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	70,  // 36: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
 	71,  // 37: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	14,  // 38: weir.v1.Children.list:type_name -> weir.v1.Child
-	0,   // 39: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 40: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 41: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 42: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 43: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 44: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 45: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 46: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 47: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 48: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 49: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 50: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 51: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 52: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 53: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 54: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 55: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 56: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 57: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 58: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 59: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 60: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 61: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 62: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 63: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 64: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 65: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 66: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 67: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 68: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 69: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 70: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 71: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 72: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 73: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	72,  // 74: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 75: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 76: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 77: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	73,  // 78: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 79: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	74,  // 80: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 81: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 82: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 83: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 84: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 85: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 86: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 87: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 88: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 89: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 90: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 91: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 92: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 93: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	75,  // 94: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	76,  // 95: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 96: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 97: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	77,  // 98: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 99: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	78,  // 100: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	79,  // 101: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 102: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	76,  // 103: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 104: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 105: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 106: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 107: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 108: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 109: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 110: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 111: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 112: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 113: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 114: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 115: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 116: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 117: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 118: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 119: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 120: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 121: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	80,  // 122: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 123: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 124: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 125: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 126: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 127: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 128: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 129: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	72,  // 130: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 131: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	132, // [132:132] is the sub-list for method output_type
-	132, // [132:132] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	72,  // 39: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 40: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 41: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 42: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 43: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 44: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 45: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 46: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 47: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 48: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 49: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 50: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 51: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 52: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 53: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 54: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 55: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 56: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 57: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 58: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 59: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 60: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 61: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 62: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 63: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 64: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 65: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 66: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 67: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 68: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 69: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 70: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 71: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 72: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 73: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 74: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	73,  // 75: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 76: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 77: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 78: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	74,  // 79: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 80: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	75,  // 81: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 82: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 83: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 84: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 85: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 86: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 87: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 88: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 89: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 90: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 91: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 92: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 93: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 94: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	76,  // 95: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	77,  // 96: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 97: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 98: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	78,  // 99: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 100: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	79,  // 101: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	80,  // 102: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 103: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	77,  // 104: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 105: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 106: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 107: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 108: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 109: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 110: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 111: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 112: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 113: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 114: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 115: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 116: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 117: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 118: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 119: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 120: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 121: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 122: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	81,  // 123: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 124: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 125: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 126: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 127: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 128: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 129: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 130: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	73,  // 131: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 132: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	133, // [133:133] is the sub-list for method output_type
+	133, // [133:133] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6432,6 +6495,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_preempt_proto_init()
+	file_weir_v1_search_proto_init()
 	file_weir_v1_secrets_proto_init()
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_software_proto_init()
