@@ -43,9 +43,13 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"SetPriority": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.SetPriorityRequest{Run: of.run, Priority: weirv1.Priority_PRIORITY_LOW}}
 	},
-	"ListQueue":    func(of resources) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
-	"ListSegments": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListSegmentsRequest{Run: of.run}} },
-	"EndStream":    func(of resources) []proto.Message { return []proto.Message{&weirv1.EndStreamRequest{Run: of.run}} },
+	"ListQueue":     func(of resources) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
+	"ListSegments":  func(of resources) []proto.Message { return []proto.Message{&weirv1.ListSegmentsRequest{Run: of.run}} },
+	"EndStream":     func(of resources) []proto.Message { return []proto.Message{&weirv1.EndStreamRequest{Run: of.run}} },
+	"ListApprovals": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListApprovalsRequest{Run: of.run}} },
+	"DecideApproval": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.DecideApprovalRequest{Run: of.run, Decision: weirv1.Decision_DECISION_APPROVE}}
+	},
 	"ScaleRun": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ScaleRunRequest{Run: of.run, Workers: 2}}
 	},

@@ -52,10 +52,12 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 		return nil
 	}
 	captured := make(map[string]any)
+	needsApproval := false
 	for pass := range loop.numPasses(c.firstPassOnly) {
 		inner := c.newCompiler(c.document, c)
 		inner.loopVars, inner.firstPassOnly = loop.valuesAt(pass), c.firstPassOnly || pass > 0
 		steps := inner.compileBody(f, body, sig)
+		needsApproval = needsApproval || NeedsApproval(steps)
 		if pass == 0 && len(c.Reported) == prevProblems {
 			c.checkSearch(f, children, numSamples, steps)
 		}
@@ -77,6 +79,7 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 		Name: f.Name, Operator: OperatorWorkflow, Config: syntax.EncodeJSON(config), Children: children,
 		When: when, OutlivesFailure: isHandler, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,
 	}
+	step.NeedsApproval = needsApproval
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
 	return step
 }

@@ -160,13 +160,13 @@ func runStateName(state weirv1.RunState) string {
 // Files and large outputs are kept in the blob store. The replicated state holds only a small reference to them (see
 // package cas), which this package passes on without resolving it.
 
-// LookedAt returns, sorted, the names that appear in the conditions and loops of a run. Outputs with these names must
-// be stored inline in the replicated state, because Advance cannot read the blob store.
+// LookedAt returns, sorted, the names that appear in the conditions, loops and processless steps of a run. Outputs
+// with these names must be stored inline in the replicated state, because transitions cannot read the blob store.
 func LookedAt(run *weirv1.Run) []string {
 	var names []string
 	for _, step := range run.Steps {
 		names = append(names, conditionWords(step.When)...)
-		if step.Children == nil {
+		if step.Children == nil && !TraitsOf(step.Operator).Processless() {
 			continue
 		}
 		found, _ := expression.References(step.Config) // Compile has checked them.

@@ -30,6 +30,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 			return err
 		}
 	}
+	names = withApprovals(run.Steps, names)
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
@@ -132,12 +133,12 @@ func conditionInputsChanged(condition string, before, after map[string]string) b
 }
 
 // TakeOver completes the steps of a new run with the outputs of the run from, except for the steps in changed, those
-// that did not succeed there, and their dependents.
+// that did not succeed there, approvals, and their dependents.
 func TakeOver(run, from *weirv1.Run, changed []string) {
 	rerun := make(map[string]bool)
 	for i, step := range run.Steps { // The steps are in topological order.
 		prev, err := findStep(from, step.Name)
-		if err != nil || prev.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) ||
+		if err != nil || prev.State != weirv1.StepState_STEP_STATE_SUCCEEDED || slices.Contains(changed, step.Name) || step.NeedsApproval ||
 			slices.ContainsFunc(step.Needs, func(needed string) bool { return rerun[needed] }) {
 			rerun[step.Name] = true
 			continue
@@ -151,6 +152,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 	return &weirv1.Step{
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
+		Approval: before.Approval, NeedsApproval: step.NeedsApproval,
 		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
 	}
 }
@@ -159,6 +161,7 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 // deploy, are not repeated but take their earlier outputs. So does the split of a stream, whose recorded segments are
 // replayed.
 func Reproduce(run, from *weirv1.Run) {
+	defer renewApprovals(run, slices.Clone(run.Steps))
 	for i, step := range run.Steps {
 		before, err := findStep(from, step.Name)
 		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && (TraitsOf(step.Operator).SideEffects || follows(before)) {

@@ -93,6 +93,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if n := f.Value.Get("resources").Get("disk"); n != nil && op.Outlives {
 		c.Report(n.At, "%s does not support resources.disk: serving processes have no scratch space; remove it", op.Name)
 	}
+	c.checkProcessless(op, f)
 	if !ok || !valid {
 		return nil
 	}
@@ -113,6 +114,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		GraceMs:     uint64(intOr(settings["grace"], 0)),
 		Where:       whereOf(settings["where"]),
 	}
+	step.NeedsApproval = op.Approves
 	if preemptible, ok := settings["preemptible"].(bool); ok {
 		step.Preemptible = &preemptible
 	}

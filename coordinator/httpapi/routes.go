@@ -50,6 +50,8 @@ var routes = []route{
 	{"POST", "/runs/{run}/cancel", "CancelRun", "Cancels a run."},
 	{"DELETE", "/runs/{run}", "RemoveRun", "Removes a finished run with its child runs, logs, checkpoints, metrics and files."},
 	{"POST", "/runs/{run}/retry", "RetryRun", "Resumes a failed or cancelled run."},
+	{"GET", "/approvals", "ListApprovals", "Lists the steps that are waiting for approval."},
+	{"POST", "/runs/{run}/approval", "DecideApproval", "Approves or rejects a pending approval of a run or of one of its child runs."},
 	{"POST", "/runs/{run}/labels", "LabelRun", "Updates the tags and the note of a run."},
 	{"GET", "/runs/{run}/segments", "ListSegments", "Lists the files that a streaming training job reads, in order."},
 	{"POST", "/runs/{run}/end", "EndStream", "Makes a streaming training job finish with the files that exist now."},

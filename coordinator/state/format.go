@@ -182,6 +182,9 @@ const (
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys
 	// entry that the gateways have switched or that the wait has timed out. See gatewaywait.go.
 	RuleGatewayWait Rule = 6
+	// RuleApprovals: approve and alias steps exist, and have no processes. It added approval.proto, Step.needs_approval,
+	// Run.editors and RunRetry.editor. See approval.go.
+	RuleApprovals Rule = 6
 	// RuleMemory: a default memory reservation grows if the step's model needs more. It added TaskGroup.memory_grows
 	// and Exit.needed_memory_bytes. See memory.go.
 	RuleMemory Rule = 6

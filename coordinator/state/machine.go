@@ -286,6 +286,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RulePreempt) {
 			return "", c.preempt(command.Preempt.GetPreemptions())
 		}
+	case *weirv1.Entry_DecideApproval:
+		if c.Has(RuleApprovals) {
+			return command.DecideApproval.GetRunId(), c.decideApproval(command.DecideApproval, entry.GetRequestId())
+		}
 	case *weirv1.Entry_ScheduleOwner:
 		if c.Has(RuleScheduleOwners) {
 			return "", c.setScheduleOwner(command.ScheduleOwner)

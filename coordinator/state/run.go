@@ -66,6 +66,9 @@ func (c change) checkSteps(steps []*weirv1.Step) error {
 		if step.State != weirv1.StepState_STEP_STATE_WAITING && !reused {
 			return fmt.Errorf("step %s cannot be submitted in state %v", step.Name, step.State)
 		}
+		if c.Has(RuleApprovals) && len(step.Groups) == 0 && workflow.TraitsOf(step.Operator).Processless() {
+			continue
+		}
 		if err := checkGang(step); err != nil {
 			return err
 		}
@@ -164,6 +167,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		if run.TimeoutMs > 0 {
 			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
+		c.recordEditor(run, retry.Editor)
 		c.rememberSettings(oldSteps, run.Steps)
 		c.rewindStream(run, retry)
 		return nil
@@ -185,6 +189,9 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	err = errors.Join(err, c.settleYields(run))
 	workflow.Proceed(run, c.now)
 	c.startDeployments(run)
+	for c.startProcessless(run) {
+		c.startDeployments(run)
+	}
 	c.compareSettings(run)
 	emitRunEvent := func() {
 		if run.State != runBefore {

@@ -54,6 +54,8 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 		}
 	case *weirv1.Entry_Retry:
 		changes(KindRun, command.Retry.GetRunId())
+	case *weirv1.Entry_DecideApproval:
+		changes(KindRun, command.DecideApproval.GetRunId())
 	case *weirv1.Entry_Scale:
 		changes(KindRun, command.Scale.GetRunId())
 	case *weirv1.Entry_EndStream:

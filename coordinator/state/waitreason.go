@@ -33,8 +33,12 @@ func (m *Machine) Explain(run *weirv1.Run, o WaitReasons) {
 		if !isActive(step) {
 			continue
 		}
+		if workflow.AwaitsApproval(step) {
+			step.Reason = approvalReason(run, step)
+			continue
+		}
 		if step.Children != nil {
-			step.Reason = cmp.Or(m.childrenReason(step.Children, o), step.Reason)
+			step.Reason = cmp.Or(m.childApprovalReason(step), m.childrenReason(step.Children, o), step.Reason)
 			continue
 		}
 		gang := run.Id + "/" + step.Name

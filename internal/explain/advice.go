@@ -32,6 +32,10 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	if f.Run.GetStartError() != "" {
 		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: "weir schedule trigger " + f.Run.GetSchedule()}}
 	}
+	if step.GetApproval() != nil {
+		retry.Text = "Request the approval again"
+		return []*weirv1.Advice{retry}
+	}
 	if isStall(c.Task) {
 		return f.adviseStalled(c, retry)
 	}
@@ -181,7 +185,7 @@ func (f Facts) inputOf(message string) string {
 var blockingRun = regexp.MustCompile(`\brun (\d+)\b`)
 
 func (f Facts) adviseActive(waits []*weirv1.Wait) []*weirv1.Advice {
-	var list []*weirv1.Advice
+	list := f.adviseApprovals()
 	mentioned := map[uint64]bool{f.Run.GetNumber(): true}
 	for _, wait := range waits {
 		for _, found := range blockingRun.FindAllStringSubmatch(wait.Reason, -1) {

@@ -40,7 +40,7 @@ func (f Facts) waits() []*weirv1.Wait {
 func (f Facts) progress() []*weirv1.Headway {
 	var list []*weirv1.Headway
 	for _, step := range f.Run.GetSteps() {
-		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
+		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING || workflow.AwaitsApproval(step) {
 			continue
 		}
 		h := &weirv1.Headway{Step: step.GetName()}
@@ -103,6 +103,8 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 			summary += "; " + degraded
 		}
 		return h.Step, summary
+	case len(waits) > 0 && workflow.AwaitsApproval(stepNamed(f.Run, waits[0].Step)):
+		return waits[0].Step, waits[0].Step + " " + waits[0].Reason
 	case len(waits) > 0:
 		return waits[0].Step, fmt.Sprintf("%s is waiting: %s", waits[0].Step, waits[0].Reason)
 	}

@@ -145,7 +145,7 @@ func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string,
 // subjectFields is the allowlist of request fields that identify the target of a call. Other fields may contain specs,
 // secrets or tokens.
 var subjectFields = []protoreflect.Name{
-	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member", "person", "schedule", "alias", "version", "action", "id", "role", "removed",
+	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member", "person", "schedule", "alias", "version", "action", "decision", "id", "role", "removed",
 }
 
 // maxSubject is the length in bytes at which a field of a record is truncated. It exceeds any valid name.
@@ -205,6 +205,14 @@ func subjectOf(request, response any) string {
 			parts = []string{fmt.Sprintf("run %d", numbers[0])}
 			if len(numbers) > 1 {
 				parts = append(parts, fmt.Sprintf("child runs %v", numbers[1:]))
+			}
+		}
+	case *weirv1.DecideApprovalResponse: // The request may name only the parent run.
+		if a := response.GetApproval(); a != nil {
+			decision := apijson.Enum(a.Approval.Decision.Descriptor(), a.Approval.Decision.Number())
+			parts = []string{fmt.Sprintf("run %d, step %s, %s", a.Run, a.Step, decision)}
+			if a.Approval.Comment != "" {
+				parts = append(parts, fmt.Sprintf("comment %q", a.Approval.Comment))
 			}
 		}
 	case *weirv1.SetStoreQuotaResponse:

@@ -96,6 +96,8 @@ var rules = map[string]Rule{
 	weirv1.Control_ReadFilter_FullMethodName:       readRule,
 	weirv1.Control_WatchRun_FullMethodName:         readRule,
 	weirv1.Control_CancelRun_FullMethodName:        changeRule(rbac.Submitter),
+	weirv1.Control_ListApprovals_FullMethodName:    readRule,
+	weirv1.Control_DecideApproval_FullMethodName:   changeRule(rbac.Submitter), // The handler checks the role of the step.
 	weirv1.Control_SubmitJob_FullMethodName:        createRule(rbac.Submitter),
 	weirv1.Control_ListJobs_FullMethodName:         readRule,
 	weirv1.Control_ChangeJobs_FullMethodName:       changeRule(rbac.Submitter),

@@ -35,6 +35,7 @@ import (
 func NewRunCommand() *cobra.Command {
 	return cmdline.NewGroup("run", "Inspect and manage runs: status, logs, metrics, cancel, retry",
 		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
+		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
 		newRunSegmentsCommand(), newRunEndCommand())
 }

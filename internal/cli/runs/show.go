@@ -68,6 +68,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 			fmt.Fprintln(w, line)
 		}
 		explainErr := PrintExplanation(ctx, client, w, run) // The rest is useful without it.
+		printPendingApprovals(w, run)
 		printWarnings(w, run)
 		printChildren(w, run)
 		printOutputs(w, run, cmdline.IsVerbose(cmd))

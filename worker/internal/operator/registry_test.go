@@ -9,7 +9,7 @@ import (
 
 func TestDefinitionsAndImplementationsMatch(t *testing.T) {
 	for _, op := range workflow.Operators() {
-		if op.Gang[0].Role == weirv1.Role_ROLE_WORKER && !op.Trains && Lookup(op.Name) == nil {
+		if !op.Processless() && op.Gang[0].Role == weirv1.Role_ROLE_WORKER && !op.Trains && Lookup(op.Name) == nil {
 			t.Errorf("operator %s has no implementation in this package", op.Name)
 		}
 	}

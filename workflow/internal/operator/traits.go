@@ -27,6 +27,10 @@ type Traits struct {
 	Exports bool
 	// Deploys marks an operator that creates or updates a deployment. Its settings are a DeployConfig.
 	Deploys bool
+	// Approves marks an operator that waits for a user's decision.
+	Approves bool
+	// MovesAlias marks an operator that points an alias at a registered version.
+	MovesAlias bool
 	// SideEffects marks an operator that changes something outside its run. Reproducing a run does not repeat such a
 	// step, and a loop with successive halving must not contain one.
 	SideEffects bool
@@ -34,6 +38,9 @@ type Traits struct {
 
 // BuiltInLoop reports whether the operator trains with Weir's own loop, so that its settings are a training.Config.
 func (t Traits) BuiltInLoop() bool { return t.Trains && !t.CustomLoop }
+
+// Processless reports whether the replicated state machine performs the operator's steps, so that they have no gang.
+func (t Traits) Processless() bool { return t.Approves || t.MovesAlias }
 
 // TraitsOf returns the traits of the built-in operator with the given name. Any other name has none.
 func TraitsOf(name string) Traits {

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -118,6 +119,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			return nil, err
 		}
 		retry.Inputs = changed.Values()
+		if workflow.NeedsApproval(run.Steps) {
+			retry.Editor = auth.CallOf(ctx).User
+		}
 		if c.Has(state.RuleScopes) {
 			retry.Names = state.NamesAfterRetry(run, used, retry.Inputs)
 		}

@@ -305,7 +305,7 @@ const migrationRetryInterval = 5 * time.Second
 // authorityFor returns the permission that a schedule of this workflow runs under.
 func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
 	authority := &weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: clusterSecret}
-	if deployingStep(request) != "" {
+	if operatorAction(request) != "" {
 		authority.Role = weirv1.Right_RIGHT_OPERATOR
 	}
 	return authority

@@ -104,26 +104,31 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	return &weirv1.SubmitRunResponse{Run: created, Warnings: warnings}, err
 }
 
-// checkDeployPermission rejects a workflow with a deploy step, directly or nested, unless the caller has the operator
-// role.
+// checkDeployPermission rejects a workflow with a deploy or alias step, directly or nested, unless the caller has the
+// operator role.
 func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 	if c.Caller() == nil || c.Caller().HasRole(rbac.Operator, c.Team()) {
 		return nil
 	}
-	if step := deployingStep(request); step != "" {
-		return status.Errorf(codes.PermissionDenied, "step %s deploys a model: %s", step, c.Caller().Require(rbac.Operator, c.Team()))
+	if action := operatorAction(request); action != "" {
+		return status.Errorf(codes.PermissionDenied, "%s: %s", action, c.Caller().Require(rbac.Operator, c.Team()))
 	}
 	return nil
 }
 
-// deployingStep returns the name of a deploy step in the workflow or a nested one, or "".
-func deployingStep(request *weirv1.SubmitRunRequest) string {
+// operatorAction describes a step of the workflow, or of a nested one, that requires the operator role. It returns "" if
+// there is none.
+func operatorAction(request *weirv1.SubmitRunRequest) string {
 	specs := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
 	for _, text := range specs {
-		isDeployStep := func(s workflow.DraftStep) bool { return workflow.TraitsOf(s.Operator).Deploys }
 		units := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows()}).Units
-		if i := slices.IndexFunc(units, isDeployStep); i >= 0 {
-			return units[i].Name
+		for _, unit := range units {
+			switch traits := workflow.TraitsOf(unit.Operator); {
+			case traits.Deploys:
+				return "step " + unit.Name + " deploys a model"
+			case traits.MovesAlias:
+				return "step " + unit.Name + " moves an alias"
+			}
 		}
 	}
 	return ""
