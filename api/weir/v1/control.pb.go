@@ -5190,7 +5190,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
@@ -5597,7 +5597,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x99<\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xb5?\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5617,7 +5617,12 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"PlanFaults\x12\x1a.weir.v1.PlanFaultsRequest\x1a\x1b.weir.v1.PlanFaultsResponse\x12?\n" +
 	"\bLabelRun\x12\x18.weir.v1.LabelRunRequest\x1a\x19.weir.v1.LabelRunResponse\x12B\n" +
-	"\tShowTimes\x12\x19.weir.v1.ShowTimesRequest\x1a\x1a.weir.v1.ShowTimesResponse\x12B\n" +
+	"\tShowTimes\x12\x19.weir.v1.ShowTimesRequest\x1a\x1a.weir.v1.ShowTimesResponse\x12H\n" +
+	"\vGetRunUsage\x12\x1b.weir.v1.GetRunUsageRequest\x1a\x1c.weir.v1.GetRunUsageResponse\x12K\n" +
+	"\fGetNodeUsage\x12\x1c.weir.v1.GetNodeUsageRequest\x1a\x1d.weir.v1.GetNodeUsageResponse\x12N\n" +
+	"\rGetQueueUsage\x12\x1d.weir.v1.GetQueueUsageRequest\x1a\x1e.weir.v1.GetQueueUsageResponse\x12c\n" +
+	"\x14ListDeploymentAlerts\x12$.weir.v1.ListDeploymentAlertsRequest\x1a%.weir.v1.ListDeploymentAlertsResponse\x12N\n" +
+	"\rDismissAlerts\x12\x1d.weir.v1.DismissAlertsRequest\x1a\x1e.weir.v1.DismissAlertsResponse\x12B\n" +
 	"\tSubmitJob\x12\x19.weir.v1.SubmitJobRequest\x1a\x1a.weir.v1.SubmitJobResponse\x12?\n" +
 	"\bListJobs\x12\x18.weir.v1.ListJobsRequest\x1a\x19.weir.v1.ListJobsResponse\x12E\n" +
 	"\n" +
@@ -5736,262 +5741,272 @@ func file_weir_v1_control_proto_rawDescGZIP() []byte {
 var file_weir_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_weir_v1_control_proto_goTypes = []any{
-	(DeploymentAction)(0),              // 0: weir.v1.DeploymentAction
-	(ScheduleAction)(0),                // 1: weir.v1.ScheduleAction
-	(*LeaderHint)(nil),                 // 2: weir.v1.LeaderHint
-	(*SubmitRunRequest)(nil),           // 3: weir.v1.SubmitRunRequest
-	(*SubmitRunResponse)(nil),          // 4: weir.v1.SubmitRunResponse
-	(*GetRunRequest)(nil),              // 5: weir.v1.GetRunRequest
-	(*GetRunResponse)(nil),             // 6: weir.v1.GetRunResponse
-	(*ListRunsRequest)(nil),            // 7: weir.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),           // 8: weir.v1.ListRunsResponse
-	(*WatchRunRequest)(nil),            // 9: weir.v1.WatchRunRequest
-	(*WatchRunResponse)(nil),           // 10: weir.v1.WatchRunResponse
-	(*CancelRunRequest)(nil),           // 11: weir.v1.CancelRunRequest
-	(*CancelRunResponse)(nil),          // 12: weir.v1.CancelRunResponse
-	(*RetryRunRequest)(nil),            // 13: weir.v1.RetryRunRequest
-	(*RetryRunResponse)(nil),           // 14: weir.v1.RetryRunResponse
-	(*ScaleRunRequest)(nil),            // 15: weir.v1.ScaleRunRequest
-	(*ScaleRunResponse)(nil),           // 16: weir.v1.ScaleRunResponse
-	(*LabelRunRequest)(nil),            // 17: weir.v1.LabelRunRequest
-	(*LabelRunResponse)(nil),           // 18: weir.v1.LabelRunResponse
-	(*ReadLogsRequest)(nil),            // 19: weir.v1.ReadLogsRequest
-	(*LogLine)(nil),                    // 20: weir.v1.LogLine
-	(*ReadLogsResponse)(nil),           // 21: weir.v1.ReadLogsResponse
-	(*ReadFileRequest)(nil),            // 22: weir.v1.ReadFileRequest
-	(*ReadFileResponse)(nil),           // 23: weir.v1.ReadFileResponse
-	(*ListCheckpointsRequest)(nil),     // 24: weir.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),    // 25: weir.v1.ListCheckpointsResponse
-	(*ListModelsRequest)(nil),          // 26: weir.v1.ListModelsRequest
-	(*ListModelsResponse)(nil),         // 27: weir.v1.ListModelsResponse
-	(*ModelSummary)(nil),               // 28: weir.v1.ModelSummary
-	(*ListDeploymentsRequest)(nil),     // 29: weir.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),    // 30: weir.v1.ListDeploymentsResponse
-	(*DeleteDeploymentRequest)(nil),    // 31: weir.v1.DeleteDeploymentRequest
-	(*DeleteDeploymentResponse)(nil),   // 32: weir.v1.DeleteDeploymentResponse
-	(*DeployRequest)(nil),              // 33: weir.v1.DeployRequest
-	(*DeployResponse)(nil),             // 34: weir.v1.DeployResponse
-	(*ChangeDeploymentRequest)(nil),    // 35: weir.v1.ChangeDeploymentRequest
-	(*ChangeDeploymentResponse)(nil),   // 36: weir.v1.ChangeDeploymentResponse
-	(*ShowDeploymentRequest)(nil),      // 37: weir.v1.ShowDeploymentRequest
-	(*ShowDeploymentResponse)(nil),     // 38: weir.v1.ShowDeploymentResponse
-	(*VersionFigures)(nil),             // 39: weir.v1.VersionFigures
-	(*ListNodesRequest)(nil),           // 40: weir.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),          // 41: weir.v1.ListNodesResponse
-	(*GetClusterRequest)(nil),          // 42: weir.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),         // 43: weir.v1.GetClusterResponse
-	(*JoinClusterRequest)(nil),         // 44: weir.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 45: weir.v1.JoinClusterResponse
-	(*RemoveCoordinatorRequest)(nil),   // 46: weir.v1.RemoveCoordinatorRequest
-	(*RemoveCoordinatorResponse)(nil),  // 47: weir.v1.RemoveCoordinatorResponse
-	(*AddVersionRequest)(nil),          // 48: weir.v1.AddVersionRequest
-	(*AddVersionResponse)(nil),         // 49: weir.v1.AddVersionResponse
-	(*ListVersionsRequest)(nil),        // 50: weir.v1.ListVersionsRequest
-	(*ListVersionsResponse)(nil),       // 51: weir.v1.ListVersionsResponse
-	(*RemoveVersionRequest)(nil),       // 52: weir.v1.RemoveVersionRequest
-	(*RemoveVersionResponse)(nil),      // 53: weir.v1.RemoveVersionResponse
-	(*SetAliasRequest)(nil),            // 54: weir.v1.SetAliasRequest
-	(*SetAliasResponse)(nil),           // 55: weir.v1.SetAliasResponse
-	(*Schedule)(nil),                   // 56: weir.v1.Schedule
-	(*Start)(nil),                      // 57: weir.v1.Start
-	(*Firing)(nil),                     // 58: weir.v1.Firing
-	(*PutScheduleRequest)(nil),         // 59: weir.v1.PutScheduleRequest
-	(*PutScheduleResponse)(nil),        // 60: weir.v1.PutScheduleResponse
-	(*ListSchedulesRequest)(nil),       // 61: weir.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),      // 62: weir.v1.ListSchedulesResponse
-	(*ChangeScheduleRequest)(nil),      // 63: weir.v1.ChangeScheduleRequest
-	(*ChangeScheduleResponse)(nil),     // 64: weir.v1.ChangeScheduleResponse
-	(*LocateFilesRequest)(nil),         // 65: weir.v1.LocateFilesRequest
-	(*LocateFilesResponse)(nil),        // 66: weir.v1.LocateFilesResponse
-	(*StoreObjectsRequest)(nil),        // 67: weir.v1.StoreObjectsRequest
-	(*JoinedObject)(nil),               // 68: weir.v1.JoinedObject
-	(*StoreObjectsResponse)(nil),       // 69: weir.v1.StoreObjectsResponse
-	(*FindObjectsRequest)(nil),         // 70: weir.v1.FindObjectsRequest
-	(*FindObjectsResponse)(nil),        // 71: weir.v1.FindObjectsResponse
-	(*ShowStoreRequest)(nil),           // 72: weir.v1.ShowStoreRequest
-	(*ShowStoreResponse)(nil),          // 73: weir.v1.ShowStoreResponse
-	(*StoreShare)(nil),                 // 74: weir.v1.StoreShare
-	(*StoredObject)(nil),               // 75: weir.v1.StoredObject
-	(*PruneStoreRequest)(nil),          // 76: weir.v1.PruneStoreRequest
-	(*PruneStoreResponse)(nil),         // 77: weir.v1.PruneStoreResponse
-	nil,                                // 78: weir.v1.SubmitRunRequest.InputsEntry
-	nil,                                // 79: weir.v1.SubmitRunRequest.WorkflowsEntry
-	nil,                                // 80: weir.v1.SubmitRunRequest.TagsEntry
-	nil,                                // 81: weir.v1.SubmitRunRequest.SettingsEntry
-	nil,                                // 82: weir.v1.RetryRunRequest.InputsEntry
-	nil,                                // 83: weir.v1.RetryRunRequest.SettingsEntry
-	nil,                                // 84: weir.v1.LabelRunRequest.TagsEntry
-	(*InputFile)(nil),                  // 85: weir.v1.InputFile
-	(*Fault)(nil),                      // 86: weir.v1.Fault
-	(*CodeFolder)(nil),                 // 87: weir.v1.CodeFolder
-	(Priority)(0),                      // 88: weir.v1.Priority
-	(*JobTerms)(nil),                   // 89: weir.v1.JobTerms
-	(*Run)(nil),                        // 90: weir.v1.Run
-	(*Progress)(nil),                   // 91: weir.v1.Progress
-	(*LoggedFile)(nil),                 // 92: weir.v1.LoggedFile
-	(*RunSummary)(nil),                 // 93: weir.v1.RunSummary
-	(*timestamppb.Timestamp)(nil),      // 94: google.protobuf.Timestamp
-	(*Checkpoint)(nil),                 // 95: weir.v1.Checkpoint
-	(*ModelVersion)(nil),               // 96: weir.v1.ModelVersion
-	(*Deployment)(nil),                 // 97: weir.v1.Deployment
-	(*TrialStatus)(nil),                // 98: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),               // 99: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                // 100: weir.v1.LabelStatus
-	(*Rejection)(nil),                  // 101: weir.v1.Rejection
-	(*Node)(nil),                       // 102: weir.v1.Node
-	(*Coordinator)(nil),                // 103: weir.v1.Coordinator
-	(*NamedVersion)(nil),               // 104: weir.v1.NamedVersion
-	(RunState)(0),                      // 105: weir.v1.RunState
-	(*ScheduleAuthority)(nil),          // 106: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                   // 107: weir.v1.Backfill
-	(*NameUse)(nil),                    // 108: weir.v1.NameUse
-	(*LogicalTime)(nil),                // 109: weir.v1.LogicalTime
-	(*Content)(nil),                    // 110: weir.v1.Content
-	(*TeamStoreUsage)(nil),             // 111: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),           // 112: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),         // 113: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),          // 114: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),       // 115: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),      // 116: weir.v1.DecideApprovalRequest
-	(*ListSegmentsRequest)(nil),        // 117: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),           // 118: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),          // 119: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),           // 120: weir.v1.ShowTimesRequest
-	(*SubmitJobRequest)(nil),           // 121: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),            // 122: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),          // 123: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),            // 124: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),          // 125: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),        // 126: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),           // 127: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),        // 128: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),            // 129: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),          // 130: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),          // 131: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),          // 132: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),         // 133: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),           // 134: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),            // 135: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),         // 136: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),       // 137: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),             // 138: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),        // 139: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),           // 140: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),          // 141: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),    // 142: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),         // 143: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),           // 144: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),         // 145: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),          // 146: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),     // 147: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),           // 148: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),      // 149: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),         // 150: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),          // 151: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),     // 152: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),  // 153: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),        // 154: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),           // 155: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),       // 156: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),      // 157: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),       // 158: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),       // 159: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),         // 160: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),     // 161: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),           // 162: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),       // 163: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),        // 164: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),         // 165: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),            // 166: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),           // 167: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),         // 168: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),          // 169: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),         // 170: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),           // 171: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),          // 172: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),        // 173: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),              // 174: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),        // 175: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),       // 176: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),        // 177: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),           // 178: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),               // 179: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),           // 180: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),         // 181: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),        // 182: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),              // 183: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),          // 184: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),        // 185: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),         // 186: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),      // 187: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),     // 188: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),       // 189: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),          // 190: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),         // 191: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),          // 192: weir.v1.ShowTimesResponse
-	(*SubmitJobResponse)(nil),          // 193: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),           // 194: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),         // 195: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),           // 196: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),         // 197: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),       // 198: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),          // 199: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),       // 200: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),           // 201: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),         // 202: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),         // 203: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),         // 204: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),        // 205: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),          // 206: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),           // 207: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),        // 208: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),      // 209: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),            // 210: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),       // 211: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),          // 212: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),         // 213: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),   // 214: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),        // 215: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),          // 216: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),        // 217: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),         // 218: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),    // 219: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),          // 220: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),     // 221: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),        // 222: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),         // 223: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),    // 224: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil), // 225: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),       // 226: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),          // 227: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),      // 228: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),     // 229: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),      // 230: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),      // 231: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),        // 232: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),    // 233: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),          // 234: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),      // 235: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),       // 236: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),        // 237: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),           // 238: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),          // 239: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),        // 240: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),         // 241: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),        // 242: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),          // 243: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),         // 244: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),       // 245: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),             // 246: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),       // 247: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),      // 248: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),       // 249: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),          // 250: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),              // 251: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),          // 252: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),        // 253: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),       // 254: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),             // 255: weir.v1.BackUpResponse
+	(DeploymentAction)(0),                // 0: weir.v1.DeploymentAction
+	(ScheduleAction)(0),                  // 1: weir.v1.ScheduleAction
+	(*LeaderHint)(nil),                   // 2: weir.v1.LeaderHint
+	(*SubmitRunRequest)(nil),             // 3: weir.v1.SubmitRunRequest
+	(*SubmitRunResponse)(nil),            // 4: weir.v1.SubmitRunResponse
+	(*GetRunRequest)(nil),                // 5: weir.v1.GetRunRequest
+	(*GetRunResponse)(nil),               // 6: weir.v1.GetRunResponse
+	(*ListRunsRequest)(nil),              // 7: weir.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),             // 8: weir.v1.ListRunsResponse
+	(*WatchRunRequest)(nil),              // 9: weir.v1.WatchRunRequest
+	(*WatchRunResponse)(nil),             // 10: weir.v1.WatchRunResponse
+	(*CancelRunRequest)(nil),             // 11: weir.v1.CancelRunRequest
+	(*CancelRunResponse)(nil),            // 12: weir.v1.CancelRunResponse
+	(*RetryRunRequest)(nil),              // 13: weir.v1.RetryRunRequest
+	(*RetryRunResponse)(nil),             // 14: weir.v1.RetryRunResponse
+	(*ScaleRunRequest)(nil),              // 15: weir.v1.ScaleRunRequest
+	(*ScaleRunResponse)(nil),             // 16: weir.v1.ScaleRunResponse
+	(*LabelRunRequest)(nil),              // 17: weir.v1.LabelRunRequest
+	(*LabelRunResponse)(nil),             // 18: weir.v1.LabelRunResponse
+	(*ReadLogsRequest)(nil),              // 19: weir.v1.ReadLogsRequest
+	(*LogLine)(nil),                      // 20: weir.v1.LogLine
+	(*ReadLogsResponse)(nil),             // 21: weir.v1.ReadLogsResponse
+	(*ReadFileRequest)(nil),              // 22: weir.v1.ReadFileRequest
+	(*ReadFileResponse)(nil),             // 23: weir.v1.ReadFileResponse
+	(*ListCheckpointsRequest)(nil),       // 24: weir.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),      // 25: weir.v1.ListCheckpointsResponse
+	(*ListModelsRequest)(nil),            // 26: weir.v1.ListModelsRequest
+	(*ListModelsResponse)(nil),           // 27: weir.v1.ListModelsResponse
+	(*ModelSummary)(nil),                 // 28: weir.v1.ModelSummary
+	(*ListDeploymentsRequest)(nil),       // 29: weir.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),      // 30: weir.v1.ListDeploymentsResponse
+	(*DeleteDeploymentRequest)(nil),      // 31: weir.v1.DeleteDeploymentRequest
+	(*DeleteDeploymentResponse)(nil),     // 32: weir.v1.DeleteDeploymentResponse
+	(*DeployRequest)(nil),                // 33: weir.v1.DeployRequest
+	(*DeployResponse)(nil),               // 34: weir.v1.DeployResponse
+	(*ChangeDeploymentRequest)(nil),      // 35: weir.v1.ChangeDeploymentRequest
+	(*ChangeDeploymentResponse)(nil),     // 36: weir.v1.ChangeDeploymentResponse
+	(*ShowDeploymentRequest)(nil),        // 37: weir.v1.ShowDeploymentRequest
+	(*ShowDeploymentResponse)(nil),       // 38: weir.v1.ShowDeploymentResponse
+	(*VersionFigures)(nil),               // 39: weir.v1.VersionFigures
+	(*ListNodesRequest)(nil),             // 40: weir.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),            // 41: weir.v1.ListNodesResponse
+	(*GetClusterRequest)(nil),            // 42: weir.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),           // 43: weir.v1.GetClusterResponse
+	(*JoinClusterRequest)(nil),           // 44: weir.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),          // 45: weir.v1.JoinClusterResponse
+	(*RemoveCoordinatorRequest)(nil),     // 46: weir.v1.RemoveCoordinatorRequest
+	(*RemoveCoordinatorResponse)(nil),    // 47: weir.v1.RemoveCoordinatorResponse
+	(*AddVersionRequest)(nil),            // 48: weir.v1.AddVersionRequest
+	(*AddVersionResponse)(nil),           // 49: weir.v1.AddVersionResponse
+	(*ListVersionsRequest)(nil),          // 50: weir.v1.ListVersionsRequest
+	(*ListVersionsResponse)(nil),         // 51: weir.v1.ListVersionsResponse
+	(*RemoveVersionRequest)(nil),         // 52: weir.v1.RemoveVersionRequest
+	(*RemoveVersionResponse)(nil),        // 53: weir.v1.RemoveVersionResponse
+	(*SetAliasRequest)(nil),              // 54: weir.v1.SetAliasRequest
+	(*SetAliasResponse)(nil),             // 55: weir.v1.SetAliasResponse
+	(*Schedule)(nil),                     // 56: weir.v1.Schedule
+	(*Start)(nil),                        // 57: weir.v1.Start
+	(*Firing)(nil),                       // 58: weir.v1.Firing
+	(*PutScheduleRequest)(nil),           // 59: weir.v1.PutScheduleRequest
+	(*PutScheduleResponse)(nil),          // 60: weir.v1.PutScheduleResponse
+	(*ListSchedulesRequest)(nil),         // 61: weir.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),        // 62: weir.v1.ListSchedulesResponse
+	(*ChangeScheduleRequest)(nil),        // 63: weir.v1.ChangeScheduleRequest
+	(*ChangeScheduleResponse)(nil),       // 64: weir.v1.ChangeScheduleResponse
+	(*LocateFilesRequest)(nil),           // 65: weir.v1.LocateFilesRequest
+	(*LocateFilesResponse)(nil),          // 66: weir.v1.LocateFilesResponse
+	(*StoreObjectsRequest)(nil),          // 67: weir.v1.StoreObjectsRequest
+	(*JoinedObject)(nil),                 // 68: weir.v1.JoinedObject
+	(*StoreObjectsResponse)(nil),         // 69: weir.v1.StoreObjectsResponse
+	(*FindObjectsRequest)(nil),           // 70: weir.v1.FindObjectsRequest
+	(*FindObjectsResponse)(nil),          // 71: weir.v1.FindObjectsResponse
+	(*ShowStoreRequest)(nil),             // 72: weir.v1.ShowStoreRequest
+	(*ShowStoreResponse)(nil),            // 73: weir.v1.ShowStoreResponse
+	(*StoreShare)(nil),                   // 74: weir.v1.StoreShare
+	(*StoredObject)(nil),                 // 75: weir.v1.StoredObject
+	(*PruneStoreRequest)(nil),            // 76: weir.v1.PruneStoreRequest
+	(*PruneStoreResponse)(nil),           // 77: weir.v1.PruneStoreResponse
+	nil,                                  // 78: weir.v1.SubmitRunRequest.InputsEntry
+	nil,                                  // 79: weir.v1.SubmitRunRequest.WorkflowsEntry
+	nil,                                  // 80: weir.v1.SubmitRunRequest.TagsEntry
+	nil,                                  // 81: weir.v1.SubmitRunRequest.SettingsEntry
+	nil,                                  // 82: weir.v1.RetryRunRequest.InputsEntry
+	nil,                                  // 83: weir.v1.RetryRunRequest.SettingsEntry
+	nil,                                  // 84: weir.v1.LabelRunRequest.TagsEntry
+	(*InputFile)(nil),                    // 85: weir.v1.InputFile
+	(*Fault)(nil),                        // 86: weir.v1.Fault
+	(*CodeFolder)(nil),                   // 87: weir.v1.CodeFolder
+	(Priority)(0),                        // 88: weir.v1.Priority
+	(*JobTerms)(nil),                     // 89: weir.v1.JobTerms
+	(*Run)(nil),                          // 90: weir.v1.Run
+	(*Progress)(nil),                     // 91: weir.v1.Progress
+	(*LoggedFile)(nil),                   // 92: weir.v1.LoggedFile
+	(*RunSummary)(nil),                   // 93: weir.v1.RunSummary
+	(*timestamppb.Timestamp)(nil),        // 94: google.protobuf.Timestamp
+	(*Checkpoint)(nil),                   // 95: weir.v1.Checkpoint
+	(*ModelVersion)(nil),                 // 96: weir.v1.ModelVersion
+	(*Deployment)(nil),                   // 97: weir.v1.Deployment
+	(*TrialStatus)(nil),                  // 98: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 99: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 100: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 101: weir.v1.Rejection
+	(*Node)(nil),                         // 102: weir.v1.Node
+	(*Coordinator)(nil),                  // 103: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 104: weir.v1.NamedVersion
+	(RunState)(0),                        // 105: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 106: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 107: weir.v1.Backfill
+	(*NameUse)(nil),                      // 108: weir.v1.NameUse
+	(*LogicalTime)(nil),                  // 109: weir.v1.LogicalTime
+	(*Content)(nil),                      // 110: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 111: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 112: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 113: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 114: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 115: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 116: weir.v1.DecideApprovalRequest
+	(*ListSegmentsRequest)(nil),          // 117: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 118: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 119: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 120: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 121: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 122: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 123: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 124: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 125: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 126: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 127: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 128: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 129: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 130: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 131: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 132: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 133: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 134: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 135: weir.v1.ListPointsRequest
+	(*ReadEventsRequest)(nil),            // 136: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 137: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 138: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 139: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 140: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 141: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 142: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 143: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 144: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 145: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 146: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 147: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 148: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 149: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 150: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 151: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 152: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 153: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 154: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 155: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 156: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 157: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 158: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 159: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 160: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 161: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 162: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 163: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 164: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 165: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 166: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 167: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 168: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 169: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 170: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 171: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 172: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 173: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 174: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 175: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 176: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 177: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 178: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 179: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 180: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 181: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 182: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 183: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 184: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 185: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 186: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 187: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),                // 188: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 189: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 190: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 191: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 192: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 193: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),         // 194: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 195: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 196: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 197: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 198: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 199: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 200: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 201: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 202: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 203: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 204: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 205: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 206: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 207: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 208: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 209: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 210: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 211: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 212: weir.v1.ListPointsResponse
+	(*ReadEventsResponse)(nil),           // 213: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 214: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 215: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 216: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 217: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 218: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 219: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 220: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 221: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 222: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 223: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 224: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 225: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 226: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 227: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 228: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 229: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 230: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 231: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 232: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 233: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 234: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 235: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 236: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 237: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 238: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 239: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 240: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 241: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 242: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 243: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 244: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 245: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 246: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 247: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 248: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 249: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 250: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 251: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 252: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 253: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 254: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 255: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 256: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 257: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 258: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 259: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 260: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 261: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 262: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 263: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 264: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),               // 265: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6086,201 +6101,211 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	119, // 89: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
 	17,  // 90: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
 	120, // 91: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	121, // 92: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	122, // 93: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	123, // 94: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	124, // 95: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 96: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	125, // 97: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	126, // 98: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	127, // 99: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 100: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	128, // 101: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	129, // 102: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	130, // 103: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	131, // 104: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	132, // 105: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	133, // 106: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 107: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 108: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	134, // 109: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 110: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 111: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 112: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 113: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 114: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	135, // 115: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	136, // 116: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	137, // 117: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	138, // 118: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	139, // 119: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	140, // 120: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	141, // 121: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	142, // 122: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	143, // 123: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 124: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	144, // 125: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	145, // 126: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	146, // 127: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	147, // 128: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	148, // 129: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	149, // 130: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 131: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	150, // 132: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 133: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 134: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	151, // 135: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	152, // 136: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	153, // 137: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	154, // 138: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 139: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 140: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 141: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 142: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	155, // 143: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 144: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 145: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 146: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	156, // 147: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	157, // 148: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	158, // 149: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	159, // 150: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	160, // 151: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	161, // 152: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 153: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 154: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 155: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 156: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 157: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	162, // 158: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	163, // 159: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	164, // 160: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	165, // 161: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	166, // 162: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	167, // 163: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	168, // 164: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	169, // 165: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	170, // 166: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	171, // 167: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	172, // 168: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	173, // 169: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	174, // 170: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	175, // 171: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	176, // 172: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	177, // 173: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	178, // 174: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	179, // 175: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	180, // 176: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	181, // 177: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	182, // 178: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	183, // 179: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 180: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	184, // 181: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 182: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 183: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	185, // 184: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	186, // 185: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 186: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 187: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 188: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	187, // 189: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	188, // 190: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 191: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	189, // 192: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	190, // 193: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	191, // 194: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 195: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	192, // 196: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	193, // 197: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	194, // 198: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	195, // 199: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	196, // 200: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 201: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	197, // 202: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	198, // 203: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	199, // 204: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 205: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	200, // 206: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	201, // 207: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	202, // 208: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	203, // 209: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	204, // 210: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	205, // 211: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 212: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 213: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	206, // 214: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 215: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 216: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 217: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 218: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 219: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	207, // 220: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	208, // 221: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	209, // 222: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	210, // 223: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	211, // 224: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	212, // 225: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	213, // 226: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	214, // 227: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	215, // 228: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 229: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	216, // 230: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	217, // 231: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	218, // 232: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	219, // 233: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	220, // 234: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	221, // 235: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 236: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	222, // 237: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 238: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 239: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	223, // 240: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	224, // 241: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	225, // 242: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	226, // 243: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 244: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 245: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 246: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 247: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	227, // 248: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 249: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 250: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 251: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	228, // 252: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	229, // 253: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	230, // 254: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	231, // 255: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	232, // 256: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	233, // 257: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 258: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 259: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 260: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 261: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 262: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	234, // 263: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	235, // 264: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	236, // 265: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	237, // 266: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	238, // 267: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	239, // 268: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	240, // 269: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	241, // 270: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	242, // 271: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	243, // 272: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	244, // 273: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	245, // 274: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	246, // 275: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	247, // 276: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	248, // 277: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	249, // 278: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	250, // 279: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	251, // 280: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	252, // 281: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	253, // 282: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	254, // 283: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	255, // 284: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	180, // [180:285] is the sub-list for method output_type
-	75,  // [75:180] is the sub-list for method input_type
+	121, // 92: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	122, // 93: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	123, // 94: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	124, // 95: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	125, // 96: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	126, // 97: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	127, // 98: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	128, // 99: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	129, // 100: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 101: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	130, // 102: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	131, // 103: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	132, // 104: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 105: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	133, // 106: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	134, // 107: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	135, // 108: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	136, // 109: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	137, // 110: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	138, // 111: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 112: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 113: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	139, // 114: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 115: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 116: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 117: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 118: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 119: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	140, // 120: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	141, // 121: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	142, // 122: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	143, // 123: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	144, // 124: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	145, // 125: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	146, // 126: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	147, // 127: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	148, // 128: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 129: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	149, // 130: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	150, // 131: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	151, // 132: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	152, // 133: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	153, // 134: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	154, // 135: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 136: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	155, // 137: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 138: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 139: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	156, // 140: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	157, // 141: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	158, // 142: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	159, // 143: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 144: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 145: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 146: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 147: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	160, // 148: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 149: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 150: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 151: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	161, // 152: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	162, // 153: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	163, // 154: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	164, // 155: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	165, // 156: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	166, // 157: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 158: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 159: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 160: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 161: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 162: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	167, // 163: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	168, // 164: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	169, // 165: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	170, // 166: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	171, // 167: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	172, // 168: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	173, // 169: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	174, // 170: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	175, // 171: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	176, // 172: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	177, // 173: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	178, // 174: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	179, // 175: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	180, // 176: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	181, // 177: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	182, // 178: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	183, // 179: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	184, // 180: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	185, // 181: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	186, // 182: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	187, // 183: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	188, // 184: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 185: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	189, // 186: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 187: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 188: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	190, // 189: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	191, // 190: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 191: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 192: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 193: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	192, // 194: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	193, // 195: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 196: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	194, // 197: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	195, // 198: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	196, // 199: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 200: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	197, // 201: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	198, // 202: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	199, // 203: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	200, // 204: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	201, // 205: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	202, // 206: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	203, // 207: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	204, // 208: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	205, // 209: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	206, // 210: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 211: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	207, // 212: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	208, // 213: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	209, // 214: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 215: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	210, // 216: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	211, // 217: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	212, // 218: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	213, // 219: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	214, // 220: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	215, // 221: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 222: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 223: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	216, // 224: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 225: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 226: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 227: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 228: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 229: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	217, // 230: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	218, // 231: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	219, // 232: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	220, // 233: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	221, // 234: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	222, // 235: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	223, // 236: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	224, // 237: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	225, // 238: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 239: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	226, // 240: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	227, // 241: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	228, // 242: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	229, // 243: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	230, // 244: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	231, // 245: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 246: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	232, // 247: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 248: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 249: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	233, // 250: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	234, // 251: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	235, // 252: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	236, // 253: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 254: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 255: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 256: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 257: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	237, // 258: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 259: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 260: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 261: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	238, // 262: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	239, // 263: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	240, // 264: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	241, // 265: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	242, // 266: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	243, // 267: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 268: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 269: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 270: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 271: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 272: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	244, // 273: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	245, // 274: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	246, // 275: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	247, // 276: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	248, // 277: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	249, // 278: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	250, // 279: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	251, // 280: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	252, // 281: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	253, // 282: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	254, // 283: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	255, // 284: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	256, // 285: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	257, // 286: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	258, // 287: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	259, // 288: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	260, // 289: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	261, // 290: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	262, // 291: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	263, // 292: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	264, // 293: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	265, // 294: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	185, // [185:295] is the sub-list for method output_type
+	75,  // [75:185] is the sub-list for method input_type
 	75,  // [75:75] is the sub-list for extension type_name
 	75,  // [75:75] is the sub-list for extension extendee
 	0,   // [0:75] is the sub-list for field type_name
@@ -6329,6 +6354,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_times_proto_init()
 	file_weir_v1_traffic_proto_init()
 	file_weir_v1_trust_proto_init()
+	file_weir_v1_usage_proto_init()
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_control_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}

@@ -21,111 +21,116 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Control_SubmitRun_FullMethodName          = "/weir.v1.Control/SubmitRun"
-	Control_FindNeeds_FullMethodName          = "/weir.v1.Control/FindNeeds"
-	Control_GetRun_FullMethodName             = "/weir.v1.Control/GetRun"
-	Control_ListRuns_FullMethodName           = "/weir.v1.Control/ListRuns"
-	Control_GetOverview_FullMethodName        = "/weir.v1.Control/GetOverview"
-	Control_ReadFilter_FullMethodName         = "/weir.v1.Control/ReadFilter"
-	Control_WatchRun_FullMethodName           = "/weir.v1.Control/WatchRun"
-	Control_CancelRun_FullMethodName          = "/weir.v1.Control/CancelRun"
-	Control_RetryRun_FullMethodName           = "/weir.v1.Control/RetryRun"
-	Control_ListApprovals_FullMethodName      = "/weir.v1.Control/ListApprovals"
-	Control_DecideApproval_FullMethodName     = "/weir.v1.Control/DecideApproval"
-	Control_ScaleRun_FullMethodName           = "/weir.v1.Control/ScaleRun"
-	Control_ListSegments_FullMethodName       = "/weir.v1.Control/ListSegments"
-	Control_EndStream_FullMethodName          = "/weir.v1.Control/EndStream"
-	Control_PlanFaults_FullMethodName         = "/weir.v1.Control/PlanFaults"
-	Control_LabelRun_FullMethodName           = "/weir.v1.Control/LabelRun"
-	Control_ShowTimes_FullMethodName          = "/weir.v1.Control/ShowTimes"
-	Control_SubmitJob_FullMethodName          = "/weir.v1.Control/SubmitJob"
-	Control_ListJobs_FullMethodName           = "/weir.v1.Control/ListJobs"
-	Control_ChangeJobs_FullMethodName         = "/weir.v1.Control/ChangeJobs"
-	Control_WatchJob_FullMethodName           = "/weir.v1.Control/WatchJob"
-	Control_ReadLogs_FullMethodName           = "/weir.v1.Control/ReadLogs"
-	Control_ExplainRun_FullMethodName         = "/weir.v1.Control/ExplainRun"
-	Control_ReadLogLines_FullMethodName       = "/weir.v1.Control/ReadLogLines"
-	Control_SearchLog_FullMethodName          = "/weir.v1.Control/SearchLog"
-	Control_ReadFile_FullMethodName           = "/weir.v1.Control/ReadFile"
-	Control_PreviewTable_FullMethodName       = "/weir.v1.Control/PreviewTable"
-	Control_ReadStep_FullMethodName           = "/weir.v1.Control/ReadStep"
-	Control_ListPoints_FullMethodName         = "/weir.v1.Control/ListPoints"
-	Control_ReadEvents_FullMethodName         = "/weir.v1.Control/ReadEvents"
-	Control_ListCurves_FullMethodName         = "/weir.v1.Control/ListCurves"
-	Control_CompareRuns_FullMethodName        = "/weir.v1.Control/CompareRuns"
-	Control_ListCheckpoints_FullMethodName    = "/weir.v1.Control/ListCheckpoints"
-	Control_ListModels_FullMethodName         = "/weir.v1.Control/ListModels"
-	Control_GetReport_FullMethodName          = "/weir.v1.Control/GetReport"
-	Control_ListDeployments_FullMethodName    = "/weir.v1.Control/ListDeployments"
-	Control_DeleteDeployment_FullMethodName   = "/weir.v1.Control/DeleteDeployment"
-	Control_Deploy_FullMethodName             = "/weir.v1.Control/Deploy"
-	Control_ChangeDeployment_FullMethodName   = "/weir.v1.Control/ChangeDeployment"
-	Control_ShowDeployment_FullMethodName     = "/weir.v1.Control/ShowDeployment"
-	Control_ListLoad_FullMethodName           = "/weir.v1.Control/ListLoad"
-	Control_ShowRecords_FullMethodName        = "/weir.v1.Control/ShowRecords"
-	Control_DescribeModel_FullMethodName      = "/weir.v1.Control/DescribeModel"
-	Control_Predict_FullMethodName            = "/weir.v1.Control/Predict"
-	Control_CallEndpoint_FullMethodName       = "/weir.v1.Control/CallEndpoint"
-	Control_ListQueue_FullMethodName          = "/weir.v1.Control/ListQueue"
-	Control_ShowShares_FullMethodName         = "/weir.v1.Control/ShowShares"
-	Control_SetQueueSettings_FullMethodName   = "/weir.v1.Control/SetQueueSettings"
-	Control_SetPriority_FullMethodName        = "/weir.v1.Control/SetPriority"
-	Control_ListNodes_FullMethodName          = "/weir.v1.Control/ListNodes"
-	Control_DrainNode_FullMethodName          = "/weir.v1.Control/DrainNode"
-	Control_UndrainNode_FullMethodName        = "/weir.v1.Control/UndrainNode"
-	Control_RemoveNode_FullMethodName         = "/weir.v1.Control/RemoveNode"
-	Control_CreateJoinToken_FullMethodName    = "/weir.v1.Control/CreateJoinToken"
-	Control_LabelNode_FullMethodName          = "/weir.v1.Control/LabelNode"
-	Control_ExamineCluster_FullMethodName     = "/weir.v1.Control/ExamineCluster"
-	Control_GetCluster_FullMethodName         = "/weir.v1.Control/GetCluster"
-	Control_ShowCluster_FullMethodName        = "/weir.v1.Control/ShowCluster"
-	Control_JoinCluster_FullMethodName        = "/weir.v1.Control/JoinCluster"
-	Control_RemoveCoordinator_FullMethodName  = "/weir.v1.Control/RemoveCoordinator"
-	Control_RequireTLS_FullMethodName         = "/weir.v1.Control/RequireTLS"
-	Control_GetBucketAccess_FullMethodName    = "/weir.v1.Control/GetBucketAccess"
-	Control_ChangeBucketAccess_FullMethodName = "/weir.v1.Control/ChangeBucketAccess"
-	Control_RotateSecret_FullMethodName       = "/weir.v1.Control/RotateSecret"
-	Control_AddVersion_FullMethodName         = "/weir.v1.Control/AddVersion"
-	Control_ListVersions_FullMethodName       = "/weir.v1.Control/ListVersions"
-	Control_RemoveVersion_FullMethodName      = "/weir.v1.Control/RemoveVersion"
-	Control_SetAlias_FullMethodName           = "/weir.v1.Control/SetAlias"
-	Control_ShareName_FullMethodName          = "/weir.v1.Control/ShareName"
-	Control_PutSchedule_FullMethodName        = "/weir.v1.Control/PutSchedule"
-	Control_ListSchedules_FullMethodName      = "/weir.v1.Control/ListSchedules"
-	Control_ChangeSchedule_FullMethodName     = "/weir.v1.Control/ChangeSchedule"
-	Control_StartBackfill_FullMethodName      = "/weir.v1.Control/StartBackfill"
-	Control_CancelBackfill_FullMethodName     = "/weir.v1.Control/CancelBackfill"
-	Control_ListIntervals_FullMethodName      = "/weir.v1.Control/ListIntervals"
-	Control_CheckWorkflow_FullMethodName      = "/weir.v1.Control/CheckWorkflow"
-	Control_InspectData_FullMethodName        = "/weir.v1.Control/InspectData"
-	Control_ProposeWorkflow_FullMethodName    = "/weir.v1.Control/ProposeWorkflow"
-	Control_LocateFiles_FullMethodName        = "/weir.v1.Control/LocateFiles"
-	Control_StoreObjects_FullMethodName       = "/weir.v1.Control/StoreObjects"
-	Control_FindObjects_FullMethodName        = "/weir.v1.Control/FindObjects"
-	Control_ShowStore_FullMethodName          = "/weir.v1.Control/ShowStore"
-	Control_PruneStore_FullMethodName         = "/weir.v1.Control/PruneStore"
-	Control_RemoveRun_FullMethodName          = "/weir.v1.Control/RemoveRun"
-	Control_SetStoreQuota_FullMethodName      = "/weir.v1.Control/SetStoreQuota"
-	Control_WatchChanges_FullMethodName       = "/weir.v1.Control/WatchChanges"
-	Control_CreateLogin_FullMethodName        = "/weir.v1.Control/CreateLogin"
-	Control_UseLogin_FullMethodName           = "/weir.v1.Control/UseLogin"
-	Control_GetCaller_FullMethodName          = "/weir.v1.Control/GetCaller"
-	Control_CreateToken_FullMethodName        = "/weir.v1.Control/CreateToken"
-	Control_ListTokens_FullMethodName         = "/weir.v1.Control/ListTokens"
-	Control_RemoveToken_FullMethodName        = "/weir.v1.Control/RemoveToken"
-	Control_ListTeams_FullMethodName          = "/weir.v1.Control/ListTeams"
-	Control_ChangeTeam_FullMethodName         = "/weir.v1.Control/ChangeTeam"
-	Control_RemovePerson_FullMethodName       = "/weir.v1.Control/RemovePerson"
-	Control_SignIn_FullMethodName             = "/weir.v1.Control/SignIn"
-	Control_OpenTerminal_FullMethodName       = "/weir.v1.Control/OpenTerminal"
-	Control_AdmitTerminal_FullMethodName      = "/weir.v1.Control/AdmitTerminal"
-	Control_TakeTerminal_FullMethodName       = "/weir.v1.Control/TakeTerminal"
-	Control_ReadAudit_FullMethodName          = "/weir.v1.Control/ReadAudit"
-	Control_Track_FullMethodName              = "/weir.v1.Control/Track"
-	Control_SetSecret_FullMethodName          = "/weir.v1.Control/SetSecret"
-	Control_ListSecrets_FullMethodName        = "/weir.v1.Control/ListSecrets"
-	Control_RemoveSecret_FullMethodName       = "/weir.v1.Control/RemoveSecret"
-	Control_BackUp_FullMethodName             = "/weir.v1.Control/BackUp"
+	Control_SubmitRun_FullMethodName            = "/weir.v1.Control/SubmitRun"
+	Control_FindNeeds_FullMethodName            = "/weir.v1.Control/FindNeeds"
+	Control_GetRun_FullMethodName               = "/weir.v1.Control/GetRun"
+	Control_ListRuns_FullMethodName             = "/weir.v1.Control/ListRuns"
+	Control_GetOverview_FullMethodName          = "/weir.v1.Control/GetOverview"
+	Control_ReadFilter_FullMethodName           = "/weir.v1.Control/ReadFilter"
+	Control_WatchRun_FullMethodName             = "/weir.v1.Control/WatchRun"
+	Control_CancelRun_FullMethodName            = "/weir.v1.Control/CancelRun"
+	Control_RetryRun_FullMethodName             = "/weir.v1.Control/RetryRun"
+	Control_ListApprovals_FullMethodName        = "/weir.v1.Control/ListApprovals"
+	Control_DecideApproval_FullMethodName       = "/weir.v1.Control/DecideApproval"
+	Control_ScaleRun_FullMethodName             = "/weir.v1.Control/ScaleRun"
+	Control_ListSegments_FullMethodName         = "/weir.v1.Control/ListSegments"
+	Control_EndStream_FullMethodName            = "/weir.v1.Control/EndStream"
+	Control_PlanFaults_FullMethodName           = "/weir.v1.Control/PlanFaults"
+	Control_LabelRun_FullMethodName             = "/weir.v1.Control/LabelRun"
+	Control_ShowTimes_FullMethodName            = "/weir.v1.Control/ShowTimes"
+	Control_GetRunUsage_FullMethodName          = "/weir.v1.Control/GetRunUsage"
+	Control_GetNodeUsage_FullMethodName         = "/weir.v1.Control/GetNodeUsage"
+	Control_GetQueueUsage_FullMethodName        = "/weir.v1.Control/GetQueueUsage"
+	Control_ListDeploymentAlerts_FullMethodName = "/weir.v1.Control/ListDeploymentAlerts"
+	Control_DismissAlerts_FullMethodName        = "/weir.v1.Control/DismissAlerts"
+	Control_SubmitJob_FullMethodName            = "/weir.v1.Control/SubmitJob"
+	Control_ListJobs_FullMethodName             = "/weir.v1.Control/ListJobs"
+	Control_ChangeJobs_FullMethodName           = "/weir.v1.Control/ChangeJobs"
+	Control_WatchJob_FullMethodName             = "/weir.v1.Control/WatchJob"
+	Control_ReadLogs_FullMethodName             = "/weir.v1.Control/ReadLogs"
+	Control_ExplainRun_FullMethodName           = "/weir.v1.Control/ExplainRun"
+	Control_ReadLogLines_FullMethodName         = "/weir.v1.Control/ReadLogLines"
+	Control_SearchLog_FullMethodName            = "/weir.v1.Control/SearchLog"
+	Control_ReadFile_FullMethodName             = "/weir.v1.Control/ReadFile"
+	Control_PreviewTable_FullMethodName         = "/weir.v1.Control/PreviewTable"
+	Control_ReadStep_FullMethodName             = "/weir.v1.Control/ReadStep"
+	Control_ListPoints_FullMethodName           = "/weir.v1.Control/ListPoints"
+	Control_ReadEvents_FullMethodName           = "/weir.v1.Control/ReadEvents"
+	Control_ListCurves_FullMethodName           = "/weir.v1.Control/ListCurves"
+	Control_CompareRuns_FullMethodName          = "/weir.v1.Control/CompareRuns"
+	Control_ListCheckpoints_FullMethodName      = "/weir.v1.Control/ListCheckpoints"
+	Control_ListModels_FullMethodName           = "/weir.v1.Control/ListModels"
+	Control_GetReport_FullMethodName            = "/weir.v1.Control/GetReport"
+	Control_ListDeployments_FullMethodName      = "/weir.v1.Control/ListDeployments"
+	Control_DeleteDeployment_FullMethodName     = "/weir.v1.Control/DeleteDeployment"
+	Control_Deploy_FullMethodName               = "/weir.v1.Control/Deploy"
+	Control_ChangeDeployment_FullMethodName     = "/weir.v1.Control/ChangeDeployment"
+	Control_ShowDeployment_FullMethodName       = "/weir.v1.Control/ShowDeployment"
+	Control_ListLoad_FullMethodName             = "/weir.v1.Control/ListLoad"
+	Control_ShowRecords_FullMethodName          = "/weir.v1.Control/ShowRecords"
+	Control_DescribeModel_FullMethodName        = "/weir.v1.Control/DescribeModel"
+	Control_Predict_FullMethodName              = "/weir.v1.Control/Predict"
+	Control_CallEndpoint_FullMethodName         = "/weir.v1.Control/CallEndpoint"
+	Control_ListQueue_FullMethodName            = "/weir.v1.Control/ListQueue"
+	Control_ShowShares_FullMethodName           = "/weir.v1.Control/ShowShares"
+	Control_SetQueueSettings_FullMethodName     = "/weir.v1.Control/SetQueueSettings"
+	Control_SetPriority_FullMethodName          = "/weir.v1.Control/SetPriority"
+	Control_ListNodes_FullMethodName            = "/weir.v1.Control/ListNodes"
+	Control_DrainNode_FullMethodName            = "/weir.v1.Control/DrainNode"
+	Control_UndrainNode_FullMethodName          = "/weir.v1.Control/UndrainNode"
+	Control_RemoveNode_FullMethodName           = "/weir.v1.Control/RemoveNode"
+	Control_CreateJoinToken_FullMethodName      = "/weir.v1.Control/CreateJoinToken"
+	Control_LabelNode_FullMethodName            = "/weir.v1.Control/LabelNode"
+	Control_ExamineCluster_FullMethodName       = "/weir.v1.Control/ExamineCluster"
+	Control_GetCluster_FullMethodName           = "/weir.v1.Control/GetCluster"
+	Control_ShowCluster_FullMethodName          = "/weir.v1.Control/ShowCluster"
+	Control_JoinCluster_FullMethodName          = "/weir.v1.Control/JoinCluster"
+	Control_RemoveCoordinator_FullMethodName    = "/weir.v1.Control/RemoveCoordinator"
+	Control_RequireTLS_FullMethodName           = "/weir.v1.Control/RequireTLS"
+	Control_GetBucketAccess_FullMethodName      = "/weir.v1.Control/GetBucketAccess"
+	Control_ChangeBucketAccess_FullMethodName   = "/weir.v1.Control/ChangeBucketAccess"
+	Control_RotateSecret_FullMethodName         = "/weir.v1.Control/RotateSecret"
+	Control_AddVersion_FullMethodName           = "/weir.v1.Control/AddVersion"
+	Control_ListVersions_FullMethodName         = "/weir.v1.Control/ListVersions"
+	Control_RemoveVersion_FullMethodName        = "/weir.v1.Control/RemoveVersion"
+	Control_SetAlias_FullMethodName             = "/weir.v1.Control/SetAlias"
+	Control_ShareName_FullMethodName            = "/weir.v1.Control/ShareName"
+	Control_PutSchedule_FullMethodName          = "/weir.v1.Control/PutSchedule"
+	Control_ListSchedules_FullMethodName        = "/weir.v1.Control/ListSchedules"
+	Control_ChangeSchedule_FullMethodName       = "/weir.v1.Control/ChangeSchedule"
+	Control_StartBackfill_FullMethodName        = "/weir.v1.Control/StartBackfill"
+	Control_CancelBackfill_FullMethodName       = "/weir.v1.Control/CancelBackfill"
+	Control_ListIntervals_FullMethodName        = "/weir.v1.Control/ListIntervals"
+	Control_CheckWorkflow_FullMethodName        = "/weir.v1.Control/CheckWorkflow"
+	Control_InspectData_FullMethodName          = "/weir.v1.Control/InspectData"
+	Control_ProposeWorkflow_FullMethodName      = "/weir.v1.Control/ProposeWorkflow"
+	Control_LocateFiles_FullMethodName          = "/weir.v1.Control/LocateFiles"
+	Control_StoreObjects_FullMethodName         = "/weir.v1.Control/StoreObjects"
+	Control_FindObjects_FullMethodName          = "/weir.v1.Control/FindObjects"
+	Control_ShowStore_FullMethodName            = "/weir.v1.Control/ShowStore"
+	Control_PruneStore_FullMethodName           = "/weir.v1.Control/PruneStore"
+	Control_RemoveRun_FullMethodName            = "/weir.v1.Control/RemoveRun"
+	Control_SetStoreQuota_FullMethodName        = "/weir.v1.Control/SetStoreQuota"
+	Control_WatchChanges_FullMethodName         = "/weir.v1.Control/WatchChanges"
+	Control_CreateLogin_FullMethodName          = "/weir.v1.Control/CreateLogin"
+	Control_UseLogin_FullMethodName             = "/weir.v1.Control/UseLogin"
+	Control_GetCaller_FullMethodName            = "/weir.v1.Control/GetCaller"
+	Control_CreateToken_FullMethodName          = "/weir.v1.Control/CreateToken"
+	Control_ListTokens_FullMethodName           = "/weir.v1.Control/ListTokens"
+	Control_RemoveToken_FullMethodName          = "/weir.v1.Control/RemoveToken"
+	Control_ListTeams_FullMethodName            = "/weir.v1.Control/ListTeams"
+	Control_ChangeTeam_FullMethodName           = "/weir.v1.Control/ChangeTeam"
+	Control_RemovePerson_FullMethodName         = "/weir.v1.Control/RemovePerson"
+	Control_SignIn_FullMethodName               = "/weir.v1.Control/SignIn"
+	Control_OpenTerminal_FullMethodName         = "/weir.v1.Control/OpenTerminal"
+	Control_AdmitTerminal_FullMethodName        = "/weir.v1.Control/AdmitTerminal"
+	Control_TakeTerminal_FullMethodName         = "/weir.v1.Control/TakeTerminal"
+	Control_ReadAudit_FullMethodName            = "/weir.v1.Control/ReadAudit"
+	Control_Track_FullMethodName                = "/weir.v1.Control/Track"
+	Control_SetSecret_FullMethodName            = "/weir.v1.Control/SetSecret"
+	Control_ListSecrets_FullMethodName          = "/weir.v1.Control/ListSecrets"
+	Control_RemoveSecret_FullMethodName         = "/weir.v1.Control/RemoveSecret"
+	Control_BackUp_FullMethodName               = "/weir.v1.Control/BackUp"
 )
 
 // ControlClient is the client API for Control service.
@@ -168,6 +173,16 @@ type ControlClient interface {
 	LabelRun(ctx context.Context, in *LabelRunRequest, opts ...grpc.CallOption) (*LabelRunResponse, error)
 	// Returns the timeline of a run.
 	ShowTimes(ctx context.Context, in *ShowTimesRequest, opts ...grpc.CallOption) (*ShowTimesResponse, error)
+	// Returns the CPU and memory usage of the processes of a run over time.
+	GetRunUsage(ctx context.Context, in *GetRunUsageRequest, opts ...grpc.CallOption) (*GetRunUsageResponse, error)
+	// Returns the CPU and memory usage of a node over time.
+	GetNodeUsage(ctx context.Context, in *GetNodeUsageRequest, opts ...grpc.CallOption) (*GetNodeUsageResponse, error)
+	// Returns the length of the queue, its resources and its wait times over time.
+	GetQueueUsage(ctx context.Context, in *GetQueueUsageRequest, opts ...grpc.CallOption) (*GetQueueUsageResponse, error)
+	// Lists deployments with drift, and recently decided A/B tests and canaries.
+	ListDeploymentAlerts(ctx context.Context, in *ListDeploymentAlertsRequest, opts ...grpc.CallOption) (*ListDeploymentAlertsResponse, error)
+	// Hides failed runs and deployment alerts from the caller's home page.
+	DismissAlerts(ctx context.Context, in *DismissAlertsRequest, opts ...grpc.CallOption) (*DismissAlertsResponse, error)
 	// Submits a batch script, or requests an allocation for srun.
 	SubmitJob(ctx context.Context, in *SubmitJobRequest, opts ...grpc.CallOption) (*SubmitJobResponse, error)
 	// Lists runs as Slurm jobs.
@@ -512,6 +527,56 @@ func (c *controlClient) ShowTimes(ctx context.Context, in *ShowTimesRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ShowTimesResponse)
 	err := c.cc.Invoke(ctx, Control_ShowTimes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) GetRunUsage(ctx context.Context, in *GetRunUsageRequest, opts ...grpc.CallOption) (*GetRunUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRunUsageResponse)
+	err := c.cc.Invoke(ctx, Control_GetRunUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) GetNodeUsage(ctx context.Context, in *GetNodeUsageRequest, opts ...grpc.CallOption) (*GetNodeUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetNodeUsageResponse)
+	err := c.cc.Invoke(ctx, Control_GetNodeUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) GetQueueUsage(ctx context.Context, in *GetQueueUsageRequest, opts ...grpc.CallOption) (*GetQueueUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetQueueUsageResponse)
+	err := c.cc.Invoke(ctx, Control_GetQueueUsage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListDeploymentAlerts(ctx context.Context, in *ListDeploymentAlertsRequest, opts ...grpc.CallOption) (*ListDeploymentAlertsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDeploymentAlertsResponse)
+	err := c.cc.Invoke(ctx, Control_ListDeploymentAlerts_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) DismissAlerts(ctx context.Context, in *DismissAlertsRequest, opts ...grpc.CallOption) (*DismissAlertsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DismissAlertsResponse)
+	err := c.cc.Invoke(ctx, Control_DismissAlerts_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1501,6 +1566,16 @@ type ControlServer interface {
 	LabelRun(context.Context, *LabelRunRequest) (*LabelRunResponse, error)
 	// Returns the timeline of a run.
 	ShowTimes(context.Context, *ShowTimesRequest) (*ShowTimesResponse, error)
+	// Returns the CPU and memory usage of the processes of a run over time.
+	GetRunUsage(context.Context, *GetRunUsageRequest) (*GetRunUsageResponse, error)
+	// Returns the CPU and memory usage of a node over time.
+	GetNodeUsage(context.Context, *GetNodeUsageRequest) (*GetNodeUsageResponse, error)
+	// Returns the length of the queue, its resources and its wait times over time.
+	GetQueueUsage(context.Context, *GetQueueUsageRequest) (*GetQueueUsageResponse, error)
+	// Lists deployments with drift, and recently decided A/B tests and canaries.
+	ListDeploymentAlerts(context.Context, *ListDeploymentAlertsRequest) (*ListDeploymentAlertsResponse, error)
+	// Hides failed runs and deployment alerts from the caller's home page.
+	DismissAlerts(context.Context, *DismissAlertsRequest) (*DismissAlertsResponse, error)
 	// Submits a batch script, or requests an allocation for srun.
 	SubmitJob(context.Context, *SubmitJobRequest) (*SubmitJobResponse, error)
 	// Lists runs as Slurm jobs.
@@ -1722,6 +1797,21 @@ func (UnimplementedControlServer) LabelRun(context.Context, *LabelRunRequest) (*
 }
 func (UnimplementedControlServer) ShowTimes(context.Context, *ShowTimesRequest) (*ShowTimesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ShowTimes not implemented")
+}
+func (UnimplementedControlServer) GetRunUsage(context.Context, *GetRunUsageRequest) (*GetRunUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRunUsage not implemented")
+}
+func (UnimplementedControlServer) GetNodeUsage(context.Context, *GetNodeUsageRequest) (*GetNodeUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetNodeUsage not implemented")
+}
+func (UnimplementedControlServer) GetQueueUsage(context.Context, *GetQueueUsageRequest) (*GetQueueUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetQueueUsage not implemented")
+}
+func (UnimplementedControlServer) ListDeploymentAlerts(context.Context, *ListDeploymentAlertsRequest) (*ListDeploymentAlertsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDeploymentAlerts not implemented")
+}
+func (UnimplementedControlServer) DismissAlerts(context.Context, *DismissAlertsRequest) (*DismissAlertsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DismissAlerts not implemented")
 }
 func (UnimplementedControlServer) SubmitJob(context.Context, *SubmitJobRequest) (*SubmitJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SubmitJob not implemented")
@@ -2303,6 +2393,96 @@ func _Control_ShowTimes_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ShowTimes(ctx, req.(*ShowTimesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_GetRunUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRunUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).GetRunUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_GetRunUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).GetRunUsage(ctx, req.(*GetRunUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_GetNodeUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetNodeUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).GetNodeUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_GetNodeUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).GetNodeUsage(ctx, req.(*GetNodeUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_GetQueueUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetQueueUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).GetQueueUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_GetQueueUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).GetQueueUsage(ctx, req.(*GetQueueUsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListDeploymentAlerts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDeploymentAlertsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListDeploymentAlerts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListDeploymentAlerts_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListDeploymentAlerts(ctx, req.(*ListDeploymentAlertsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_DismissAlerts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DismissAlertsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).DismissAlerts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_DismissAlerts_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).DismissAlerts(ctx, req.(*DismissAlertsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -3912,6 +4092,26 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ShowTimes",
 			Handler:    _Control_ShowTimes_Handler,
+		},
+		{
+			MethodName: "GetRunUsage",
+			Handler:    _Control_GetRunUsage_Handler,
+		},
+		{
+			MethodName: "GetNodeUsage",
+			Handler:    _Control_GetNodeUsage_Handler,
+		},
+		{
+			MethodName: "GetQueueUsage",
+			Handler:    _Control_GetQueueUsage_Handler,
+		},
+		{
+			MethodName: "ListDeploymentAlerts",
+			Handler:    _Control_ListDeploymentAlerts_Handler,
+		},
+		{
+			MethodName: "DismissAlerts",
+			Handler:    _Control_DismissAlerts_Handler,
 		},
 		{
 			MethodName: "SubmitJob",

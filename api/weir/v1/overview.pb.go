@@ -31,7 +31,10 @@ type GetOverviewRequest struct {
 	// Only runs of this user; empty for all users.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	// Maximum length of each list; 0 means 10.
-	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Lists failures of any age, unless they were fixed or the caller has dismissed them. A failure is fixed by a later
+	// successful run of its workflow or, for a scheduled run, of its interval.
+	Unresolved    bool `protobuf:"varint,960,opt,name=unresolved,proto3" json:"unresolved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -87,9 +90,16 @@ func (x *GetOverviewRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *GetOverviewRequest) GetUnresolved() bool {
+	if x != nil {
+		return x.Unresolved
+	}
+	return false
+}
+
 type GetOverviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Runs that failed in the last week, newest first.
+	// Runs that failed in the last week or, if requested, the unresolved failures; newest first.
 	Failed []*RunNews `protobuf:"bytes,1,rep,name=failed,proto3" json:"failed,omitempty"`
 	// Running and pending runs.
 	Running []*RunNews `protobuf:"bytes,2,rep,name=running,proto3" json:"running,omitempty"`
@@ -502,11 +512,14 @@ var File_weir_v1_overview_proto protoreflect.FileDescriptor
 
 const file_weir_v1_overview_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/overview.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15weir/v1/explain.proto\x1a\x11weir/v1/run.proto\"p\n" +
+	"\x16weir/v1/overview.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15weir/v1/explain.proto\x1a\x11weir/v1/run.proto\"\x91\x01\n" +
 	"\x12GetOverviewRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x9e\x02\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x1f\n" +
+	"\n" +
+	"unresolved\x18\xc0\a \x01(\bR\n" +
+	"unresolved\"\x9e\x02\n" +
 	"\x13GetOverviewResponse\x12(\n" +
 	"\x06failed\x18\x01 \x03(\v2\x10.weir.v1.RunNewsR\x06failed\x12*\n" +
 	"\arunning\x18\x02 \x03(\v2\x10.weir.v1.RunNewsR\arunning\x12,\n" +

@@ -39,6 +39,7 @@ type NodeReport struct {
 	//	*NodeReport_Waits
 	//	*NodeReport_Health
 	//	*NodeReport_RoutesApplied
+	//	*NodeReport_Usage
 	Report        isNodeReport_Report `protobuf_oneof:"report"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -171,6 +172,15 @@ func (x *NodeReport) GetRoutesApplied() *RoutesApplied {
 	return nil
 }
 
+func (x *NodeReport) GetUsage() *GaugeSeries {
+	if x != nil {
+		if x, ok := x.Report.(*NodeReport_Usage); ok {
+			return x.Usage
+		}
+	}
+	return nil
+}
+
 type isNodeReport_Report interface {
 	isNodeReport_Report()
 }
@@ -218,6 +228,12 @@ type NodeReport_RoutesApplied struct {
 	RoutesApplied *RoutesApplied `protobuf:"bytes,21,opt,name=routes_applied,json=routesApplied,proto3,oneof"`
 }
 
+type NodeReport_Usage struct {
+	// The node's usage in the last minutes, which may not be in the blob store yet. Earlier leaders treat it as a
+	// heartbeat.
+	Usage *GaugeSeries `protobuf:"bytes,960,opt,name=usage,proto3,oneof"`
+}
+
 func (*NodeReport_Hello) isNodeReport_Report() {}
 
 func (*NodeReport_Status) isNodeReport_Report() {}
@@ -237,6 +253,8 @@ func (*NodeReport_Waits) isNodeReport_Report() {}
 func (*NodeReport_Health) isNodeReport_Report() {}
 
 func (*NodeReport_RoutesApplied) isNodeReport_Report() {}
+
+func (*NodeReport_Usage) isNodeReport_Report() {}
 
 // FilesSought asks a node which files it has.
 type FilesSought struct {
@@ -2683,7 +2701,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\"\xa3\x04\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xd2\x04\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2696,7 +2714,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bexamined\x18n \x01(\v2\x1a.weir.v1.ExaminationAnswerH\x00R\bexamined\x12+\n" +
 	"\x05waits\x18\xa0\x01 \x01(\v2\x12.weir.v1.TaskWaitsH\x00R\x05waits\x12.\n" +
 	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthH\x00R\x06health\x12?\n" +
-	"\x0eroutes_applied\x18\x15 \x01(\v2\x16.weir.v1.RoutesAppliedH\x00R\rroutesAppliedB\b\n" +
+	"\x0eroutes_applied\x18\x15 \x01(\v2\x16.weir.v1.RoutesAppliedH\x00R\rroutesApplied\x12-\n" +
+	"\x05usage\x18\xc0\a \x01(\v2\x14.weir.v1.GaugeSeriesH\x00R\x05usageB\b\n" +
 	"\x06report\"O\n" +
 	"\vFilesSought\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
@@ -2961,41 +2980,42 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*TaskWaits)(nil),             // 29: weir.v1.TaskWaits
 	(*NodeHealth)(nil),            // 30: weir.v1.NodeHealth
 	(*RoutesApplied)(nil),         // 31: weir.v1.RoutesApplied
-	(*InputFile)(nil),             // 32: weir.v1.InputFile
-	(*Node)(nil),                  // 33: weir.v1.Node
-	(*NodeFault)(nil),             // 34: weir.v1.NodeFault
-	(TaskState)(0),                // 35: weir.v1.TaskState
-	(*Exit)(nil),                  // 36: weir.v1.Exit
-	(*Checkpoint)(nil),            // 37: weir.v1.Checkpoint
-	(*JobReport)(nil),             // 38: weir.v1.JobReport
-	(*Software)(nil),              // 39: weir.v1.Software
-	(*Idle)(nil),                  // 40: weir.v1.Idle
-	(*Routes)(nil),                // 41: weir.v1.Routes
-	(*Examination)(nil),           // 42: weir.v1.Examination
-	(*JobOrder)(nil),              // 43: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 44: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 45: weir.v1.CommandFault
-	(*Resources)(nil),             // 46: weir.v1.Resources
-	(Role)(0),                     // 47: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 48: google.protobuf.Timestamp
-	(*Content)(nil),               // 49: weir.v1.Content
-	(*TaskSecret)(nil),            // 50: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 51: weir.v1.TaskScope
-	(*Doors)(nil),                 // 52: weir.v1.Doors
-	(*GangPlace)(nil),             // 53: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 54: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 55: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 56: weir.v1.StallCheck
-	(*Progress)(nil),              // 57: weir.v1.Progress
-	(*StreamAppend)(nil),          // 58: weir.v1.StreamAppend
-	(*Fence)(nil),                 // 59: weir.v1.Fence
-	(*HeldStatus)(nil),            // 60: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 61: weir.v1.Assignment
-	(*Deployment)(nil),            // 62: weir.v1.Deployment
-	(*HeldModels)(nil),            // 63: weir.v1.HeldModels
-	(*Yield)(nil),                 // 64: weir.v1.Yield
-	(*Stream)(nil),                // 65: weir.v1.Stream
-	(*SourceFiles)(nil),           // 66: weir.v1.SourceFiles
+	(*GaugeSeries)(nil),           // 32: weir.v1.GaugeSeries
+	(*InputFile)(nil),             // 33: weir.v1.InputFile
+	(*Node)(nil),                  // 34: weir.v1.Node
+	(*NodeFault)(nil),             // 35: weir.v1.NodeFault
+	(TaskState)(0),                // 36: weir.v1.TaskState
+	(*Exit)(nil),                  // 37: weir.v1.Exit
+	(*Checkpoint)(nil),            // 38: weir.v1.Checkpoint
+	(*JobReport)(nil),             // 39: weir.v1.JobReport
+	(*Software)(nil),              // 40: weir.v1.Software
+	(*Idle)(nil),                  // 41: weir.v1.Idle
+	(*Routes)(nil),                // 42: weir.v1.Routes
+	(*Examination)(nil),           // 43: weir.v1.Examination
+	(*JobOrder)(nil),              // 44: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 45: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 46: weir.v1.CommandFault
+	(*Resources)(nil),             // 47: weir.v1.Resources
+	(Role)(0),                     // 48: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
+	(*Content)(nil),               // 50: weir.v1.Content
+	(*TaskSecret)(nil),            // 51: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 52: weir.v1.TaskScope
+	(*Doors)(nil),                 // 53: weir.v1.Doors
+	(*GangPlace)(nil),             // 54: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 55: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 56: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 57: weir.v1.StallCheck
+	(*Progress)(nil),              // 58: weir.v1.Progress
+	(*StreamAppend)(nil),          // 59: weir.v1.StreamAppend
+	(*Fence)(nil),                 // 60: weir.v1.Fence
+	(*HeldStatus)(nil),            // 61: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 62: weir.v1.Assignment
+	(*Deployment)(nil),            // 63: weir.v1.Deployment
+	(*HeldModels)(nil),            // 64: weir.v1.HeldModels
+	(*Yield)(nil),                 // 65: weir.v1.Yield
+	(*Stream)(nil),                // 66: weir.v1.Stream
+	(*SourceFiles)(nil),           // 67: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3008,78 +3028,79 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	29, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
 	30, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
 	31, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
-	32, // 10: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
-	33, // 11: weir.v1.NodeHello.node:type_name -> weir.v1.Node
-	6,  // 12: weir.v1.NodeHello.tasks:type_name -> weir.v1.TaskStatus
-	34, // 13: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
-	35, // 14: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
-	36, // 15: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
-	24, // 16: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
-	37, // 17: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
-	38, // 18: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
-	39, // 19: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
-	40, // 20: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
-	9,  // 21: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
-	1,  // 22: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	41, // 23: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	42, // 24: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
-	8,  // 25: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	43, // 26: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	44, // 27: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	45, // 28: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	46, // 29: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	47, // 30: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	25, // 31: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	46, // 32: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	32, // 33: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	48, // 34: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	49, // 35: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	10, // 36: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	37, // 37: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	50, // 38: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	51, // 39: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	52, // 40: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	53, // 41: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	54, // 42: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	55, // 43: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	49, // 44: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	56, // 45: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	49, // 46: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	13, // 47: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	57, // 48: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	14, // 49: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	16, // 50: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	17, // 51: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	18, // 52: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	20, // 53: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	21, // 54: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	15, // 55: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	19, // 56: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	12, // 57: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	58, // 58: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	59, // 59: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 60: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	59, // 61: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	59, // 62: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	60, // 63: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 64: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	61, // 65: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	37, // 66: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	62, // 67: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 68: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	63, // 69: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	64, // 70: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	65, // 71: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	66, // 72: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 73: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 74: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 75: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 76: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	75, // [75:77] is the sub-list for method output_type
-	73, // [73:75] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	32, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
+	33, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
+	34, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
+	6,  // 13: weir.v1.NodeHello.tasks:type_name -> weir.v1.TaskStatus
+	35, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
+	36, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
+	37, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
+	24, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
+	38, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
+	39, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
+	40, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
+	41, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
+	9,  // 22: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
+	1,  // 23: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
+	42, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	43, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	8,  // 26: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
+	44, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	45, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	46, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	47, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	48, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	25, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	47, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	33, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	49, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	50, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	10, // 37: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	38, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	51, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	52, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	53, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	54, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	55, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	56, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	50, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	57, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	50, // 47: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	13, // 48: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	58, // 49: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	14, // 50: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	16, // 51: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	17, // 52: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	18, // 53: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	20, // 54: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	21, // 55: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	15, // 56: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	19, // 57: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	12, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	59, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	60, // 60: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	26, // 61: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	60, // 62: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	60, // 63: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	61, // 64: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 65: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	62, // 66: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	38, // 67: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	63, // 68: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 69: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	64, // 70: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	65, // 71: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	66, // 72: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	67, // 73: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 74: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 75: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 76: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 77: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	76, // [76:78] is the sub-list for method output_type
+	74, // [74:76] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3100,6 +3121,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_software_proto_init()
 	file_weir_v1_stall_proto_init()
 	file_weir_v1_stream_proto_init()
+	file_weir_v1_usage_proto_init()
 	file_weir_v1_task_proto_msgTypes[0].OneofWrappers = []any{
 		(*NodeReport_Hello)(nil),
 		(*NodeReport_Status)(nil),
@@ -3111,6 +3133,7 @@ func file_weir_v1_task_proto_init() {
 		(*NodeReport_Waits)(nil),
 		(*NodeReport_Health)(nil),
 		(*NodeReport_RoutesApplied)(nil),
+		(*NodeReport_Usage)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[11].OneofWrappers = []any{
 		(*TaskReport_Hello)(nil),
