@@ -282,6 +282,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.serving.close() // runs after all tasks have exited
 	defer stopServing()
 	defer a.watchHealth()()
+	defer a.recordUsage()()
 
 	// The stream outlives ctx, because it must carry the exits of the tasks that the shutdown stops.
 	connCtx, disconnect := context.WithCancel(context.WithoutCancel(ctx))

@@ -166,6 +166,9 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 		case <-heartbeat.C:
 			a.cfg.Faults.At(fault.Heartbeat, fault.LatestVersion)
 			reports = append(reports, a.heartbeat())
+			if usage := a.meter.Report(); usage != nil {
+				reports = append(reports, usage)
+			}
 		case <-a.reportPending:
 			if err := a.checkCapacity(); err != nil {
 				return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/job"
+	"github.com/weir-ml/weir/agent/internal/meter"
 	"github.com/weir-ml/weir/agent/internal/nodehealth"
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/rendezvous"
@@ -53,6 +54,7 @@ type runner struct {
 	serving *servingDir
 	health  *nodehealth.Monitor // nil on a machine that an engine provides
 	scratch scratch.Tracker
+	meter   meter.Node
 	leader  leaderLink // nil on a machine that an engine provides
 }
 
@@ -152,6 +154,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	}
 	var proc process.Process
 	var software *weirv1.Software
+	stopMeter := func() {}
 	if err == nil {
 		var cacheHit bool
 		if software, cacheHit = r.checkSoftware(ctx, launch, w); software != nil {
@@ -163,9 +166,11 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 			onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_ENDED, Software: software, CacheHit: true})
 			return
 		}
+		launch.Observe, stopMeter = r.meter.Track(spec, r.store, logger)
 		proc, err = launcher.Start(launch)
 	}
 	if err != nil {
+		stopMeter()
 		flushMetrics()
 		shipper.Close()
 		onStatus(r.startFailure(spec, workdir.ExplainStartError(launch, err)))
@@ -183,6 +188,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return stall.StampOf(w.User, taskenv.Lookup(launch.Environment, "WEIR_CHECKPOINTS"))
 	}, stdout)
 	exit := process.Await(ctx, proc, taskspec.Grace(spec))
+	stopMeter()
 	stopWatch()
 	stopFaults()
 	checkDisk(exit)

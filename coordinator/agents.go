@@ -162,6 +162,9 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if load := next.message.GetServingLoad(); load != nil {
 				t.rollout.RecordLoad(node.Name, load)
 			}
+			if recent := next.message.GetUsage(); recent != nil {
+				t.utilization.RecordNode(node.Name, recent)
+			}
 			if applied := next.message.GetRoutesApplied(); applied != nil && gateway != nil {
 				gateway.Applied(applied.GetIndex())
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
 	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/dismissal"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
@@ -29,9 +30,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/service/admin"
 	"github.com/weir-ml/weir/coordinator/internal/service/jobs"
 	"github.com/weir-ml/weir/coordinator/internal/service/models"
+	"github.com/weir-ml/weir/coordinator/internal/service/monitoring"
 	"github.com/weir-ml/weir/coordinator/internal/service/runs"
 	"github.com/weir-ml/weir/coordinator/internal/service/workflows"
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
+	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -57,14 +60,16 @@ type leaderState struct {
 	files          *relay.FileLocator
 	diagnostics    *relay.Diagnostics
 	faults         *relay.FaultInjector
+	utilization    *utilization.Recorder
 	legacyPorts    legacyPorts
 	storeMark      atomic.Pointer[string] // see writeMarker
 
-	runService      *runs.Service
-	workflowService *workflows.Service
-	modelService    *models.Service
-	jobService      *jobs.Service
-	adminService    *admin.Service
+	runService        *runs.Service
+	workflowService   *workflows.Service
+	modelService      *models.Service
+	jobService        *jobs.Service
+	adminService      *admin.Service
+	monitoringService *monitoring.Service
 }
 
 // runTerm acts as the leader until ctx is canceled, and then waits for all loops of the term.
@@ -113,15 +118,18 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.finder = lookup.NewFinder(t, l.blockedReasons, c.seriesCache, c.historyCache)
 	l.owners = ownership.NewRegistry(t, l.finder)
 	l.auditor = auth.NewAuditor(t)
-	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.blockedReasons, c.metrics)
+	l.utilization = utilization.New(t.Blobs(), t.Logger())
+	dismissals := dismissal.NewStore(t.Blobs())
+	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.blockedReasons, c.metrics, l.utilization)
 	tracker := tracking.New(t, l.finder, c.historyCache, c.feed)
 	retentionManager := retention.New(t, c.store, l.finder, &c.runTracker)
 	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
 
 	api := newControlService()
-	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, retentionManager, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), c.statusOf)
+	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, retentionManager, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), dismissals, c.statusOf)
 	l.workflowService = workflows.New(l.finder, l.owners, retentionManager, l.auditor, l.files, api.runHandler, api.jobHandler)
 	l.modelService = models.New(l.finder, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
+	l.monitoringService = monitoring.New(l.finder, l.utilization, dismissals, l.rollout, api.modelHandler)
 	l.jobService = jobs.New(l.finder, l.owners, retentionManager, queue)
 	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.blockedReasons, retentionManager, l.diagnostics)
 
@@ -132,6 +140,9 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	)
 	if shipper := t.LogArchive(); shipper != nil {
 		loops = append(loops, shipper.Run)
+	}
+	if t.Blobs().Store != nil {
+		loops = append(loops, l.utilization.Run)
 	}
 	return loops
 }
@@ -184,6 +195,7 @@ type controlService struct {
 	modelHandler
 	jobHandler
 	adminHandler
+	monitoringHandler
 	unimplementedControl
 }
 
@@ -194,6 +206,7 @@ type (
 	modelHandler         = models.Handler
 	jobHandler           = jobs.Handler
 	adminHandler         = admin.Handler
+	monitoringHandler    = monitoring.Handler
 	unimplementedControl struct {
 		weirv1.UnimplementedControlServer
 	}
@@ -201,11 +214,12 @@ type (
 
 func newControlService() controlService {
 	return controlService{
-		runHandler:      runs.Handler{ServiceOf: func(ctx context.Context) *runs.Service { return leaderOf(ctx).runService }},
-		workflowHandler: workflows.Handler{ServiceOf: func(ctx context.Context) *workflows.Service { return leaderOf(ctx).workflowService }},
-		modelHandler:    models.Handler{ServiceOf: func(ctx context.Context) *models.Service { return leaderOf(ctx).modelService }},
-		jobHandler:      jobs.Handler{ServiceOf: func(ctx context.Context) *jobs.Service { return leaderOf(ctx).jobService }},
-		adminHandler:    admin.Handler{ServiceOf: func(ctx context.Context) *admin.Service { return leaderOf(ctx).adminService }},
+		runHandler:        runs.Handler{ServiceOf: func(ctx context.Context) *runs.Service { return leaderOf(ctx).runService }},
+		workflowHandler:   workflows.Handler{ServiceOf: func(ctx context.Context) *workflows.Service { return leaderOf(ctx).workflowService }},
+		modelHandler:      models.Handler{ServiceOf: func(ctx context.Context) *models.Service { return leaderOf(ctx).modelService }},
+		jobHandler:        jobs.Handler{ServiceOf: func(ctx context.Context) *jobs.Service { return leaderOf(ctx).jobService }},
+		adminHandler:      admin.Handler{ServiceOf: func(ctx context.Context) *admin.Service { return leaderOf(ctx).adminService }},
+		monitoringHandler: monitoring.Handler{ServiceOf: func(ctx context.Context) *monitoring.Service { return leaderOf(ctx).monitoringService }},
 	}
 }
 

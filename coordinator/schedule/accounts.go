@@ -46,6 +46,8 @@ type account struct {
 type team struct {
 	account
 	quota amount
+	// waiting is what the team's steps that have not started need.
+	waiting amount
 	// withinQuota is the total of the allocations that started within the quota. protected is the total that other
 	// teams cannot reclaim: withinQuota plus all non-preemptible allocations.
 	protected, withinQuota amount

@@ -24,6 +24,8 @@ type Queue struct {
 	classes    map[string]*class
 	shapes     map[string]*shape
 	numWaiting int // number of waiting gangs
+	// reserved is the total of the allocations on schedulable nodes.
+	reserved amount
 	// running holds the main allocation of each running step, by key.
 	running map[string]*alloc
 
@@ -105,6 +107,7 @@ func (q *Queue) InUse() bool {
 // SetNodes sets the nodes that accept new processes.
 func (q *Queue) SetNodes(nodes []Node) {
 	q.cluster, q.index, q.capacity, q.serving = newCluster(nodes), make(map[string]int32, len(nodes)), amount{}, amount{}
+	q.reserved = amount{}
 	q.layout++
 	for n, node := range q.cluster.nodes {
 		q.index[node.Name] = int32(n)
@@ -201,6 +204,7 @@ func (q *Queue) enqueue(e *entry) {
 		switch e.Kind {
 		case Start:
 			e.needs[steps], e.queue = 1, &e.member.queues[e.priority]
+			e.member.team.waiting.add(e.needs, 1)
 		case Spare:
 			e.queue = &e.member.queues[spare]
 		}
@@ -216,6 +220,9 @@ func (q *Queue) dequeue(e *entry) {
 	e.shape.class.gangs--
 	if e.member != nil {
 		e.member.gangs--
+		if e.Kind == Start {
+			e.member.team.waiting.add(e.needs, -1)
+		}
 	}
 	q.numWaiting--
 }
@@ -271,6 +278,7 @@ func (q *Queue) attach(al *alloc) {
 
 func (q *Queue) adjustFree(al *alloc, n int32, r Resources, sign int64) {
 	q.cluster.free[n] = q.cluster.free[n].plusTimes(r, -sign)
+	q.reserved.add(amountOf(r), sign)
 	if al.Preemptibility == Permanent {
 		q.cluster.permanent[n] = q.cluster.permanent[n].plusTimes(r, sign)
 		q.serving.add(amountOf(r), sign)

@@ -17,6 +17,7 @@ var fields = map[protoreflect.FullName]bool{
 	"weir.v1.CurveMark.message":              true,
 	"weir.v1.Deployment.problem":             true,
 	"weir.v1.Deployment.reason":              true,
+	"weir.v1.DeploymentAlert.text":           true,
 	"weir.v1.DeploymentNote.text":            true,
 	"weir.v1.Event.message":                  true,
 	"weir.v1.Exit.message":                   true,

@@ -60,6 +60,8 @@ type Job struct {
 
 	// baseEnv has the variables that every command gets on this node, and mainEnv those of the main process.
 	baseEnv, mainEnv batch.Environment
+	// observe receives the usage of the main process and of the tasks of job steps.
+	observe func(process.Usage)
 	// secrets are the exported values that are redacted from the log.
 	secrets [][]byte
 	// sharesFiles is set if the submitter's working directory is accessible on this node.
@@ -144,7 +146,7 @@ func (j *Job) names() batch.Names {
 // Start starts the main process and the server for job steps.
 func (j *Job) Start(l process.Launch) (_ process.Process, err error) {
 	j.mainEnv, j.stderr, l.BeforeCleanup = batch.ParseEnvironment(l.Environment), io.Discard, j.awaitTasks
-	j.log.stdout, j.log.stderr = l.Stdout, l.Stderr
+	j.log.stdout, j.log.stderr, j.observe = l.Stdout, l.Stderr, l.Observe
 	var inherited []*os.File // closed here once the child has its own descriptors
 	if j.runsScript() {
 		inherited, err = j.redirectIO(&l)

@@ -199,7 +199,7 @@ func (ls *localStep) startTask(local int, rank uint32) (task *stepTask, err erro
 		command = append(command, string(argument))
 	}
 	spec := &weirv1.TaskSpec{TaskId: ls.spec.TaskId, Role: ls.spec.Role, Directory: ls.dir, Resources: proto.CloneOf(ls.spec.Resources)}
-	l := process.Launch{Spec: spec, Arguments: command, Umask: ls.umaskOf(ls.start.Umask), Environment: variables.List(), User: ls.w.User, Within: ls.main}
+	l := process.Launch{Spec: spec, Arguments: command, Umask: ls.umaskOf(ls.start.Umask), Environment: variables.List(), User: ls.w.User, Within: ls.main, Observe: ls.observe}
 	task = &stepTask{step: ls.start.Step.Number, rank: rank, hasTerminal: ls.start.Terminal != nil && rank == 0}
 	connectIO := ls.redirectIO
 	if task.hasTerminal {

@@ -35,6 +35,7 @@ func (local Local) startDetached(proc *child, l Launch) error {
 func (local Local) Adopt(l Launch, identity Identity) Detached {
 	found := &child{
 		identity: identity, done: make(chan struct{}), detached: make(chan struct{}), groups: local.Groups, keepChildren: l.KeepChildren,
+		usage: usageReporter{observe: l.Observe, readAt: time.Now()},
 	}
 	found.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if identity.Alive() {

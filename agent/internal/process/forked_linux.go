@@ -41,9 +41,9 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 				serverBytes = privateMemory(fields)
 			}
 		}
-		used := treeMemory(pid)
+		used, ticks := treeUsage(pid)
 		bytesUsed += used - min(serverBytes, used)
-		f[pid] = max(f[pid], cpuTicks(pid))
+		f[pid] = max(f[pid], ticks)
 	}
 	return bytesUsed
 }
@@ -57,14 +57,16 @@ func (f forkedPrograms) cpuSeconds() float64 {
 	return float64(sum) / ticksPerSecond
 }
 
-// cpuTicks returns the user and system CPU time of a process.
-func cpuTicks(pid int) uint64 {
+// cpuTicks returns the user and system CPU time of a process, and of the children that it has reaped.
+func cpuTicks(pid int) (ticks uint64) {
 	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]) // starts at field 3, the state
-	if len(fields) < 13 {
+	if len(fields) < 15 {
 		return 0
 	}
-	user, _ := strconv.ParseUint(string(fields[11]), 10, 64)
-	system, _ := strconv.ParseUint(string(fields[12]), 10, 64)
-	return user + system
+	for _, field := range fields[11:15] { // utime, stime, cutime and cstime
+		n, _ := strconv.ParseUint(string(field), 10, 64)
+		ticks += n
+	}
+	return ticks
 }

@@ -51,6 +51,9 @@ type Launch struct {
 	Within Process
 	// BeforeCleanup, if not nil, is called after the process has exited and before its descendants are killed.
 	BeforeCleanup func()
+	// Observe, if not nil, receives the usage of the process and its descendants twice a second, and after the exit. It
+	// must not block.
+	Observe func(Usage)
 }
 
 // Detacher is a Launcher whose processes can outlive the agent. If a Launch has an Output, Start returns a Detached.

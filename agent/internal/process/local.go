@@ -64,6 +64,7 @@ func (local Local) Start(l Launch) (Process, error) {
 	}
 	proc := &child{command: command, done: make(chan struct{}), groups: local.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
 	proc.sandbox = l.User.Sandbox()
+	proc.usage = usageReporter{observe: l.Observe, readAt: time.Now()}
 	proc.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
 		if err := local.startDetached(proc, l); err != nil {
@@ -134,6 +135,7 @@ type child struct {
 	sharesGroup   bool    // group belongs to another process
 	beforeCleanup func()  // see Launch
 	umask         *uint32 // see Launch
+	usage         usageReporter
 
 	sandbox *sandbox.Sandbox // nil for the host's namespaces
 
@@ -206,6 +208,7 @@ func (c *child) watch(await func() (exited bool)) {
 	}
 	close(stop)
 	memory := <-memoryResult // reads the cgroup, so it must finish before the cgroup is removed
+	defer func() { c.usage.finish(c.PID(), c.exit.GetCpuSeconds()) }()
 	if !exited {
 		return
 	}

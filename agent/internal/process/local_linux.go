@@ -105,6 +105,10 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	}
 	programs := make(forkedPrograms)
 	defer func() { use.forkedSeconds = programs.cpuSeconds() }()
+	if c.command == nil { // An earlier agent has reported what an adopted process has used so far.
+		_, cpu := treeUsage(c.PID())
+		c.usage.total = float64(cpu) / ticksPerSecond
+	}
 	for {
 		use.limit = c.memory.Load()
 		select {
@@ -121,7 +125,9 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		case <-ticks:
 			kills = oomKills()
 		}
-		used := treeMemory(c.PID()) + programs.sample(c.forkServer.PID(), c.PID())
+		used, cpu := treeUsage(c.PID())
+		used += programs.sample(c.forkServer.PID(), c.PID())
+		c.usage.sample(c.PID(), float64(cpu)/ticksPerSecond+programs.cpuSeconds(), used, time.Now())
 		use.peak = max(use.peak, used)
 		if c.group != nil {
 			if killed, _ := c.group.OutOfMemory(); killed {
@@ -140,14 +146,14 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 	}
 }
 
-// treeMemory returns the private memory of a process and its descendants in bytes. It excludes file-backed pages, which
-// are reclaimable, and shared pages, which would be counted twice.
-func treeMemory(pid int) uint64 {
+// treeUsage returns the private memory and the CPU time of a process and its descendants. The memory excludes
+// file-backed pages, which are reclaimable, and shared pages, which would be counted twice.
+func treeUsage(pid int) (bytesUsed, ticks uint64) {
 	fields := statm(pid)
 	if fields == nil {
-		return 0
+		return 0, 0
 	}
-	bytesUsed := privateMemory(fields)
+	bytesUsed, ticks = privateMemory(fields), cpuTicks(pid)
 
 	directory := "/proc/" + strconv.Itoa(pid)
 	threads, _ := os.ReadDir(directory + "/task")
@@ -155,11 +161,12 @@ func treeMemory(pid int) uint64 {
 		children, _ := os.ReadFile(directory + "/task/" + thread.Name() + "/children")
 		for _, child := range bytes.Fields(children) {
 			if child, err := strconv.Atoi(string(child)); err == nil {
-				bytesUsed += treeMemory(child)
+				childBytes, childTicks := treeUsage(child)
+				bytesUsed, ticks = bytesUsed+childBytes, ticks+childTicks
 			}
 		}
 	}
-	return bytesUsed
+	return bytesUsed, ticks
 }
 
 // oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.

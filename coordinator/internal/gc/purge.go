@@ -20,7 +20,7 @@ import (
 )
 
 // runPrefixes have a directory for each run, by its id. The ledgers of training jobs are below points/.
-var runPrefixes = []string{"checkpoints", "logs", "points", "history", "artifacts"}
+var runPrefixes = []string{"checkpoints", "logs", "points", "history", "artifacts", "usage"}
 
 func isRunPrefix(kind string) bool { return slices.Contains(runPrefixes, kind) }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -73,13 +74,15 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 			return unit{name: key, team: team}
 		}
 		return unit{name: key, team: team, writtenBefore: p.cutoff}
+	case kind+"/" == usage.HistoryPrefix: // Only the history of a node that is gone becomes this old.
+		return unit{name: key, writtenBefore: p.cutoff.Add(-usage.Retention)}
 	case kind == "results", kind == "profiles": // Caches: a miss repeats the work.
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
 		return unit{name: key, writtenBefore: p.cutoff}
 	}
 	// objects/ is swept by collectObjects. The code that writes audit/, raft/, trials/, traffic/, engine/, letters/ and
-	// cluster/ also deletes there. runs/, removed/, mlflow/ and holders/ are permanent records.
+	// cluster/ also deletes there. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
 	return unit{name: key}
 }
 

@@ -219,7 +219,7 @@ func (mgr *Manager) sweep(ctx context.Context) {
 			}
 		}
 		for _, id := range mgr.evictedRuns() {
-			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/") { // Exported models stay.
+			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/", "usage/") { // Exported models stay.
 				mgr.tracker.forget(id)
 			}
 		}
@@ -365,7 +365,7 @@ func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err er
 	if err := mgr.sources.Thin(ctx, mgr.term.Blobs(), id, models[id]); err != nil {
 		return false, err
 	}
-	if !mgr.deletePrefixes(ctx, id, "logs/") || run != nil && !mgr.deleteAll(ctx, id, model.TrainingsOf(run.Number)+"/") {
+	if !mgr.deletePrefixes(ctx, id, "logs/", "usage/") || run != nil && !mgr.deleteAll(ctx, id, model.TrainingsOf(run.Number)+"/") {
 		return false, errors.New("cannot delete all files of an expired run")
 	}
 	return true, nil

@@ -346,3 +346,14 @@ func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1
 	})
 	return response
 }
+
+// RecentlyUsed returns the sorted names of the deployments that have a load history, at most maxLoadSeries.
+func (ctl *Controller) RecentlyUsed() (names []string) {
+	ctl.history.mu.Lock()
+	defer ctl.history.mu.Unlock()
+	for key := range ctl.history.series {
+		names = append(names, key.deployment)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}

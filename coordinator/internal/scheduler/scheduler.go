@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
+	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
@@ -48,6 +49,7 @@ type Scheduler struct {
 	progress       *progress.Tracker
 	blockedReasons *progress.BlockedReasons
 	metrics        *metrics.Metrics
+	history        *utilization.Recorder
 	snapshots      *snapshotHolder
 
 	// Only Run uses the fields below.
@@ -73,8 +75,8 @@ type Scheduler struct {
 }
 
 // New returns a scheduler with an empty queue.
-func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.BlockedReasons, m *metrics.Metrics) *Scheduler {
-	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blockedReasons: blocked, metrics: m, snapshots: newSnapshotHolder(), queue: schedule.New()}
+func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.BlockedReasons, m *metrics.Metrics, history *utilization.Recorder) *Scheduler {
+	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blockedReasons: blocked, metrics: m, history: history, snapshots: newSnapshotHolder(), queue: schedule.New()}
 }
 
 // Run places waiting gangs whenever capacity may have become free or a backoff ends, until ctx is canceled.
@@ -115,6 +117,7 @@ func (s *Scheduler) runRound(ctx context.Context, now time.Time) (changed <-chan
 	s.wakeAt(update.Later)
 	update.Apply(s.queue)
 	s.offerNodes(update, now)
+	s.history.SetLoad(s.queue.Load())
 	if len(lost) > 0 {
 		if err := liveness.RecordStatuses(ctx, s.term, lost...); err != nil {
 			s.term.Logger().Info("cannot mark tasks as lost yet", "error", err)
@@ -195,6 +198,7 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 			s.wakeAt(now.Add(consensus.RetryInterval))
 			return false
 		}
+		s.history.AddStarts(plan.Started, now)
 	}
 	if len(plan.Preemptions) > 0 {
 		if _, err := s.term.Execute(ctx, state.Preemptions(plan)); err != nil {

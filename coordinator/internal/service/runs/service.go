@@ -20,6 +20,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/dismissal"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
@@ -47,14 +48,15 @@ type Handler struct {
 
 // Service holds the dependencies and in-memory state of the handlers for one term.
 type Service struct {
-	finder    *lookup.Finder
-	progress  *progress.Tracker
-	feed      *changefeed.Feed
-	tracker   *tracking.Tracker
-	retention *retention.Manager
-	faults    *relay.FaultInjector
-	logs      *runlog.Logs
-	statusOf  func(context.Context, error) error
+	finder     *lookup.Finder
+	progress   *progress.Tracker
+	feed       *changefeed.Feed
+	tracker    *tracking.Tracker
+	retention  *retention.Manager
+	faults     *relay.FaultInjector
+	logs       *runlog.Logs
+	dismissals *dismissal.Store
+	statusOf   func(context.Context, error) error
 
 	explanations explanationCache
 }
@@ -62,11 +64,12 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, jobProgress *progress.Tracker, feed *changefeed.Feed, tracker *tracking.Tracker,
-	retentionManager *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, statusOf func(context.Context, error) error,
+	retentionManager *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, dismissals *dismissal.Store,
+	statusOf func(context.Context, error) error,
 ) *Service {
 	return &Service{
 		finder: finder, progress: jobProgress, feed: feed, tracker: tracker, retention: retentionManager, faults: faults, logs: logs,
-		statusOf: statusOf,
+		dismissals: dismissals, statusOf: statusOf,
 	}
 }
 

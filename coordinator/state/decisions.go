@@ -1,0 +1,46 @@
+package state
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// Decision is the end of a rollout.
+type Decision struct {
+	Deployment string
+	// Version is the candidate, which was promoted or else rolled back.
+	Version  uint64
+	Promoted bool
+	Reason   string
+	Time     time.Time
+	// Change identifies the decision within its deployment.
+	Change uint64
+}
+
+// Decisions returns the last decision of each visible deployment, if it was made after since.
+func (m *Machine) Decisions(since time.Time) (decisions []Decision) {
+	for _, d := range m.visibleDeployments() {
+		for _, note := range slices.Backward(d.Notes) {
+			if reason, promoted, ok := decisionOf(note); ok {
+				if at := note.Time.AsTime(); at.After(since) {
+					decisions = append(decisions, Decision{d.Name, note.Version, promoted, reason, at, note.Change})
+				}
+				break
+			}
+		}
+	}
+	return decisions
+}
+
+// decisionOf interprets a history note. Only its text distinguishes a promotion from another deploy.
+func decisionOf(note *weirv1.DeploymentNote) (reason string, promoted, ok bool) {
+	if note.What == noteRolledBack {
+		return note.Text, false, true
+	}
+	action, reason, _ := strings.Cut(note.Text, ": ")
+	promoted = action == "promoted" && (note.What == noteDeploying || note.What == noteServing)
+	return reason, promoted, promoted
+}
