@@ -30,7 +30,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 	a.routes = gateway.NewRoutes(a.serving.path, a.logger)
 	cfg := gateway.Config{
 		Dir: a.serving.path, Host: a.cfg.Host, Port: a.cfg.ServePorts.First, IsFree: a.ports.isFree, Version: a.cfg.Version,
-		Environment: a.gatewayEnvironment(), Certificate: a.cfg.Certificate, Logger: a.logger,
+		Environment: a.gatewayEnvironment(), Tracing: discovery.TracingVariables(a.cfg.Environment), Certificate: a.cfg.Certificate, Logger: a.logger,
 	}
 	if !a.cfg.ExternalGateway {
 		cfg.Launcher = detacher

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
 // Order is everything that `weir task run` needs to run one task on an engine's machine. It contains secrets.
@@ -59,6 +60,9 @@ func (r *runner) encodeOrder(spec *weirv1.TaskSpec, statusPrefix string) ([]byte
 		if slices.Contains(nodeVariables, name) || slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			settings.Environment = append(settings.Environment, variable)
 		}
+	}
+	if spec.GetRole() == weirv1.Role_ROLE_SERVE {
+		settings.Environment = append(settings.Environment, discovery.TracingVariables(r.cfg.Environment)...)
 	}
 	return json.Marshal(Order{settings, text})
 }

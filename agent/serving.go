@@ -3,8 +3,11 @@ package agent
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/tasklog"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -36,7 +40,7 @@ func (a *Agent) adoptServing() (outdated []*task) {
 		t := &task{spec: r.spec, cancel: cancel, done: make(chan struct{}), version: r.Version}
 		t.status = &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(r.Identity.PID)}
 		a.tasks[id] = t
-		if r.Version != a.cfg.Version {
+		if r.Version != a.servingVersion() {
 			outdated = append(outdated, t)
 		}
 		devices, err := a.serving.processDir(id).loadDevices()
@@ -56,6 +60,16 @@ func (a *Agent) adoptServing() (outdated []*task) {
 		})
 	}
 	return outdated
+}
+
+// servingVersion identifies what a serving process must restart to adopt: the release, and the OTEL_ variables, which it
+// reads once.
+func (a *Agent) servingVersion() string {
+	variables := discovery.TracingVariables(a.cfg.Environment)
+	if len(variables) == 0 {
+		return a.cfg.Version
+	}
+	return fmt.Sprintf("%s otel:%x", a.cfg.Version, sha256.Sum256([]byte(strings.Join(variables, "\x00"))))
 }
 
 // runServing starts a detached serving process and supervises it.
@@ -92,7 +106,7 @@ func (a *Agent) runServing(ctx context.Context, t *task) {
 			return nil, err
 		}
 		proc := started.(process.Detached) // because the launch has an Output
-		if err := state.write(t.spec, proc.Identity(), a.cfg.Version); err != nil {
+		if err := state.write(t.spec, proc.Identity(), a.servingVersion()); err != nil {
 			a.logger.Warn("cannot save the task's state; a restarted agent will not reattach to it", "task", t.spec.GetTaskId(), "error", err)
 		}
 		return proc, nil
@@ -153,7 +167,7 @@ func (a *Agent) applySize(t *task) {
 	spec.Resources = t.size
 	err := t.process.Resize(spec)
 	if err == nil {
-		err = a.serving.processDir(spec.TaskId).write(spec, t.process.Identity(), cmp.Or(t.version, a.cfg.Version))
+		err = a.serving.processDir(spec.TaskId).write(spec, t.process.Identity(), cmp.Or(t.version, a.servingVersion()))
 	}
 	if err != nil {
 		a.logger.Warn("cannot resize a serving process", "task", spec.TaskId, "error", err)
@@ -205,7 +219,7 @@ func (a *Agent) upgradeServing(ctx context.Context, outdated []*task) {
 		if !a.pollUntil(ctx, func() bool { return a.desired[id] || t.ended }) {
 			return
 		}
-		a.logger.Info("restarting task with the agent's release", "task", id)
+		a.logger.Info("restarting task with the agent's release and settings", "task", id)
 		t.cancel(errOutdated)
 		timeout, cancel := context.WithTimeout(ctx, upgradeTimeout)
 		a.pollUntil(timeout, func() bool {

@@ -72,7 +72,7 @@ func (d processDir) metrics() string { return filepath.Join(d.path, "task.prom")
 // processRecord is what the next agent needs to adopt a serving process.
 type processRecord struct {
 	Identity process.Identity `json:"trace"`
-	// Version is the Weir release that the process runs.
+	// Version is the Weir release that the process runs; see Agent.servingVersion.
 	Version string `json:"version"`
 	// Spec is the weirv1.TaskSpec in protobuf JSON.
 	Spec json.RawMessage `json:"spec"`

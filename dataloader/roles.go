@@ -52,7 +52,7 @@ func (s *splitter) removeRoleColumns(l *tabular.Layout) error {
 	}
 	if slices.Contains(l.Header, "weir_answer") {
 		// These columns identify the records of a request log. Workflows written before they existed do not ignore them.
-		s.features = slices.DeleteFunc(s.features, func(name string) bool { return name == "weir_id" || name == "weir_record" })
+		s.features = slices.DeleteFunc(s.features, func(name string) bool { return name == "weir_id" || name == "weir_record" || name == "weir_request_id" })
 	}
 	if slices.Contains(l.Header, LabelTimeColumn) {
 		// The served model's own predictions would leak into the features, and no request has them.

@@ -94,6 +94,10 @@ type timings struct {
 	// startedAt is when computation started. It equals arrivedAt if the job was never computed.
 	arrivedAt, startedAt                time.Time
 	decodeTime, predictTime, encodeTime time.Duration
+	// modelStart and modelEnd bound the last call of the model for the job, which had batchSize requests. encodeStart is
+	// zero if the job failed before encoding.
+	modelStart, modelEnd, encodeStart time.Time
+	batchSize                         int
 	// computeTime is the job's share of its batch's computation time.
 	computeTime time.Duration
 }

@@ -42,7 +42,8 @@ func compute(batch []*item, maxBytes int) {
 		if j.err == nil && j.query.Explains() {
 			start := time.Now()
 			j.err = recoverPanic(func() error { return explain(j) })
-			j.times.predictTime += time.Since(start)
+			j.times.modelEnd = time.Now()
+			j.times.predictTime += j.times.modelEnd.Sub(start)
 		}
 		if j.err == nil {
 			start := time.Now()
@@ -55,7 +56,7 @@ func compute(batch []*item, maxBytes int) {
 				j.response, err = j.model.codec().Encode(j.request, &j.query, &j.result)
 				return err
 			})
-			j.times.encodeTime = time.Since(start)
+			j.times.encodeStart, j.times.encodeTime = start, time.Since(start)
 		}
 	}
 }
@@ -115,9 +116,10 @@ func predict(jobs []*job) {
 	}
 	start := time.Now()
 	first.err = recoverPanic(func() error { return first.model.predict(ctx, jobs) })
-	elapsed := time.Since(start) / time.Duration(len(jobs))
+	elapsed := time.Since(start)
 	for _, j := range jobs {
-		j.times.predictTime = elapsed
+		j.times.predictTime = elapsed / time.Duration(len(jobs))
+		j.times.modelStart, j.times.modelEnd, j.times.batchSize = start, start.Add(elapsed), len(jobs)
 	}
 }
 

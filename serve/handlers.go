@@ -3,11 +3,13 @@ package serve
 import (
 	"context"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/apidoc"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -52,6 +54,9 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 		return nil, err
 	}
 	defer p.close(s)
+	if r.Protocol == mux.HTTP && (r.Path == protocol.PathOpenAPI || r.Path == protocol.PathDocs) {
+		return document(s, r)
+	}
 	names := []string{}
 	for _, v := range versions {
 		names = append(names, strconv.FormatUint(v.GetVersion(), 10))
@@ -63,6 +68,22 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 		return response, nil
 	}
 	return nil, protocol.NoEndpoint(r.Place())
+}
+
+// document responds with the OpenAPI document of a version's plain JSON endpoint, or with its HTML page.
+func document(s servable, r *mux.Request) (*mux.Answer, error) {
+	endpoint := apidoc.Endpoint{
+		Name: r.Deployment, Version: r.Version.GetVersion(), Signature: s.protocol.Signature(),
+		Catalog: s.protocol.CatalogInput(), Explains: s.explainer != nil,
+	}
+	if !s.isImported() {
+		endpoint.Schema = s.schema
+	}
+	if r.Path == protocol.PathOpenAPI {
+		return protocol.JSONResponse(endpoint.OpenAPI()), nil
+	}
+	page, err := endpoint.Page()
+	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{ContentType: "text/html; charset=utf-8", JSONBytes: -1}, Body: page}, err
 }
 
 type modelReady struct {

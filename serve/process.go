@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/shard"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -145,6 +146,12 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 		defer cancel()
 	}
 	s, err := p.open(ctx, r)
+	isTraced := p.cfg.Tracer.IsSampled(r)
+	var openedAt time.Time
+	if isTraced {
+		openedAt = time.Now()
+		p.cfg.Tracer.Record(r, tracing.Phase{Name: "load", Start: arrivedAt, End: openedAt, Failed: err != nil})
+	}
 	if err != nil {
 		p.metrics.seriesOf(r.Deployment, r.Version.GetVersion()).count(codeOf(err))
 		return nil, err
@@ -155,6 +162,9 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	j.times.arrivedAt, j.times.startedAt = arrivedAt, arrivedAt
 	if err = p.batcher.do(j); err == nil {
 		j.observed = observe(j)
+	}
+	if isTraced {
+		p.cfg.Tracer.Record(r, j.phases(openedAt, time.Now(), err)...)
 	}
 	s.stats.record(j, codeOf(err), time.Since(arrivedAt))
 	if errors.As(err, new(*panicError)) && s.panics.add(time.Now()) {
@@ -168,7 +178,7 @@ func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error
 	}
 	if r.ReturnRecords {
 		if j.response.Records, err = loggedRecords(j); err != nil { // The gateway counts the request as lost.
-			p.cfg.Logger.Debug("cannot log a request for labeling", "deployment", r.Deployment, "error", err)
+			p.cfg.Logger.Debug("cannot log a request for labeling", "request_id", r.RequestID, "deployment", r.Deployment, "error", err)
 		}
 	}
 	if r.Track && j.query.ID() != "" && j.query.Records.Count > 0 {
@@ -196,7 +206,7 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 	case errors.Is(err, context.Canceled):
 		rejection = protocol.Errorf(protocol.CodeClientGone, "the client disconnected")
 	default:
-		p.cfg.Logger.Error("request failed", "deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
+		p.cfg.Logger.Error("request failed", "request_id", r.RequestID, "deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
 		rejection = protocol.Errorf(http.StatusInternalServerError, "internal error; see the log of this serving process")
 	}
 	response := rejection.Response()

@@ -36,12 +36,13 @@ type requestLogger struct {
 // logEntry is a request that is waiting to be written.
 type logEntry struct {
 	logKey
-	model   *loadedModel
-	time    time.Time
-	token   string // identifies the prediction during a rollout
-	id      string
-	records model.Records
-	values  []float32
+	model     *loadedModel
+	time      time.Time
+	token     string // identifies the prediction during a rollout
+	id        string
+	requestID string
+	records   model.Records
+	values    []float32
 	// inputs and outputs replace records for an imported model.
 	inputs, outputs []protocol.Tensor
 	// request is set if columns are kept.
@@ -72,8 +73,9 @@ func newLogEntry(j *job) *logEntry {
 	r, values := &j.observed.records, j.observed.values
 	entry := &logEntry{
 		logKey: logKey{j.model.name, j.model.version.GetVersion(), j.request.KeepColumns}, model: j.model.loadedModel,
-		time: j.times.arrivedAt, token: j.request.Prediction, id: j.query.ID(), records: model.Records{Count: j.query.Records.Count},
-		bytes: int64(len(j.request.Body) + 4*len(r.Features) + 4*len(values) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors)),
+		time: j.times.arrivedAt, token: j.request.Prediction, id: j.query.ID(), requestID: j.request.RequestID,
+		records: model.Records{Count: j.query.Records.Count},
+		bytes:   int64(len(j.request.Body) + 4*len(r.Features) + 4*len(values) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors)),
 	}
 	return entry
 }
@@ -196,11 +198,18 @@ type logTable struct {
 	inputs, predictions []measure.Column
 	kept                []string
 	record              []string
+	hasRequestID        bool // The last column is requestIDColumn.
 }
+
+const requestIDColumn = "weir_request_id"
 
 // newLogTable returns an empty table. keep is as in protocol.Request.KeepColumns.
 func newLogTable(l *loadedModel, keep string) (t *logTable, err error) {
 	t = newLogLayout(l, keep)
+	// Labeled files share the layout, but not this column: a running stream must find the same columns in each of them.
+	if t.hasRequestID = !slices.ContainsFunc(t.fields, func(f dataloader.Field) bool { return f.Name == requestIDColumn }); t.hasRequestID {
+		t.fields = append(t.fields, dataloader.Field{Name: requestIDColumn, Storage: dataloader.StoreText})
+	}
 	t.encoder, err = dataloader.NewEncoder("requests.parquet", t.fields, model.Markers{})
 	return t, err
 }
@@ -228,7 +237,7 @@ func newLogLayout(l *loadedModel, keep string) *logTable {
 			t.kept, fields = append(t.kept, name), append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
 		}
 	}
-	t.fields, t.record = fields, make([]string, len(fields))
+	t.fields, t.record = fields, make([]string, len(fields)+1)
 	return t
 }
 
@@ -276,6 +285,9 @@ func (t *logTable) rows(entry *logEntry, visit func(record []string) error) erro
 		record = append(record, entry.id, strconv.Itoa(i))
 		for _, column := range kept {
 			record = append(record, column[i])
+		}
+		if t.hasRequestID {
+			record = append(record, entry.requestID)
 		}
 		if err := visit(record); err != nil {
 			return err

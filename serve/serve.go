@@ -25,6 +25,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/serve/front"
 )
 
@@ -36,6 +37,8 @@ type Config struct {
 	Logger   *slog.Logger
 	// Registry receives the process's metrics. It may be nil.
 	Registry prometheus.Registerer
+	// Tracer records the spans of sampled requests. It may be nil.
+	Tracer *tracing.Tracer
 	// Version is the program version reported in the server metadata.
 	Version string
 	// TLS is used for connections from gateways on other machines. It may be nil.
@@ -90,7 +93,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	p := New(cfg)
 	defer p.Close()
 	server := front.New(front.Config{
-		Handler: p, Logger: cfg.Logger, Frames: true, Limiter: mux.NewMemoryLimiter(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
+		Handler: p, Logger: cfg.Logger, Tracer: cfg.Tracer, Frames: true, Limiter: mux.NewMemoryLimiter(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
 		// Longer than the timeout in Process.infer, which gives a more helpful error.
 		ResponseTimeout: 2 * cfg.RequestTimeout,
 		Rules:           p.rules.Load, TLS: func() *tls.Config { return cfg.TLS },

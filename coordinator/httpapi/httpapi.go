@@ -58,6 +58,9 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 		c := r.resolve()
 		mux.HandleFunc(r.httpMethod+" "+Prefix+r.path, func(w http.ResponseWriter, request *http.Request) { c.serve(conn, w, request) })
 	}
+	for _, r := range endpointRoutes {
+		mux.HandleFunc(r.httpMethod+" "+endpointPrefix+r.resource, func(w http.ResponseWriter, request *http.Request) { callEndpoint(conn, r.resource, w, request) })
+	}
 	mux.HandleFunc("GET "+Prefix+"/runs/{run}/files/{output...}", func(w http.ResponseWriter, request *http.Request) { sendFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/files/{name}", func(w http.ResponseWriter, request *http.Request) { storeFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/data/{name}/{file}", func(w http.ResponseWriter, request *http.Request) { addData(conn, w, request) })

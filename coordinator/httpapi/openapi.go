@@ -74,6 +74,7 @@ func (d *docGenerator) document() object {
 		"operationId": "workflowSchema", "summary": "Returns the JSON Schema of workflow files, for editors.", "parameters": []any{},
 		"responses": object{"200": object{"description": "The schema.", "content": object{"application/json": object{"schema": object{"type": "object"}}}}},
 	}}
+	describeEndpoints(paths, inPath("model", "A deployment, a model, or a version such as digits@3."))
 	for _, operations := range paths {
 		for _, operation := range operations.(object) {
 			operation.(object)["responses"].(object)["default"] = object{

@@ -39,7 +39,7 @@ var resources = []struct {
 	{"Schedules", []string{"schedules"}},
 	{"Datasets and files", []string{"data", "files"}},
 	{"Models, versions and aliases", []string{"models", "versions", "names"}},
-	{"Deployments", []string{"deployments"}},
+	{"Deployments", []string{"deployments", "endpoints"}},
 	{"Slurm jobs", []string{"jobs"}},
 	{"Queue", []string{"queue"}},
 	{"Nodes", []string{"nodes", "join-tokens"}},

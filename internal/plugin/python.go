@@ -55,10 +55,13 @@ var inheritedVars = slices.Concat(HubVariables, ModelCacheVariables, Certificate
 })
 
 // ModelEnvironment returns the environment for a program that runs a user's model. If programs run under separate user
-// ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys.
+// ids, it keeps only allowlisted variables of machine, which excludes secrets such as the blob store's keys. It
+// never has the headers with which the serving process authenticates to a trace collector.
 func ModelEnvironment(machine []string) []string {
 	if uid.FromEnv() == nil {
-		return machine
+		return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
+			return strings.HasPrefix(variable, "OTEL_EXPORTER_OTLP_HEADERS=") || strings.HasPrefix(variable, "OTEL_EXPORTER_OTLP_TRACES_HEADERS=")
+		})
 	}
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")

@@ -27,6 +27,8 @@ const (
 type item struct {
 	// Prediction is the value of the Weir-Prediction response header.
 	Prediction string `json:"prediction"`
+	// PredictionID is the same, under the name that it has in a plain JSON response.
+	PredictionID string `json:"prediction_id"`
 	// ID is the ID of the request. Record is the position of one of its records, starting at 0.
 	ID     string  `json:"id"`
 	Record *uint32 `json:"record"`
@@ -122,6 +124,7 @@ func readBatch(route *weirv1.Route, body []byte, now time.Time) (*batch, error) 
 
 // add validates an item. One that has both a request ID and a token counts for the deployment and for its rollout.
 func (b *batch) add(it *item, route *weirv1.Route, now time.Time) error {
+	it.Prediction = cmp.Or(it.Prediction, it.PredictionID)
 	switch {
 	case it.ID == "" && (it.Label != "" || it.Labels != nil || it.Record != nil):
 		return errors.New("the 'id' field is missing; a label or a record refers to the request that had the same 'id'")

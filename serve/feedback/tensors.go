@@ -90,11 +90,12 @@ func fromJSON(text, rest []byte) ([]tensor, error) {
 	return all, nil
 }
 
-// fromV1 decodes the response of :predict, which has rows or columns. A single output has no name there.
+// fromV1 decodes the response of :predict, which has rows or columns, or of the plain JSON endpoint, which has rows. A
+// single output has no name in the former.
 func fromV1(text []byte) ([]tensor, error) {
 	var response struct {
-		Predictions []any
-		Outputs     any
+		Predictions, Results, Items []any
+		Outputs                     any
 	}
 	if err := json.Unmarshal(text, &response); err != nil {
 		return nil, err
@@ -105,10 +106,13 @@ func fromV1(text []byte) ([]tensor, error) {
 			columns[name], _ = column.([]any)
 		}
 	}
-	for _, row := range response.Predictions {
+	for _, row := range slices.Concat(response.Predictions, response.Results, response.Items) {
 		for name, value := range byName(row) {
 			columns[name] = append(columns[name], value)
 		}
+	}
+	if response.Results != nil {
+		delete(columns, "explanation")
 	}
 	if len(columns) == 0 {
 		return nil, errUnsupportedFormat
@@ -148,6 +152,12 @@ func (t *tensor) addJSON(data any) error {
 	case []any:
 		for _, element := range v {
 			if err := t.addJSON(element); err != nil {
+				return err
+			}
+		}
+	case map[string]any: // probabilities by class
+		for _, name := range slices.Sorted(maps.Keys(v)) {
+			if err := t.addJSON(v[name]); err != nil {
 				return err
 			}
 		}

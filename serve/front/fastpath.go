@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
@@ -131,6 +132,7 @@ func (c *fastConn) readHead() (isSimple bool, err error) {
 func (c *fastConn) respond() bool {
 	s, h := c.server, &c.head
 	body := body{limiter: s.cfg.Limiter}
+	id := requestid.OrNew(h.requestID)
 	identity, a := s.admit(c.caller, h.token, h.path)
 	if a == nil {
 		a = errorResponse(body.read(c.r, h.length, s.cfg.MaxBodyBytes))
@@ -140,11 +142,11 @@ func (c *fastConn) respond() bool {
 	if complete {
 		if a = c.rejection; a == nil {
 			*request = *c.request
-			request.Body, request.Visitor = body.bytes, identity
+			request.Body, request.Visitor, request.RequestID = body.bytes, identity, id
 			p := c.ctx.Load()
 			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
 			c.setPhase(phaseHandling)
-			a = s.cfg.Handler.Answer(p, request)
+			a = s.answer(p, request)
 			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
 				c.current = new(mux.Request)
 				c.ctx.Store(mux.NewRequestContext())
@@ -158,7 +160,7 @@ func (c *fastConn) respond() bool {
 	o = strconv.AppendInt(o, int64(a.Code), 10)
 	o = append(append(append(o, ' '), http.StatusText(a.Code)...), "\r\nDate: "...)
 	o = append(o, s.watchdog.date.Load().(string)...)
-	setHeaders(request, a, func(name, value string) {
+	setHeaders(request, id, a, func(name, value string) {
 		o = append(append(append(append(o, "\r\n"...), name...), ": "...), value...)
 	})
 	if last {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	transport "github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -26,6 +27,8 @@ import (
 type Config struct {
 	Handler mux.Handler
 	Logger  *slog.Logger
+	// Tracer records a span for each sampled prediction request. It may be nil.
+	Tracer *tracing.Tracer
 	// Frames also accepts multiplexed connections from gateways. See package mux.
 	Frames bool
 	// Limiter bounds the total size of in-flight requests. Default 1 GiB.
@@ -62,6 +65,7 @@ type Server struct {
 	cfg       Config
 	muxServer *mux.Server // nil unless cfg.Frames is set
 	draining  atomic.Bool
+	warnings  rateLimit // of failed requests
 
 	// Simple HTTP/1.1 requests take the fast path, whose timeouts the watchdog enforces.
 	watchdog watchdog

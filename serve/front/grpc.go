@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -64,11 +65,15 @@ type grpcCall struct {
 	encoding string // compression of the request messages
 	// identity is the authenticated client. See protocol.Request.
 	identity *auth.Visitor
+	// requestID is shared by all messages of a stream.
+	requestID string
 }
 
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	c := &grpcCall{server: s, w: w, r: r, encoding: strings.ToLower(r.Header.Get("Grpc-Encoding"))}
+	c.requestID = requestid.OrNew(r.Header.Get(requestid.Header))
 	header := w.Header()
+	header.Set(requestid.Header, c.requestID)
 	if s.draining.Load() {
 		header.Set("Connection", "close") // Ask the client to reconnect.
 	}
@@ -141,7 +146,7 @@ func codeOf(a *mux.Answer) codes.Code {
 // handle passes a message to the server's handler.
 func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
 	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.identity}
-	r.Header.JSONBytes = -1
+	r.Header.JSONBytes, r.RequestID, r.Trace = -1, c.requestID, traceContext(c.r.Header)
 	if strings.HasPrefix(method, "Model") {
 		var err error
 		if r.Deployment, r.Named, err = readNames(message); err != nil {
@@ -150,7 +155,7 @@ func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.ResponseTimeout)
 	defer cancel()
-	return r, c.server.cfg.Handler.Answer(ctx, r)
+	return r, c.server.answer(ctx, r)
 }
 
 // readNames returns fields 1 and 2 of a message, which are the model's name and version in every model RPC.

@@ -5,7 +5,9 @@ import (
 	"math"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // requestHead holds the request line and the relevant headers of an HTTP/1.1 request.
@@ -14,6 +16,8 @@ type requestHead struct {
 	length                                       int64  // Content-Length
 	contentType, contentEncoding, acceptEncoding string
 	jsonLength, key, token                       string
+	requestID                                    string
+	trace                                        protocol.TraceContext
 	connectionClose                              bool // the client sent "Connection: close"
 }
 
@@ -94,6 +98,15 @@ func (h *requestHead) parse(text []byte) bool {
 			setFirst(&h.jsonLength, value)
 		case equalFold(name, HeaderKey):
 			setFirst(&h.key, value)
+		case equalFold(name, requestid.Header):
+			setFirst(&h.requestID, value)
+		case equalFold(name, headerTraceParent):
+			setFirst(&h.trace.Parent, value)
+		case equalFold(name, headerTraceState):
+			if h.trace.State != "" { // Several must be joined.
+				return false
+			}
+			h.trace.State = string(value)
 		case equalFold(name, "authorization"):
 			h.token = auth.Bearer(string(value))
 		}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -17,6 +18,9 @@ const (
 	HeaderLength = "Inference-Header-Content-Length"
 	// HeaderKey is the routing key of a request, such as a user id. See package traffic.
 	HeaderKey = "Weir-Key"
+	// These are the headers of W3C Trace Context.
+	headerTraceParent = "Traceparent"
+	headerTraceState  = "Tracestate"
 	// These identify the version that served a request and, during a rollout, the token for feedback.
 	headerVersion    = "Weir-Version"
 	headerDigest     = "Weir-Digest"
@@ -35,7 +39,9 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	request, a := newRequest(&requestHead{
 		method: r.Method, path: r.URL.EscapedPath(), contentType: r.Header.Get("Content-Type"), contentEncoding: r.Header.Get("Content-Encoding"),
 		acceptEncoding: r.Header.Get("Accept-Encoding"), jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey),
+		trace: traceContext(r.Header),
 	})
+	id := requestid.OrNew(r.Header.Get(requestid.Header))
 	identity, rejection := s.admitRequest(r)
 	if rejection != nil {
 		a = rejection
@@ -44,13 +50,13 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		a = errorResponse(body.read(r.Body, r.ContentLength, s.cfg.MaxBodyBytes))
 	}
 	if a == nil {
-		request.Body, request.Visitor = body.bytes, identity
+		request.Body, request.Visitor, request.RequestID = body.bytes, identity, id
 		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.ResponseTimeout)
 		defer cancel()
-		a = s.cfg.Handler.Answer(ctx, request)
+		a = s.answer(ctx, request)
 		inUse = ctx.Err() != nil
 	}
-	setHeaders(request, a, w.Header().Set)
+	setHeaders(request, id, a, w.Header().Set)
 	w.WriteHeader(a.Code)
 	_, _ = w.Write(a.Body) // An error means that the client disconnected.
 }
@@ -61,7 +67,7 @@ func newRequest(h *requestHead) (*mux.Request, *mux.Answer) {
 	if !ok {
 		return nil, protocol.NoEndpoint(h.path).Response()
 	}
-	r := &mux.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Header: mux.Header{
+	r := &mux.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Trace: h.trace, Header: mux.Header{
 		ContentType: h.contentType, ContentEncoding: h.contentEncoding, AcceptEncoding: h.acceptEncoding, JSONBytes: -1,
 	}}
 	if h.jsonLength != "" {
@@ -82,9 +88,12 @@ func errorResponse(statusErr *protocol.StatusError) *mux.Answer {
 }
 
 // setHeaders calls set for each response header. r is nil if the request could not be parsed.
-func setHeaders(r *mux.Request, a *mux.Answer, set func(name, value string)) {
+func setHeaders(r *mux.Request, requestID string, a *mux.Answer, set func(name, value string)) {
 	for _, field := range [...]struct{ name, value string }{
-		{"Content-Type", a.Header.ContentType}, {"Content-Encoding", a.Header.ContentEncoding}, {"Allow", a.Allow},
+		{"Content-Type", a.Header.ContentType},
+		{"Content-Encoding", a.Header.ContentEncoding},
+		{"Allow", a.Allow},
+		{requestid.Header, requestID},
 	} {
 		if field.value != "" {
 			set(field.name, field.value)

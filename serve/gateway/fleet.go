@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 )
 
 // backend is a client of one serving process. Answer fails only with mux.ErrBroken or ctx's error.
@@ -21,6 +22,8 @@ type backend interface {
 // process is the gateway's view of a serving process.
 type process struct {
 	backend
+	address string
+	tracer  *tracing.Tracer
 	// inFlight counts this gateway's requests at the process. otherLoad is the remaining load that the process reported
 	// in its last response.
 	inFlight, otherLoad atomic.Int32
@@ -57,7 +60,9 @@ func (p *process) load() int32 {
 // forward sends a request to the process and updates its load and health.
 func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
 	inFlight := p.inFlight.Add(1)
+	span := p.tracer.StartForward(r, p.address)
 	a, err := p.backend.Answer(ctx, r)
+	span.End(r, a, err)
 	p.inFlight.Add(-1)
 	switch {
 	case err == nil:
@@ -76,7 +81,8 @@ func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, err
 
 // fleet holds the connections to the processes of all pools. They are reused across routing tables.
 type fleet struct {
-	dial func(ctx context.Context, address string) (net.Conn, error)
+	dial   func(ctx context.Context, address string) (net.Conn, error)
+	tracer *tracing.Tracer
 	// secret authenticates this gateway to the processes.
 	secret atomic.Value
 
@@ -100,7 +106,7 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 			key := p.GetTaskId() + " " + p.GetAddress()
 			known := f.processes[key]
 			if known == nil {
-				known = &process{backend: f.newBackend(p)}
+				known = &process{backend: f.newBackend(p), address: p.GetAddress(), tracer: f.tracer}
 			}
 			bySpec[p], current[key] = known, known
 		}

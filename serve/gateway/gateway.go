@@ -27,6 +27,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -44,6 +45,8 @@ type Config struct {
 	DrainTimeout time.Duration
 	// Registry receives the gateway's metrics. It may be nil.
 	Registry prometheus.Registerer
+	// Tracer records the spans of sampled requests. It may be nil.
+	Tracer *tracing.Tracer
 	// Dial connects to serving processes. If it is nil, the default dialer is used.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -69,7 +72,7 @@ func New(cfg Config) (*Gateway, error) {
 		return nil, err
 	}
 	g := &Gateway{cfg: cfg, journal: journal, shadows: make(chan shadowRequest, maxShadows)}
-	g.fleet = fleet{dial: cfg.Dial, processes: make(map[string]*process), retiring: make(map[*process]*time.Timer)}
+	g.fleet = fleet{dial: cfg.Dial, tracer: cfg.Tracer, processes: make(map[string]*process), retiring: make(map[*process]*time.Timer)}
 	g.load.reset(time.Now())
 	g.metrics = newMetrics(cfg.Registry, &g.load)
 	g.routes = routeWatcher{path: filepath.Join(cfg.Dir, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
@@ -89,7 +92,7 @@ func (g *Gateway) rules() *auth.Rules {
 // Run serves requests from listener until ctx is done, and then drains those in flight. It calls ready once it accepts
 // requests.
 func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() error) error {
-	server := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Rules: g.rules, TLS: g.certificate.config})
+	server := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Tracer: g.cfg.Tracer, Rules: g.rules, TLS: g.certificate.config})
 	backgroundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { g.routes.run(backgroundCtx) })

@@ -110,14 +110,15 @@ func Spread(column []string, origins Origins, count int) []string {
 	return make([]string, count)
 }
 
-// readContext reads the V1 object at an offset, whose members apply to all of the request's rows.
+// readContext reads the object at an offset, whose members apply to all of the request's rows.
 func (q *Query) readContext(offset, rows int) error {
 	r, end := &q.reader, q.reader.pos
 	defer func() { r.pos = end }()
 	r.pos, q.contextRecords = offset, rows
+	rowsOverride := q.options.format == asRows || q.options.format == asResults
 	byName := make(map[string]*inputTensor)
 	return r.object(func(name []byte) error {
-		if g := q.model.groups[string(name)]; q.options.format == asRows && g != nil && !g.isSplit && q.supplied[g.first] {
+		if g := q.model.groups[string(name)]; rowsOverride && g != nil && !g.isSplit && q.supplied[g.first] {
 			return r.skip() // The instances take precedence.
 		}
 		if byName[string(name)] != nil {

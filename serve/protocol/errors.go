@@ -25,6 +25,8 @@ type StatusError struct {
 	// Code is an HTTP status. Other protocols translate it.
 	Code    int
 	Message string
+	// problem is the message without the location of the invalid value, if it has one.
+	problem string
 }
 
 func (e *StatusError) Error() string { return e.Message }
@@ -44,7 +46,14 @@ func Errorf(code int, format string, args ...any) *StatusError {
 
 // NoEndpoint returns the error for an unknown path. The message suggests the common endpoints.
 func NoEndpoint(path string) *StatusError {
-	return Errorf(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
+	return Errorf(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/predict, /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
+}
+
+// valueErrorf returns the error for an invalid value at a location.
+func valueErrorf(problem string, location string, args ...any) *StatusError {
+	err := Errorf(codeBadRequest, "%s: %s", fmt.Sprintf(location, args...), problem)
+	err.problem = problem
+	return err
 }
 
 // Response returns the error as a JSON response. For gRPC, package front converts that to a status.

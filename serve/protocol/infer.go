@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/base64"
 	"fmt"
 	"slices"
@@ -29,7 +30,7 @@ type binaryInput struct {
 
 // errPlainRecord is the response to a record that is sent as the whole body.
 var errPlainRecord = Errorf(codeBadRequest,
-	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST {"instances": [RECORD, ...]} to /v1/models/NAME:predict`)
+	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST them to /v2/models/NAME/predict`)
 
 // decodeV2 reads a V2 request: JSON, optionally followed by binary tensors.
 func (q *Query) decodeV2(body []byte, jsonBytes int) error {
@@ -42,6 +43,9 @@ func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 	}
 	r := &q.reader
 	r.text, r.pos, r.depth, r.interned = body, 0, 0, q.model.interned
+	if r.peek() == '[' && bytes.HasPrefix(bytes.TrimSpace(body[r.pos+1:]), []byte("{")) {
+		return errPlainRecord
+	}
 	var binaryInputs []binaryInput
 	hasInputs, isV1, isRecord := false, false, false
 	err := r.fields("the body", func(field string) (err error) {

@@ -27,10 +27,13 @@ func Key(r *Request, input string) (key string, found bool) {
 		return "", false
 	}
 	var v *value
-	if r.Protocol == GRPC {
+	switch {
+	case r.Protocol == GRPC:
 		v = keyInMessage(body, input)
-	} else {
-		v = keyInJSON(body, r.Header.JSONBytes, input)
+	case r.Path == PathPredict:
+		v = keyInRecords(body, input)
+	default:
+		v = keyInJSON(body, r.Header.JSONBytes, input, "instances")
 	}
 	if v == nil {
 		return "", false
@@ -55,7 +58,8 @@ type keyScanner struct {
 // errStopScan stops parsing early.
 var errStopScan = errors.New("enough")
 
-func keyInJSON(body []byte, jsonBytes int, input string) *value {
+// keyInJSON searches a JSON request. rows names the member that lists its records.
+func keyInJSON(body []byte, jsonBytes int, input, rows string) *value {
 	s := &keyScanner{input: input}
 	if s.text = body; jsonBytes >= 0 && jsonBytes <= len(body) {
 		s.text, s.raw = body[:jsonBytes], body[jsonBytes:]
@@ -76,7 +80,7 @@ func keyInJSON(body []byte, jsonBytes int, input string) *value {
 		case string(name) == "inputs" && next == '{':
 			s.found, err = s.member()
 			return err
-		case string(name) == "instances" && next == '[':
+		case string(name) == rows && next == '[':
 			start, depth := s.pos, s.depth
 			err = s.list(func() (err error) {
 				if s.peek() == '{' {
@@ -84,7 +88,8 @@ func keyInJSON(body []byte, jsonBytes int, input string) *value {
 				}
 				return errors.Join(err, errStopScan)
 			})
-			if s.found != nil || !bytes.Contains(s.text[start:], []byte(`"context"`)) {
+			rest := s.text[start:]
+			if s.found != nil || !bytes.Contains(rest, []byte(`"context"`)) && (rows != memberRecords || !bytes.Contains(rest, []byte(`"parameters"`))) {
 				return err
 			}
 			s.pos, s.depth = start, depth // The key may be in a context that follows.

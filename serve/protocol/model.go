@@ -29,6 +29,8 @@ type Model struct {
 	packed     *group // all numeric features; nil if there are none
 	sole       *group // the group that covers all inputs, or nil if the model needs several tensors
 	classes    []class
+	// resultFields describes the outputs in a plain JSON response.
+	resultFields []ResultField
 	// catalogInput is the input that names an item of the model's catalog, if it has one.
 	catalogInput string
 	interned     map[string]string // input and datatype names, for interning
@@ -48,6 +50,7 @@ type group struct {
 // New returns a Model for a signature. predictor is nil for an imported model.
 func New(signature *model.Signature, predictor *model.Predictor) *Model {
 	m := &Model{signature: signature, public: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
+	m.resultFields = ResultFields(signature)
 	if !m.isImported {
 		m.edition, m.markers = predictor.Bundle.Schema.Edition, predictor.Markers
 	}

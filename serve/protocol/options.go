@@ -30,6 +30,7 @@ const (
 	asColumns                       // TensorFlow Serving's {"outputs": {…}}
 	asClasses                       // TensorFlow Serving's {"results": […]}, with a list of classes per record
 	asNumbers                       // the same with a number per record
+	asResults                       // plain JSON with named results
 	asTyped                         // gRPC with typed contents
 	asRaw                           // gRPC with raw contents
 )

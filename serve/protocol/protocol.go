@@ -1,6 +1,6 @@
 // Package protocol decodes prediction requests and encodes responses: the Open Inference Protocol v2 over HTTP and
-// gRPC, and the V1 protocol of KServe and TensorFlow Serving. It decodes a Request into records, and encodes their
-// predictions as an Answer.
+// gRPC, the V1 protocol of KServe and TensorFlow Serving, and plain JSON records. It decodes a Request into records, and
+// encodes their predictions as an Answer.
 //
 // A request identifies columns by name, with one tensor per column or one for all numeric features. The column order,
 // the numeric datatype and the encoding do not affect the decoded values, so a request means the same as the
@@ -23,6 +23,8 @@ func (m *Model) Decode(r *Request, maxBytes int, q *Query) error {
 	switch {
 	case r.Protocol == GRPC:
 		err = q.decodeGRPC(body)
+	case r.Path == PathPredict:
+		err = q.decodeRecords(body)
 	case r.Path == PathPredictV1:
 		err = q.decodeV1(body)
 	case r.Path == PathClassifyV1, r.Path == PathRegressV1:
@@ -60,6 +62,10 @@ func (m *Model) Encode(r *Request, q *Query, result *Result) (*Answer, error) {
 	case asRows, asColumns:
 		if response.Body = q.encodeV1(outputs); q.options.explain {
 			response.Body = append(q.appendParameters(response.Body[:len(response.Body)-1], r, result), '}')
+		}
+	case asResults:
+		if response.Body, err = q.encodeRecords(r, result, outputs); err != nil {
+			return nil, err
 		}
 	case asClasses, asNumbers:
 		response.Body = q.encodeResults(result)

@@ -30,9 +30,11 @@ type Query struct {
 	// unknownInputs are the tensors that match no model input.
 	unknownInputs []tensorHead
 	stringData    []byte // all string values, concatenated
-	// contextRecords is the number of records if every input has one. It differs from 1 only with a V1 context.
+	// contextRecords is the number of records if every input has one. It differs from 1 only with a context.
 	contextRecords int
 	repeatedBytes  int
+	// firstRecord is the offset of the first record in a plain JSON request.
+	firstRecord int
 }
 
 // inputTensor holds the decoded values of one request tensor.
@@ -153,13 +155,14 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 // valueError returns the error for the invalid value at flat index i.
 func (t *inputTensor) valueError(i int, err error) error {
 	if t.isImported {
-		return Errorf(codeBadRequest, "input %q, value %d: %v", t.name, i+1, err)
+		return valueErrorf(err.Error(), "input %q, value %d", t.name, i+1)
 	}
-	column := ""
-	if t.width > 1 {
-		column = fmt.Sprintf(", %s", t.columns[i%t.width].Name)
+	if t.width == 1 {
+		return valueErrorf(err.Error(), "input %q, record %d", t.name, i+1)
 	}
-	return Errorf(codeBadRequest, "input %q, record %d%s: %v", t.name, i/t.width+1, column, err)
+	invalid := Errorf(codeBadRequest, "input %q, record %d, %s: %v", t.name, i/t.width+1, t.columns[i%t.width].Name, err)
+	invalid.problem = fmt.Sprintf("%s: %v", t.columns[i%t.width].Name, err)
+	return invalid
 }
 
 // readRaw decodes a binary tensor with the given number of elements.
@@ -288,6 +291,9 @@ func (q *Query) checkComplete() error {
 	}
 	m := q.model
 	name, hint := m.signature.Inputs[missing].Name, ""
+	if q.options.format == asResults {
+		return q.errMissingField(1, q.firstRecord, m.groups[name])
+	}
 	if n := m.signature.Numbers; m.public == m.signature && missing == 0 && n > 1 && !slices.Contains(q.supplied[:n], true) {
 		name = model.FeaturesInput
 	} else if m.signature.Inputs[missing].Optional {
@@ -311,6 +317,9 @@ func (q *Query) WrapError(err error) error {
 	}
 	if recordErr.Column == "" {
 		return Errorf(codeBadRequest, "record %d: %v", recordErr.Record+1, recordErr.Err)
+	}
+	if q.options.format == asResults {
+		return fieldError(recordErr.Record+1, recordErr.Column, recordErr.Err.Error())
 	}
 	if !recordErr.IsNumber {
 		return Errorf(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)

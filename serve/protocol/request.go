@@ -33,8 +33,12 @@ type Request struct {
 	// Deployment, it is the part of the URL path after /v2/, such as "health/ready".
 	Method, Path string
 	// Key is the client's optional routing key, such as a user id. See package traffic.
-	Key    string
-	Header Header
+	Key string
+	// RequestID identifies the request in responses, logs and spans. It is unrelated to the id in the body, to which
+	// feedback refers. It is empty if a gateway of an earlier release forwarded the request.
+	RequestID string
+	Trace     TraceContext
+	Header    Header
 	// Body is valid only until the handler returns.
 	Body []byte
 	// Prediction is the feedback token during a rollout. The process includes it in the response and the request log.
@@ -53,6 +57,10 @@ type Request struct {
 	Visitor *auth.Visitor
 }
 
+// TraceContext holds the headers traceparent and tracestate of W3C Trace Context. They identify the span that caused
+// the request, and may be invalid.
+type TraceContext struct{ Parent, State string }
+
 // Values of Request.Path: the part of the URL path after the model's name and version. Those of the V1 protocol start
 // with a colon.
 const (
@@ -61,6 +69,11 @@ const (
 	PathReady    = "ready"
 	PathConfig   = "config"
 	PathStats    = "stats"
+
+	// These are the plain JSON endpoint, its OpenAPI document, and the same as an HTML page.
+	PathPredict = "predict"
+	PathOpenAPI = "openapi.json"
+	PathDocs    = "docs"
 
 	PathStatusV1   = ":"         // GET /v1/models/NAME
 	PathMetadataV1 = ":metadata" // GET /v1/models/NAME/metadata
@@ -93,9 +106,9 @@ func (r *Request) CheckPlace() *Answer {
 		return nil
 	}
 	switch r.Path {
-	case PathMetadata, PathReady, PathConfig, PathStats, PathStatusV1, PathMetadataV1:
+	case PathMetadata, PathReady, PathConfig, PathStats, PathOpenAPI, PathDocs, PathStatusV1, PathMetadataV1:
 		return r.CheckMethod(methodGet)
-	case PathInfer, PathPredictV1, PathClassifyV1, PathRegressV1, PathFeedback:
+	case PathInfer, PathPredict, PathPredictV1, PathClassifyV1, PathRegressV1, PathFeedback:
 		return r.CheckMethod(methodPost)
 	}
 	return NoEndpoint(r.Place()).Response()
@@ -104,7 +117,7 @@ func (r *Request) CheckPlace() *Answer {
 // IsPrediction reports whether the request must be handled with Model.Decode and Model.Encode.
 func (r *Request) IsPrediction() bool {
 	switch r.Path {
-	case PathInfer, PathPredictV1, PathClassifyV1, PathRegressV1:
+	case PathInfer, PathPredict, PathPredictV1, PathClassifyV1, PathRegressV1:
 		return r.Protocol == HTTP
 	}
 	return r.Protocol == GRPC && r.Path == "ModelInfer"

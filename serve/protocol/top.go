@@ -180,6 +180,9 @@ func (t *Top) ExcludedFor(record int) []string {
 // WithCatalog declares that the model has a catalog of the items that an input names. Call it before m is used.
 func (m *Model) WithCatalog(input string) { m.catalogInput = input }
 
+// CatalogInput returns the input that WithCatalog has named, or "".
+func (m *Model) CatalogInput() string { return m.catalogInput }
+
 // prepareTop validates the parameters for ranking. For a search of the catalog, it supplies the missing item input.
 func (q *Query) prepareTop() error {
 	t, m := &q.options.top, q.model

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"encoding/base64"
+	"fmt"
 
 	"github.com/weir-ml/weir/model"
 )
@@ -25,7 +26,7 @@ func (q *Query) readRecord(t *inputTensor) error {
 	}
 	n, err := q.readValues(t, oldLen)
 	if err == nil && n != t.width {
-		err = Errorf(codeBadRequest, "input %q, record %d: got %d values, but the model expects %d", t.name, t.count, n, t.width)
+		err = valueErrorf(fmt.Sprintf("got %d values, but the model expects %d", n, t.width), "input %q, record %d", t.name, t.count)
 	}
 	return err
 }

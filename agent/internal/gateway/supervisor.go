@@ -46,6 +46,8 @@ type Config struct {
 	// Launcher starts the gateway with Environment. It is nil if there is an external supervisor, such as systemd.
 	Launcher    process.Detacher
 	Environment []string
+	// Tracing has the OTEL_ variables for the gateway. A running gateway is restarted if they have changed.
+	Tracing []string
 	// Certificate, if not nil, returns the node's current certificate.
 	Certificate func() *tls.Certificate
 	Logger      *slog.Logger
@@ -63,6 +65,7 @@ type Supervisor struct {
 	exited          chan struct{}    // closed when child has exited or was detached
 	upgradedPID     int              // the last process that was signaled to upgrade
 	drainingPID     int              // a process that is draining because the address changed
+	hasOldTracing   bool             // the adopted gateway started with other OTEL_ variables
 	backoff         time.Duration
 	nextStart       time.Time        // earliest time for the next start
 	lastCertificate *tls.Certificate // the certificate that was last written
@@ -95,6 +98,11 @@ func Open(cfg Config) (*Supervisor, error) {
 	} else if content, err := os.ReadFile(g.childFile()); err == nil && json.Unmarshal(content, &found) == nil {
 		g.adopt(cfg.Launcher.Adopt(g.launch(), found.Identity))
 	}
+	changed, err := discovery.SetTracing(cfg.Dir, cfg.Tracing)
+	if err != nil {
+		cfg.Logger.Warn("cannot pass the OTEL_ variables to the gateway", "error", err)
+	}
+	g.hasOldTracing = changed && g.isRunning()
 	port := cfg.Port
 	if port == 0 {
 		_, text, _ := net.SplitHostPort(g.info().Address) // "" if there was no gateway
@@ -246,14 +254,14 @@ func (s *Supervisor) get(ctx context.Context, path string, dst proto.Message) er
 	return proto.Unmarshal(content, dst)
 }
 
-// upgrade makes a gateway of another release switch to the agent's binary. The gateway keeps its port and finishes its
-// requests (Q5).
+// upgrade makes a gateway of another release switch to the agent's binary, and one with old tracing settings read the
+// new ones. The gateway keeps its port and finishes its requests (Q5).
 func (s *Supervisor) upgrade() {
 	found := s.info()
-	if !s.isRunning() || found.PID != s.child.PID() || found.PID == s.upgradedPID || found.Version == s.cfg.Version {
+	if !s.isRunning() || found.PID != s.child.PID() || found.PID == s.upgradedPID || found.Version == s.cfg.Version && !s.hasOldTracing {
 		return
 	}
-	s.upgradedPID = found.PID
+	s.upgradedPID, s.hasOldTracing = found.PID, false
 	executable, err := os.Executable()
 	if err == nil {
 		err = discovery.SetProgram(s.cfg.Dir, executable)

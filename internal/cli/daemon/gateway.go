@@ -4,12 +4,14 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/serve/gateway"
 )
@@ -21,7 +23,7 @@ func NewGatewayCommand() *cobra.Command {
 		Use:   "gateway",
 		Short: "Run a gateway, which routes prediction requests to all deployments",
 		Long: `Expose all of the cluster's deployments at a single address, over HTTP
-(/v2/models/NAME/infer) and gRPC.
+(/v2/models/NAME/predict for plain JSON, /v2/models/NAME/infer for tensors) and gRPC.
 
 The agent normally starts the gateway, but a systemd unit can run it instead. The gateway
 reads its routes from files that the agent writes to --dir, and keeps serving while the
@@ -61,6 +63,13 @@ func (opts *gatewayOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	registry := telemetry.NewTaskRegistry()
 	cfg := gateway.Config{Dir: opts.dir, Logger: logger, Version: cmdline.CurrentVersion().Version, Registry: registry}
+	for _, variable := range discovery.Tracing(opts.dir) { // The gateway's own environment takes precedence.
+		if name, value, _ := strings.Cut(variable, "="); os.Getenv(name) == "" {
+			_ = os.Setenv(name, value) // It was in the agent's environment, so it is valid.
+		}
+	}
+	cfg.Tracer = tracing.FromEnvironment("weir-gateway", cfg.Version, logger)
+	defer cfg.Tracer.Close()
 	return gateway.RunChild(cmd.Context(), cfg, func(ctx context.Context) {
 		telemetry.Record(ctx, filepath.Join(opts.dir, discovery.MetricsFile), registry, logger)
 	})

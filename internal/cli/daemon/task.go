@@ -30,6 +30,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
@@ -163,9 +164,11 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			// preempts a computing thread sooner than the Go scheduler would.
 			slots := runtime.GOMAXPROCS(0)
 			runtime.GOMAXPROCS(slots + 2)
+			tracer := tracing.FromEnvironment("weir-serve", cmdline.CurrentVersion().Version, logger)
+			defer tracer.Close()
 			return serve.Run(ctx, serve.Config{
 				Places: slots, Listener: listener, Store: store, Logger: logger, Registry: registry, Version: cmdline.CurrentVersion().Version,
-				TLS: gatewayTLS, Closed: true, Cache: os.Getenv("WEIR_CACHE"),
+				TLS: gatewayTLS, Closed: true, Tracer: tracer, Cache: os.Getenv("WEIR_CACHE"),
 			}, session)
 		}
 	})

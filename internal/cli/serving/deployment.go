@@ -175,6 +175,10 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	for _, address := range d.GetAddresses() {
 		fmt.Fprintf(w, "address   %s/v2/models/%s/infer\n", login.BaseURL(address, d.GetClosed()), d.GetName())
 	}
+	if addresses := d.GetAddresses(); len(addresses) > 0 {
+		base := login.BaseURL(addresses[0], d.GetClosed()) + "/v2/models/" + d.GetName()
+		fmt.Fprintf(w, "json      %[1]s/predict\ndocs      %[1]s/docs\n", base)
+	}
 	if len(d.GetNotes()) == 0 {
 		return nil
 	}

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 )
 
 // Files in the shared directory.
@@ -28,6 +30,9 @@ const (
 	// ProgramFile holds the path of the binary that the gateway runs after the next SIGHUP. If it is absent, the
 	// gateway uses its own path.
 	ProgramFile = "gateway.program"
+	// TracingFile holds the agent's OTEL_ variables, each followed by a zero byte. It is absent if there are none. A
+	// gateway outlives its agent, so it could not learn of changes from its environment.
+	TracingFile = "gateway.tracing"
 )
 
 // GatewayInfo describes a running gateway.
@@ -71,6 +76,31 @@ func Program(dir, fallback string) string {
 		return fallback
 	}
 	return path
+}
+
+// TracingVariables returns the variables of an environment that configure OpenTelemetry, sorted.
+func TracingVariables(environment []string) []string {
+	variables := slices.DeleteFunc(slices.Clone(environment), func(variable string) bool { return !strings.HasPrefix(variable, "OTEL_") })
+	slices.Sort(variables)
+	return variables
+}
+
+// SetTracing sets the OTEL_ variables for the gateway of dir, and reports whether they have changed.
+func SetTracing(dir string, variables []string) (changed bool, err error) {
+	switch path := filepath.Join(dir, TracingFile); {
+	case slices.Equal(Tracing(dir), variables):
+		return false, nil
+	case len(variables) == 0:
+		return true, os.Remove(path)
+	default:
+		return true, replaceFile(path, []byte(strings.Join(variables, "\x00")+"\x00"))
+	}
+}
+
+// Tracing returns the OTEL_ variables for the gateway of dir, as "NAME=value".
+func Tracing(dir string) []string {
+	content, _ := os.ReadFile(filepath.Join(dir, TracingFile)) // Without the file, there are none.
+	return TracingVariables(strings.Split(string(content), "\x00"))
 }
 
 // Socket returns an address for the Unix socket name in dir. On Linux it works even if the full path exceeds the length

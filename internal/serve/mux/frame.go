@@ -12,6 +12,9 @@ import (
 const (
 	upgradePath = "/weir/link"
 	upgradeTo   = "weir-link/1"
+	// metadataHeader is in the upgrade response of a process that reads request metadata. Earlier releases would take
+	// it for the start of the body, so they get none.
+	metadataHeader = "Weir-Link-Metadata"
 )
 
 // headerBytes is the size of a frame header.
@@ -30,7 +33,7 @@ const (
 //	    16    4 int32   length of the body's JSON part, or -1 if it is all JSON
 //	    20    4 uint32  request: timeout, 0 for none; response: computation time; in microseconds
 //	    24    4 uint32  request: length of the feedback token that precedes the body; response: running requests
-//	    28    4 uint32  response: queued requests
+//	    28    4 uint32  request: lengths of the metadata between token and body, see metadata; response: queued requests
 const headerBytes = 32
 
 const (

@@ -63,7 +63,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_ = conn.SetDeadline(time.Time{}) // fails only if the connection is closed
-	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", upgradeTo)
+	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n%s: 1\r\n\r\n", upgradeTo, metadataHeader)
 	if err != nil {
 		_ = conn.Close() // The connection has already failed.
 		return
@@ -159,14 +159,15 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 				c.reject(&h)
 				continue
 			}
-			if int(h.template) >= len(c.templates) || int(h.a) > len(content) {
+			if int(h.template) >= len(c.templates) || int(h.a) > len(content)-metadataLengths(h.b).total() {
 				return fmt.Errorf("%w: request of form %d", errCorrupt, h.template)
 			}
 			call := serverCall{RequestContext: NewRequestContext(), request: *c.templates[h.template], id: h.request, content: content}
 			if h.time > 0 {
 				call.SetDeadline(time.Now().Add(time.Duration(h.time) * time.Microsecond))
 			}
-			call.request.Prediction, call.request.Body = string(content[:h.a]), content[h.a:]
+			call.request.Prediction = string(content[:h.a])
+			call.request.Body = metadataLengths(h.b).cut(content[h.a:], &call.request)
 			call.request.Header.JSONBytes = int(h.jsonBytes)
 			c.mu.Lock()
 			c.calls[h.request] = call.RequestContext
@@ -216,7 +217,7 @@ func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
 func (c *serverConn) send(id uint32, sc *Answer) {
 	c.out.sendMessage(templateOfResponse(sc), header{
 		request: id, jsonBytes: int32(sc.Header.JSONBytes), a: sc.Working, b: sc.Waiting, time: micros(sc.Took),
-	}, "", responseContent(sc))
+	}, responseContent(sc))
 }
 
 // reject responds to a request that is too large or exceeds the memory limit.

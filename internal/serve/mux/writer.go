@@ -44,10 +44,13 @@ func newFrameWriter[F comparable](conn net.Conn, encode func(F) proto.Message) *
 	return &frameWriter[F]{conn: conn, encode: encode, wake: make(chan struct{}, 1), templates: make(map[F]uint16)}
 }
 
-// sendMessage queues a message whose content is prefix followed by body. It returns false if the connection is closed.
+// sendMessage queues a message whose content is the prefixes followed by body. It returns false if the connection is closed.
 // A message larger than maxChunkBytes is not copied, so body must not change until it is sent or discarded.
-func (fw *frameWriter[F]) sendMessage(template F, h header, prefix string, body []byte) bool {
-	h.kind, h.total = frameMessage, uint32(len(prefix)+len(body))
+func (fw *frameWriter[F]) sendMessage(template F, h header, body []byte, prefixes ...string) bool {
+	for _, prefix := range prefixes {
+		h.size += uint32(len(prefix))
+	}
+	h.kind, h.total = frameMessage, h.size+uint32(len(body))
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	if len(fw.buffer) > maxQueuedBytes { // The peer is not reading.
@@ -60,10 +63,14 @@ func (fw *frameWriter[F]) sendMessage(template F, h header, prefix string, body 
 	h.template = fw.templateIndex(template)
 	if h.total <= maxChunkBytes {
 		h.size = h.total
-		fw.buffer = append(append(h.append(fw.buffer), prefix...), body...)
+	}
+	fw.buffer = h.append(fw.buffer)
+	for _, prefix := range prefixes {
+		fw.buffer = append(fw.buffer, prefix...)
+	}
+	if h.total <= maxChunkBytes {
+		fw.buffer = append(fw.buffer, body...)
 	} else {
-		h.size = uint32(len(prefix))
-		fw.buffer = append(h.append(fw.buffer), prefix...)
 		fw.large = append(fw.large, &remainder{request: h.request, content: body})
 	}
 	wait.Notify(fw.wake)

@@ -290,19 +290,9 @@ func (h Handler) Predict(ctx context.Context, request *weirv1.PredictRequest) (*
 	if request.GetKey() != "" {
 		header.Set("Weir-Key", request.Key)
 	}
-	address := sample.ModelPath(request.GetModel())
-	if !strings.Contains(request.GetModel(), "@") {
-		deployed := false
-		c.View(func(m *state.Machine) { deployed = len(m.Deployments(request.Model)) > 0 })
-		if !deployed { // Use the latest version, which is served without a deployment.
-			address = sample.ModelPath(found.model + "@" + strconv.FormatUint(found.version, 10))
-		}
-	}
-	shadowed := false
-	c.View(func(m *state.Machine) { shadowed = m.Shadowed(request.GetModel()) })
-	if shadowed { // A coordinator's request sees all teams, so the gateway would pick the other team's deployment.
-		return nil, status.Errorf(codes.FailedPrecondition, "%s: another team has a deployment with this name; "+
-			"use 'weir predict' or a gateway, or deploy the model under another name", found.model)
+	address, err := c.gatewayPath(request.GetModel(), found)
+	if err != nil {
+		return nil, err
 	}
 	start := time.Now()
 	resp, err := c.callGateway(ctx, http.MethodPost, address+"/infer", header, body)

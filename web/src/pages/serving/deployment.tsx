@@ -81,14 +81,19 @@ export function Deployment({ name }: { name: string }) {
               <p>
                 {plural(d?.replicas ?? 0, 'replica', 'replicas')} of{' '}
                 <Link href={`/models/${encodeURIComponent(d?.model ?? '')}`}>{d?.model}</Link>
-                {d?.least_replicas !== d?.most_replicas && ` (autoscaling from ${d?.least_replicas} to ${d?.most_replicas})`}. Send requests
-                to any of these URLs:
+                {d?.least_replicas !== d?.most_replicas && ` (autoscaling from ${d?.least_replicas} to ${d?.most_replicas})`}. Send JSON
+                records to any of these URLs:
               </p>
               {d?.addresses?.map((url) => (
                 <p key={url}>
-                  <Command line={`${d.closed && !url.startsWith('127.') ? 'https' : 'http'}://${url}/v2/models/${name}/infer`} />
+                  <Command line={`${d.closed && !url.startsWith('127.') ? 'https' : 'http'}://${url}/v2/models/${name}/predict`} />
                 </p>
               ))}
+              <p>
+                For tensors in the Open Inference Protocol, replace <code>/predict</code> with <code>/infer</code>. See the{' '}
+                <a href={`/api/v1/endpoints/${encodeURIComponent(name)}/docs`}>API reference</a>, or generate a client from the{' '}
+                <a href={`/api/v1/endpoints/${encodeURIComponent(name)}/openapi.json`}>OpenAPI document</a>.
+              </p>
               <p>{log > 0 ? `The request log records ${formatPercent(log)} of requests.` : 'Request logging is off.'}</p>
             </section>
           </>
