@@ -155,6 +155,15 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"ListSchedules": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ListSchedulesRequest{Name: of.name}}
 	},
+	"ListIntervals": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ListIntervalsRequest{Name: of.name}}
+	},
+	"StartBackfill": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.StartBackfillRequest{Name: of.name, From: "1999-01-01"}}
+	},
+	"CancelBackfill": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.CancelBackfillRequest{Name: of.name}}
+	},
 	"ChangeSchedule": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.ChangeScheduleRequest{Name: of.name, Action: weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE}}
 	},

@@ -118,6 +118,9 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	s.environment = append(plugin.Environment(os.Environ(), plugin.PackagePath(s.source), plugin.Capability()),
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))
+	for name, value := range step.Spec.GetEnvironment() { // The run's logical time.
+		s.environment = append(s.environment, name+"="+value)
+	}
 	for name, value := range s.config.Environment {
 		s.environment = append(s.environment, name+"="+value)
 	}

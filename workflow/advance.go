@@ -59,7 +59,7 @@ func Advance(run *weirv1.Run, now time.Time) []Action {
 	if RunEnded(run.State) || run.GetLogged().GetAlone() { // An external program drives a logged run.
 		return nil
 	}
-	if run.State == weirv1.RunState_RUN_STATE_PENDING && (Withheld(run) || now.Before(notBefore(run))) {
+	if run.State == weirv1.RunState_RUN_STATE_PENDING && (Withheld(run) || now.Before(notBefore(run))) && !pastDeadline(run, now) {
 		return nil
 	}
 	p := &planner{run: run, now: now, states: make([]weirv1.StepState, len(run.Steps))}
@@ -130,6 +130,7 @@ func Apply(run *weirv1.Run, actions []Action, now time.Time) {
 		case RunEnds:
 			must(transitionRun(run, a.State, now))
 			run.Outputs = a.Outputs
+			run.DeadlineMissed = a.State == weirv1.RunState_RUN_STATE_FAILED && pastDeadline(run, now)
 			if a.Reason != "" && run.Failure == nil {
 				run.Failure = &weirv1.Failure{Message: a.Reason}
 			}
@@ -193,6 +194,9 @@ func (p *planner) advance(i int) bool {
 		if p.run.StartError != "" {
 			return p.cancel(i, "the run could not start")
 		}
+		if pastDeadline(p.run, p.now) {
+			return false // cancelRemaining cancels it.
+		}
 		return p.advanceWaiting(i)
 	case weirv1.StepState_STEP_STATE_QUEUED, weirv1.StepState_STEP_STATE_RUNNING:
 		if p.states[i] != step.State {
@@ -223,7 +227,7 @@ func deadline(step *weirv1.Step) time.Time {
 // For a pending run, it returns the scheduled start.
 func Deadline(run *weirv1.Run) time.Time {
 	if run.State == weirv1.RunState_RUN_STATE_PENDING && !Withheld(run) {
-		return notBefore(run)
+		return withDeadline(notBefore(run), run)
 	}
 	var earliest time.Time
 	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return !s.OutlivesFailure && !StepEnded(s.State) }) {
@@ -239,18 +243,21 @@ func Deadline(run *weirv1.Run) time.Time {
 
 func runDeadline(run *weirv1.Run) time.Time {
 	if run.TimeoutMs == 0 || run.StartedAt == nil {
-		return time.Time{}
+		return withDeadline(time.Time{}, run)
 	}
-	return run.StartedAt.AsTime().Add(time.Duration(run.TimeoutMs) * time.Millisecond)
+	return withDeadline(run.StartedAt.AsTime().Add(time.Duration(run.TimeoutMs)*time.Millisecond), run)
 }
 
-// timedOut reports whether the run has exceeded its timeout.
+// timedOut reports whether the run has exceeded its timeout or deadline.
 func (p *planner) timedOut() bool {
 	end := runDeadline(p.run)
 	return !end.IsZero() && !p.now.Before(end) && !p.run.Cancelling
 }
 
 func runTimeoutReason(run *weirv1.Run) string {
+	if run.DeadlineAt != nil && runDeadline(run).Equal(run.DeadlineAt.AsTime()) {
+		return fmt.Sprintf("the run missed its deadline of %s", time.Duration(run.DeadlineMs)*time.Millisecond)
+	}
 	return fmt.Sprintf("the run %s of %s", TookTooLong, time.Duration(run.TimeoutMs)*time.Millisecond)
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
@@ -32,7 +33,7 @@ var specType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the workflow."},
 	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: operator.AtLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
 	Setting{Name: "inputs", Type: Type{Kind: Any}, Doc: "Parameters of the workflow, referenced as ${inputs.NAME}."},
-	startSetting, overlapSetting, defaultPythonSetting,
+	startSetting, overlapSetting, catchUpSetting, deadlineSetting, defaultPythonSetting,
 	Setting{Name: "steps", Required: true, Type: Type{Kind: Any}, Doc: "Steps of the workflow, by name. A step starts when the steps that it references have succeeded."},
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "Values that the workflow returns when another workflow uses it as an operator, such as {model: \"${steps.train.model}\"}."},
 	Setting{Name: "priority", Type: operator.OneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
@@ -47,6 +48,9 @@ type Workflow struct {
 	// active.
 	Starts  []*weirv1.Start
 	Overlap string
+	// CatchUp is empty, and Deadline is 0, if the spec does not set it.
+	CatchUp  string
+	Deadline time.Duration
 	// Priority is unspecified if the spec does not set it.
 	Priority weirv1.Priority
 
@@ -99,7 +103,7 @@ func (w *Workflow) Steps() []*weirv1.Step { return w.steps }
 func (w *Workflow) Fill(run *weirv1.Run) {
 	run.Workflow, run.Seed, run.Steps = w.Name, w.Seed, w.steps
 	run.Inputs, run.Workflows, run.Results, run.GoesOn = w.Values(), w.sources, w.results, w.continueOnFailure
-	run.Code = w.code
+	run.Code, run.DeadlineMs = w.code, uint64(w.Deadline.Milliseconds())
 	if run.Parent == "" {
 		run.Priority = w.Priority
 	}
@@ -269,6 +273,7 @@ func (c *compiler) compileWorkflow() *Workflow {
 			w.Priority, _ = ParsePriority(name) // The type allows only valid names.
 		}
 		w.Starts, w.Overlap = compileStarts(settings, c.root.Get("start"), c.Report)
+		c.compileTiming(w, settings)
 	}
 	w.steps = c.compileSteps(c.root.Get("steps"))
 	w.results = c.compileResults(c.root.Get("outputs"))

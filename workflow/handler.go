@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -42,8 +43,11 @@ func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, b
 	c.minEdition = max(c.minEdition, edition.FailureValues)
 	c.capture(owner, name)
 	kind := Text
-	if name == "run.number" {
+	switch name {
+	case "run.number":
 		kind = Integer
+	case timetable.BackfillReference:
+		kind = Boolean
 	}
 	return operator.Referent{Kind: kind, FromStep: true, SameRun: owner == c}, true
 }

@@ -33,6 +33,9 @@ func (p *planner) lookup(path []string) (string, error) {
 		}
 		return "", fmt.Errorf("the run has no input %q", path[1])
 	case "failure", "run":
+		if value, ok, err := timeValue(p.run, name); ok {
+			return value, err
+		}
 		return p.runValue(name), nil
 	case "steps":
 	default:

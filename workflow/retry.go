@@ -65,6 +65,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	run.Steps = steps
 	run.State = weirv1.RunState_RUN_STATE_RUNNING
 	run.Failure, run.EndedAt, run.Cancelling, run.Outputs = nil, nil, false, nil
+	run.DeadlineMissed = false
 	return nil
 }
 

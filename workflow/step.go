@@ -128,6 +128,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		c.Report(f.Value.Get("cache").At, "%s has side effects, so it cannot be cached; remove 'cache'", op.Name)
 	}
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
+	c.checkCachedTime(step, f, config)
 	c.compileSecrets(step, f)
 	c.compileImage(step, f, settings["image"])
 	for _, place := range op.Gang {

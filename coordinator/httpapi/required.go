@@ -18,6 +18,7 @@ var requiredFields = map[string][]string{
 	"SearchLog":       {"text"},
 	"SetPriority":     {"priority"},
 	"SetSecret":       {"value"},
+	"StartBackfill":   {"from"},
 	"SubmitJob":       {"spec"},
 	"SubmitRun":       {}, // See conditionalFields.
 }

@@ -39,7 +39,9 @@ CREATE TABLE run (
 	submitted INTEGER, started INTEGER, ended INTEGER,
 	name TEXT, -- defaults to the workflow name
 	deleted INTEGER NOT NULL,
-	team TEXT NOT NULL
+	team TEXT NOT NULL,
+	schedule TEXT,
+	time INTEGER -- logical time of a scheduled run, in Unix seconds
 );
 CREATE INDEX run_order ON run (going, number);
 CREATE INDEX run_team ON run (team, going, number);
@@ -47,6 +49,7 @@ CREATE INDEX run_request ON run (request) WHERE request IS NOT NULL;
 CREATE INDEX run_user ON run (user, number);
 CREATE INDEX run_ended ON run (ended);
 CREATE INDEX run_workflow ON run (workflow);
+CREATE INDEX run_schedule ON run (schedule, team, time) WHERE schedule IS NOT NULL;
 CREATE INDEX run_parent ON run (parent) WHERE parent IS NOT NULL;
 CREATE TABLE summary (number INTEGER PRIMARY KEY, content BLOB NOT NULL);
 CREATE TABLE name (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL, family INTEGER NOT NULL, UNIQUE (kind, name));
@@ -244,9 +247,10 @@ func (w *writer) put(r row) error {
 		return err
 	}
 	active := s.EndedAt == nil
-	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
+	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
 		nullIfEmpty(s.Workflow), summary.State(s.State), nullIfEmpty(s.User), nullIfEmpty(s.Note), nullIfEmpty(s.Parent), nullIfEmpty(r.request),
-		unixMillis(s.SubmittedAt), unixMillis(s.StartedAt), unixMillis(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team); err != nil {
+		unixMillis(s.SubmittedAt), unixMillis(s.StartedAt), unixMillis(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team,
+		nullIfEmpty(s.Schedule), logicalSeconds(s)); err != nil {
 		return err
 	}
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(s)

@@ -199,6 +199,9 @@ const (
 	// RuleShards: the replicas of a deployment can divide the embedding table among several processes. It added
 	// Deployment.shards, Exchange.shards and PoolSize.shards. See shards.go.
 	RuleShards Rule = 6
+	// RuleLogicalTime: runs have a logical time and can have a deadline, and schedules can catch up and backfill. It added
+	// logicaltime.proto, backfill.proto, Schedule.catch_up and the deadline fields. See catchup.go and backfill.go.
+	RuleLogicalTime Rule = 6
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

@@ -46,6 +46,10 @@ func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
 		return true, c.changeSchedule(command.ChangeSchedule)
 	case *weirv1.Entry_ScheduleInstant:
 		return true, c.fireAtInstant(command.ScheduleInstant)
+	case *weirv1.Entry_ChangeBackfill:
+		if c.Has(RuleLogicalTime) {
+			return true, c.changeBackfill(command.ChangeBackfill)
+		}
 	case *weirv1.Entry_ScheduleFailure:
 		return true, c.failFiring(command.ScheduleFailure)
 	}

@@ -71,6 +71,7 @@ func (c change) startTimeline(r *weirv1.Recovery) error {
 	}
 	for _, s := range c.state.Schedules {
 		c.dropFirings(s, len(s.Waiting))
+		c.stopBackfill(s.Backfill, "the cluster was restored, and further intervals may have run since the backup")
 		if c.now.After(s.Decided.AsTime()) {
 			s.Decided = c.timestamp()
 		}

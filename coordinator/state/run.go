@@ -48,6 +48,9 @@ func (c change) submit(run *weirv1.Run) error {
 	run.Number = c.state.LastRunNumber
 	c.recordUses(run)
 	run.SubmittedAt = c.timestamp()
+	if run.DeadlineAt == nil {
+		run.DeadlineAt = deadlineAfter(c.now, run.DeadlineMs)
+	}
 	c.addRun(run)
 	c.dropOldRuns()
 	return c.update(run, func() error { return nil })
@@ -168,6 +171,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
 		c.recordEditor(run, retry.Editor)
+		run.DeadlineAt = deadlineAfter(c.now, run.DeadlineMs)
 		c.rememberSettings(oldSteps, run.Steps)
 		c.rewindStream(run, retry)
 		return nil
@@ -222,6 +226,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
 		c.fire(trigger{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}
+	c.reportToBackfill(run)
 	c.touch(run)
 	for i, step := range run.Steps {
 		if step.State != stepsBefore[i] {

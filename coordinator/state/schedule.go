@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow"
@@ -44,6 +45,7 @@ func (c change) putSchedule(s *weirv1.Schedule) error {
 	old := c.state.Schedules[i]
 	s.Paused, s.Waiting, s.Firings, s.Dropped = old.Paused, old.Waiting, old.Firings, old.Dropped
 	s.RunId, s.RunNumber, s.RunAt = old.RunId, old.RunNumber, old.RunAt
+	c.inheritProgress(s, old)
 	c.state.Schedules[i] = s
 	return nil
 }
@@ -60,16 +62,21 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	switch request.GetAction() {
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE:
 		s.Paused = true
-		c.dropFirings(s, len(s.Waiting))
+		c.clearFirings(s)
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME:
 		if s.Paused {
-			s.Paused, s.Decided = false, c.timestamp() // Times that passed during the pause are skipped.
+			s.Paused = false
+			c.skipStoppedTimes(s)
 		}
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER:
 		if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
 			return fmt.Errorf("%w: run %d of %s is still active, and the schedule is set to 'overlap: skip'", ErrInvalid, s.RunNumber, s.Name)
 		}
-		c.addFiring(s, &weirv1.Firing{Time: c.timestamp(), Cause: "a person", Chain: []string{s.Name}})
+		firing := &weirv1.Firing{Time: c.timestamp(), Cause: "a person", Chain: []string{s.Name}}
+		if request.Time != "" && c.Has(RuleLogicalTime) {
+			firing.LogicalTime = &weirv1.LogicalTime{Time: request.Time}
+		}
+		c.addFiring(s, firing)
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE:
 		c.state.Schedules = slices.DeleteFunc(c.state.Schedules, func(other *weirv1.Schedule) bool { return other == s })
 	default:
@@ -87,6 +94,11 @@ func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s.Decided = reached.Instant
 	s.Firings += reached.Missed
 	s.Dropped += reached.Missed
+	if reached.Skipped && c.Has(RuleLogicalTime) {
+		s.Firings++
+		s.Dropped++
+		return nil
+	}
 	c.addFiring(s, &weirv1.Firing{Time: reached.Instant, Chain: []string{s.Name}})
 	return nil
 }
@@ -130,6 +142,8 @@ func (c change) fire(o trigger, cause *weirv1.Run) {
 			if o.kind != kindRun {
 				ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
 				firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}
+			} else {
+				firing.LogicalTime = proto.CloneOf(cause.GetLogicalTime())
 			}
 			c.addFiring(s, firing)
 		}
@@ -139,7 +153,7 @@ func (c change) fire(o trigger, cause *weirv1.Run) {
 // addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy.
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
-	firing.Number = s.Firings
+	firing.Number, firing.DeadlineAt = s.Firings, c.firingDeadline(s, firing)
 	c.lookup.scheduleFired = true
 	if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
 		s.Dropped++
@@ -170,15 +184,22 @@ func (m *Machine) hasActiveRun(s *weirv1.Schedule) bool {
 
 // consumeFiring removes the pending firing for which run is submitted. number is the run's number.
 func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
+	if run.Backfill != 0 && c.Has(RuleLogicalTime) {
+		return c.admitBackfillRun(run)
+	}
 	s, err := c.scheduleForFiring(run.Schedule, run.Firing)
 	if err != nil {
 		return err
 	}
-	if c.hasActiveRun(s) {
+	firing, busy := s.Waiting[0], c.hasActiveRun(s)
+	if busy && (firing.DeadlineAt == nil || c.now.Before(firing.DeadlineAt.AsTime())) {
 		return fmt.Errorf("%w: run %d of schedule %s is still active", ErrStale, s.RunNumber, s.Name)
 	}
-	run.FiredAt, run.Cause = s.Waiting[0].Time, s.Waiting[0].Cause
+	run.FiredAt, run.Cause, run.DeadlineAt = firing.Time, firing.Cause, firing.DeadlineAt
 	s.Waiting = slices.Delete(s.Waiting, 0, 1)
+	if busy {
+		return nil // The run only records the missed deadline. The next firing still waits for the active run.
+	}
 	s.RunId, s.RunNumber, s.RunAt, s.Problem = run.Id, number, c.timestamp(), run.StartError
 	return nil
 }
@@ -203,12 +224,12 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	return nil
 }
 
-// ActiveSchedules returns the schedules that are neither paused nor suspended. Only Name, Starts, Decided and CreatedAt
-// are set. The caller must not modify them.
+// ActiveSchedules returns the schedules that are neither paused nor suspended, and can take another firing. Only Name,
+// Starts, CatchUp, Decided and CreatedAt are set. The caller must not modify them.
 func (m *Machine) ActiveSchedules() (schedules []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
-		if !isScheduleStopped(s) && m.isScheduleVisible(s) {
-			schedules = append(schedules, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, Decided: s.Decided, CreatedAt: s.CreatedAt})
+		if !isScheduleStopped(s) && !isBacklogFull(s) && m.isScheduleVisible(s) {
+			schedules = append(schedules, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, CatchUp: s.CatchUp, Decided: s.Decided, CreatedAt: s.CreatedAt})
 		}
 	}
 	return schedules
@@ -227,6 +248,12 @@ type Due struct {
 	Unmigrated bool
 	// Names are those that Request inherited from its base.
 	Names []*weirv1.NameUse
+	// Starts are the schedule's triggers, and must not be modified.
+	Starts []*weirv1.Start
+	// NotBefore is set while the previous run is active. It is the firing's deadline, when a run must record the miss.
+	NotBefore time.Time
+	// Backfill is set if the run is for a backfill instead of a pending firing.
+	Backfill *weirv1.Backfill
 }
 
 // Due returns, for each schedule with pending firings, the oldest one if it can start, or the run that it must replace.
@@ -236,15 +263,20 @@ func (m *Machine) Due() (due []Due) {
 			continue
 		}
 		run := m.run(s.RunId)
+		oldest := func(notBefore time.Time) Due {
+			return Due{
+				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
+				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names), Starts: s.Starts, NotBefore: notBefore,
+			}
+		}
 		switch {
 		case len(s.Waiting) == 0:
 		case !m.hasActiveRun(s):
-			due = append(due, Due{
-				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names),
-			})
+			due = append(due, oldest(time.Time{}))
 		case s.Overlap == workflow.OverlapReplace && !workflow.RunEnded(run.State) && !run.Cancelling:
 			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.isUnmigrated(s)})
+		case s.Waiting[0].DeadlineAt != nil:
+			due = append(due, oldest(s.Waiting[0].DeadlineAt.AsTime()))
 		}
 	}
 	return due
@@ -261,7 +293,7 @@ func (m *Machine) Schedules(name string) []*weirv1.Schedule {
 			Name: s.Name, Request: &weirv1.SubmitRunRequest{SpecName: s.Request.SpecName, Inputs: s.Request.Inputs},
 			Starts: s.Starts, Overlap: s.Overlap, Paused: s.Paused, CreatedAt: s.CreatedAt, Decided: s.Decided, Waiting: s.Waiting,
 			Firings: s.Firings, Dropped: s.Dropped, RunId: s.RunId, RunNumber: s.RunNumber, RunAt: s.RunAt, Problem: s.Problem, User: s.User, Team: s.Team,
-			Authority: s.Authority, Suspended: s.Suspended,
+			Authority: s.Authority, Suspended: s.Suspended, CatchUp: s.CatchUp, DeadlineMs: s.DeadlineMs, Backfill: s.Backfill,
 		}
 		found = append(found, proto.CloneOf(summary))
 	}

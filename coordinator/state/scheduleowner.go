@@ -52,7 +52,8 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 		return
 	}
 	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
-		c.dropFirings(s, len(s.Waiting))
+		c.clearFirings(s)
+		c.stopBackfill(s.Backfill, "the schedule was suspended")
 		c.lookup.scheduleFired = true
 	}
 }
@@ -69,7 +70,8 @@ func (c change) setScheduleOwner(owner *weirv1.ScheduleOwner) error {
 		return fmt.Errorf("%w: schedule %s: it was changed concurrently; try again", ErrStale, s.Name)
 	}
 	if s.Suspended != "" {
-		s.Suspended, s.Decided = "", c.timestamp() // Times that passed during the suspension are skipped.
+		s.Suspended = ""
+		c.skipStoppedTimes(s)
 	}
 	s.User, s.Request.User, s.Authority = owner.User, owner.User, owner.Authority
 	c.lookup.scheduleFired = true

@@ -98,6 +98,8 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 		creates(KindSchedule, command.PutSchedule.GetName())
 	case *weirv1.Entry_ChangeSchedule:
 		changes(KindSchedule, command.ChangeSchedule.GetName())
+	case *weirv1.Entry_ChangeBackfill:
+		changes(KindSchedule, command.ChangeBackfill.GetSchedule())
 	}
 	return objects
 }

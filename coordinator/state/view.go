@@ -273,6 +273,9 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 			spec.InputPaths = inputPaths(o.run)
 		}
 	}
+	if traits := workflow.TraitsOf(o.step.Operator); traits.RunsCommand || traits.CustomLoop {
+		spec.Environment = workflow.WithTimeVariables(spec.Environment, o.run, o.step)
+	}
 	return spec
 }
 

@@ -179,3 +179,6 @@ const (
 	// RankingMetrics adds the setting metrics of evaluate, the same metrics to compare, and groups that are not inputs.
 	RankingMetrics Edition = 3
 )
+
+// LogicalTime adds references such as ${run.time}, and the top-level fields catch_up and deadline.
+const LogicalTime Edition = 3

@@ -122,7 +122,10 @@ func (w *Dir) fill(
 		return nil, fmt.Errorf("invalid command settings: %w", err)
 	}
 	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, canRead)
-	spec.Command, spec.Environment = nil, make(map[string]string)
+	spec.Command = nil
+	if spec.Environment == nil { // Otherwise it also has the variables of the logical time, which stay.
+		spec.Environment = make(map[string]string)
+	}
 	for _, value := range config.Command {
 		word, err := paths.rewrite(string(value))
 		if err != nil {

@@ -227,6 +227,13 @@ func subjectOf(request, response any) string {
 		if schedule := response.GetSchedule(); schedule != nil {
 			parts = append(parts, "schedule "+schedule.Name)
 		}
+	case *weirv1.StartBackfillResponse:
+		if b := response.GetBackfill(); b != nil {
+			parts = append(parts, b.First.AsTime().Format(time.RFC3339)+" to "+b.Last.AsTime().Format(time.RFC3339))
+			if b.Id == 0 {
+				parts = append(parts, "dry run")
+			}
+		}
 	case *weirv1.AdmitTerminalResponse:
 		parts = append(parts, "terminal on "+response.GetHost())
 	case *weirv1.CreateTokenResponse:

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/registry"
 	"github.com/weir-ml/weir/internal/cli/transfer"
-	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -24,7 +23,7 @@ func NewScheduleCommand() *cobra.Command {
 	list := func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {
 		response, err := client.ListSchedules(ctx, &weirv1.ListSchedulesRequest{Name: cmdline.OptionalArg(args)})
 		if err == nil && len(args) > 0 && len(response.GetSchedules()) == 0 {
-			return output.List{}, exitcode.Usagef("schedule %q not found; list schedules with 'weir schedule ls'", args[0])
+			return output.List{}, errNoSchedule(args[0])
 		}
 		return listSchedules(response.GetSchedules(), time.Now()), err
 	}
@@ -32,7 +31,8 @@ func NewScheduleCommand() *cobra.Command {
 		newScheduleAddCommand(),
 		cmdline.WithExamples(cmdline.NewList("ls [NAME]", "List schedules with their next and last run times", cobra.MaximumNArgs(1), list),
 			"weir schedule ls", "weir schedule ls nightly -o wide"),
-		newScheduleChangeCommand("pause", "Pause a schedule; triggers that fire while it is paused are skipped", "is paused", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE),
+		newScheduleRunsCommand(), newBackfillCommand(),
+		newScheduleChangeCommand("pause", "Pause a schedule; its triggers are skipped, unless it catches up", "is paused", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE),
 		newScheduleChangeCommand("resume", "Resume a paused schedule", "is active again", weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME),
 		newScheduleChangeCommand("trigger", "Start a scheduled workflow now", "was triggered", weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER),
 		newScheduleChangeCommand("take-over", "Take ownership of a schedule, and reactivate it if it is suspended", "now runs as you", weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER),
@@ -48,7 +48,10 @@ expression, a new dataset or model version, or a successful run of another workf
 If daylight saving time moves the clocks from 02:00 to 03:00, a run that is due at
 02:30 starts at 03:00. If a time occurs twice, the schedule fires once. If several
 scheduled runs are missed while the coordinators are down, only the most recent one
-starts.
+starts, unless the workflow sets 'catch_up'.
+
+A run reads its scheduled time as ${run.time} or ${run.date}, and its data interval as
+${run.interval_start} and ${run.interval_end}. 'weir schedule backfill' runs past times.
 
 A run never triggers its own schedule. If the workflow cannot start (for example, because a
 model or secret is missing), Weir records a failed run and executes any steps that have
@@ -151,17 +154,23 @@ func missingTriggerSources(ctx context.Context, client weirv1.ControlClient, sta
 }
 
 func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAction) *cobra.Command {
-	return &cobra.Command{
+	var logicalTime string
+	cmd := &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: cobra.ExactArgs(1),
 		Example: "  weir schedule " + verb + " nightly",
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: action})
+			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime})
 			if err != nil {
 				return err
 			}
 			return output.Printf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
 		}),
 	}
+	if action == weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER {
+		cmd.Flags().StringVar(&logicalTime, "time", "", "logical time of the run: a `date` or time in the schedule's zone (default: now)")
+		cmd.Example += "\n  weir schedule trigger nightly --time 2026-03-01"
+	}
+	return cmd
 }
 
 // formatNext formats the next firing of a schedule in local time.
@@ -181,7 +190,7 @@ func formatNext(s *weirv1.Schedule, now time.Time) string {
 func listSchedules(schedules []*weirv1.Schedule, now time.Time) output.List {
 	l := output.List{
 		Value: output.Messages(schedules), EmptyMessage: "no schedules; create one with 'weir schedule add FILE'",
-		Header: []string{"SCHEDULE", "STARTS", "NEXT", "LAST RUN", "WAITING", "PROBLEM", "DROPPED", "OVERLAP", "ADDED", "OWNER"}, DefaultColumns: 6,
+		Header: []string{"SCHEDULE", "STARTS", "NEXT", "LAST RUN", "WAITING", "PROBLEM", "DROPPED", "OVERLAP", "ADDED", "OWNER", "BACKFILL"}, DefaultColumns: 6,
 	}
 	for _, s := range schedules {
 		last := "-"
@@ -191,10 +200,14 @@ func listSchedules(schedules []*weirv1.Schedule, now time.Time) output.List {
 				last = fmt.Sprintf("%d %s, %s", s.GetRunNumber(), output.Enum(s.GetRunState()), output.Age(s.GetRunAt(), now))
 			}
 		}
+		backfill := "-"
+		if s.GetBackfill() != nil {
+			backfill = describeBackfill(s.Backfill)
+		}
 		problem, _, _ := strings.Cut(s.GetProblem(), "\n")
 		l.Rows = append(l.Rows, []string{
 			s.GetName(), strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "), formatNext(s, now), last, strconv.Itoa(len(s.GetWaiting())), output.OrDash(problem),
-			strconv.FormatUint(s.GetDropped(), 10), s.GetOverlap(), output.Age(s.GetCreatedAt(), now), output.OrDash(s.GetUser()),
+			strconv.FormatUint(s.GetDropped(), 10), s.GetOverlap(), output.Age(s.GetCreatedAt(), now), output.OrDash(s.GetUser()), backfill,
 		})
 	}
 	return l

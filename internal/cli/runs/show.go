@@ -289,6 +289,7 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 
 // printOrigin prints the schedule that started a run, and the versions to which its registry names resolved.
 func printOrigin(w io.Writer, run *weirv1.Run) {
+	printLogicalTime(w, run)
 	if run.GetSchedule() != "" {
 		cause := cmp.Or(run.GetCause(), "the clock at "+run.GetFiredAt().AsTime().Local().Format("Mon 2 Jan 15:04"))
 		fmt.Fprintf(w, "schedule  %s, started by %s\n", run.GetSchedule(), cause)

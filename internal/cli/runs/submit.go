@@ -98,6 +98,7 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting of a step, as `step.name=value` (repeatable)")
 	flags.StringVar(&opts.note, "note", "", "free-text note for the run")
 	flags.StringVar(&opts.priority, "priority", "", "queue priority: low, normal or high (default: the workflow's priority)")
+	flags.StringVar(&opts.time, "time", "", "logical time of the run: a `date` or time in the zone of the cron trigger (default: now, or that of --from-run)")
 	flags.BoolVar(&opts.noCache, "fresh", false, "bypass the step cache and run every step")
 	flags.StringVar(&opts.fromRun, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
 	cmdline.AliasFlag(flags, "from-run", "like")
@@ -107,7 +108,7 @@ training step 200. You can also name an injection point, as in train/ps/0@held:2
 }
 
 type submitOptions struct {
-	priority               string
+	priority, time         string
 	parameters, faults     []string
 	tags, settings         []string
 	note, fromRun          string
@@ -136,7 +137,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	if w != nil {
 		cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
 	}
-	request.Like = opts.fromRun
+	request.Like, request.Time = opts.fromRun, opts.time
 	if request.Settings, err = parseSettings(opts.settings); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -37,7 +38,7 @@ func isReferencePath(path []string) bool {
 }
 
 // runValues are the references to the run itself.
-var runValues = []string{"failure.step", "failure.reason", "run.number", "run.id"}
+var runValues = append([]string{"failure.step", "failure.reason", "run.number", "run.id"}, timetable.References()...)
 
 // maxPath bounds the names in a reference to deeply nested steps.
 const maxPath = 24
@@ -69,6 +70,10 @@ func References(s string) ([]Reference, *referenceError) {
 				return nil, &referenceError{i, i + 2, `"${" without "}": ` + syntaxHint}
 			}
 			r := Reference{Start: i, End: i + length + 1, Path: strings.Split(strings.TrimSpace(s[i+2:i+length]), ".")}
+			if r.Path[0] == "run" && !isReferencePath(r.Path) {
+				known := strings.Join(runValues[slices.Index(runValues, "run.number"):], ", ")
+				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing; use one of " + known}
+			}
 			if !isReferencePath(r.Path) {
 				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing: " + syntaxHint}
 			}

@@ -42,6 +42,12 @@ func (c *call) runSchedules(ctx context.Context) {
 			if firing.Unmigrated {
 				continue
 			}
+			if firing.NotBefore.After(start) {
+				if next.IsZero() || firing.NotBefore.Before(next) {
+					next = firing.NotBefore
+				}
+				continue
+			}
 			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
 				if retryAt := start.Add(consensus.RetryInterval); next.IsZero() || retryAt.Before(next) {
@@ -55,8 +61,8 @@ func (c *call) runSchedules(ctx context.Context) {
 	}
 }
 
-// commitDueTriggers commits the cron times that have passed, and returns the next one. If several passed during an
-// outage, only the last fires.
+// commitDueTriggers commits the cron times that have passed, and returns the next one. If several have passed,
+// the schedule's catch_up selects those that fire.
 func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedule, now time.Time) (next time.Time) {
 	for _, s := range schedules {
 		clock, err := workflow.NewClock(s.Starts)
@@ -64,8 +70,9 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 			continue // It was valid for the newer release that added it.
 		}
 		decidedAt := s.Decided.AsTime()
-		if instant, missed := clock.Last(decidedAt, now); !instant.IsZero() {
+		if instant, missed := nextInstant(s, clock, now); !instant.IsZero() {
 			reached := &weirv1.ScheduleInstant{Schedule: s.Name, Instant: timestamppb.New(instant), Missed: missed}
+			reached.Skipped = s.CatchUp == workflow.CatchUpNone && now.Sub(instant) > state.MissedAfter
 			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
 				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
 			}
@@ -108,6 +115,15 @@ func (c *call) submitScheduled(ctx context.Context, due state.Due, run *weirv1.R
 	}
 	run.Schedule, run.Firing, run.Chain = due.Schedule, due.Firing.Number, due.Firing.Chain
 	run.User, run.Tags, run.Note = due.User, due.Request.GetTags(), due.Request.GetNote()
+	if c.Has(state.RuleLogicalTime) {
+		var err error
+		if run.LogicalTime, err = firingTime(due); err != nil {
+			return err
+		}
+	}
+	if due.Backfill != nil {
+		markBackfill(run, due)
+	}
 	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: run}})
 	return err
 }
@@ -170,12 +186,21 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		return nil, status.Errorf(codes.InvalidArgument,
 			"%s has no start trigger; add one such as 'start: [{cron: \"0 3 * * *\"}]' in YAML or "+"'@weir.workflow(start=[{\"cron\": \"0 3 * * *\"}])' in Python", run.GetSpecName())
 	}
+	if run.Time != "" {
+		return nil, status.Error(codes.InvalidArgument, "time: each run of a schedule has its own; remove the field")
+	}
+	if compiled.CatchUp != "" || compiled.Deadline > 0 {
+		if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+			return nil, err
+		}
+	}
 	if err := c.checkDeployPermission(run); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.PutScheduleResponse)
 	c.View(func(m *state.Machine) { response.Replaced = len(m.Schedules(compiled.Name)) > 0 })
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
+	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
 	if c.Has(state.RuleScopes) {
 		schedule.Names = inherited
 	}
@@ -230,6 +255,9 @@ func (c *call) checkTriggerQuota(ctx context.Context, request *weirv1.ChangeSche
 func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) (*weirv1.ChangeScheduleResponse, error) {
 	c := h.newCall(ctx)
 	err := c.checkTriggerQuota(ctx, request)
+	if err == nil {
+		err = c.resolveTriggerTime(ctx, request)
+	}
 	if err != nil {
 		return nil, err
 	}

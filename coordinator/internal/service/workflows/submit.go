@@ -68,7 +68,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, err
 	}
 	run, err := c.compile(ctx, request)
-	if err == nil && fromRun != nil && (request.GetAnew() || !request.GetFresh()) {
+	if err == nil && fromRun != nil && !inheritTime(run, fromRun, request) && (request.GetAnew() || !request.GetFresh()) {
 		err = c.reuseOutputs(run, fromRun, request.GetAnew())
 	}
 	if err != nil {
@@ -180,6 +180,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	}
 	compiled.Fill(run)
 	run.LogFormat = c.formatOfRuns(ctx)
+	if run.LogicalTime, err = c.submittedTime(ctx, compiled.Starts, request.GetTime()); err != nil {
+		return nil, err
+	}
 	// Without digests, the step cache cannot detect changed objects. Built-in operators detect that themselves.
 	for _, step := range unverifiedReaders(compiled, request.GetFiles()) {
 		_, runsCode := workflow.CodeOf(step)

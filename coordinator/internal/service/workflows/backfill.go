@@ -1,0 +1,258 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+const (
+	// maxBackfillIntervals is eleven years of an hourly schedule.
+	maxBackfillIntervals = 100_000
+	// maxPlanned limits the intervals that a dry run lists.
+	maxPlanned = 1000
+	// lookahead is the number of scheduled times that the leader examines at once. It is at least the concurrency.
+	lookahead = 256
+)
+
+// StartBackfill plans a backfill, and starts it unless the request is a dry run.
+func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfillRequest) (*weirv1.StartBackfillResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+		return nil, err
+	}
+	s, table, err := c.readSchedule(ctx, request.GetName())
+	if err != nil {
+		return nil, err
+	}
+	times, warnings, err := backfillTimes(s, table, request, time.Now())
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if action := operatorAction(s.Request); action != "" {
+		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
+	}
+	b := &weirv1.Backfill{
+		First: timestamppb.New(times[0]), Last: timestamppb.New(times[len(times)-1]), Total: uint32(len(times)),
+		Concurrency: max(request.Concurrency, 1), Rerun: request.Rerun, User: auth.CallOf(ctx).User,
+	}
+	response := &weirv1.StartBackfillResponse{Backfill: b, Warnings: warnings, Zone: table.Zone().String()}
+	if request.DryRun {
+		covered, err := c.coveredTimes(ctx, s, b, times)
+		for i, interval := range table.Intervals(times) {
+			if covered[times[i].Unix()] {
+				b.Skipped++
+			} else if len(response.Planned) < maxPlanned {
+				response.Planned = append(response.Planned, interval)
+			}
+		}
+		return response, err
+	}
+	if err := c.retention.CheckQuota(ctx, s.Team, request.RequestId); err != nil {
+		return nil, err
+	}
+	change := &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: &weirv1.BackfillChange_Start{Start: b}}
+	response.Backfill, err = c.changeBackfill(ctx, request.RequestId, change)
+	return response, err
+}
+
+// CancelBackfill stops the backfill of a schedule, and cancels its active runs.
+func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackfillRequest) (*weirv1.CancelBackfillResponse, error) {
+	c := h.newCall(ctx)
+	if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+		return nil, err
+	}
+	if _, _, err := c.readSchedule(ctx, request.GetName()); err != nil {
+		return nil, err
+	}
+	b, err := c.changeBackfill(ctx, request.GetRequestId(), &weirv1.BackfillChange{Schedule: request.GetName(), Change: &weirv1.BackfillChange_Cancel{Cancel: true}})
+	return &weirv1.CancelBackfillResponse{Backfill: b}, err
+}
+
+// changeBackfill commits a change, and returns the backfill afterward.
+func (c *call) changeBackfill(ctx context.Context, requestID string, change *weirv1.BackfillChange) (b *weirv1.Backfill, err error) {
+	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeBackfill{ChangeBackfill: change}})
+	c.View(func(m *state.Machine) { b = m.Schedule(change.Schedule).GetBackfill() })
+	return b, err
+}
+
+// backfillTimes validates a request and returns its scheduled times, of which there is at least one.
+func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest, now time.Time) (times []time.Time, warnings []string, err error) {
+	switch {
+	case !table.HasCron():
+		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger, so it has no intervals; run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
+	case request.From == "":
+		return nil, nil, fmt.Errorf("from: missing; specify the first date of the backfill, such as %s", now.AddDate(0, 0, -7).Format(time.DateOnly))
+	case request.Concurrency > state.MaxBackfillConcurrency:
+		return nil, nil, fmt.Errorf("concurrency: %d is too high; the limit is %d", request.Concurrency, state.MaxBackfillConcurrency)
+	}
+	first, last, err := parseRange(table, request.From, request.To, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	// Times that the schedule has not decided yet are left to it. Otherwise they would run twice.
+	limit := now
+	if stopped := s.Paused || s.Suspended != ""; (!stopped || state.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
+		limit = s.Decided.AsTime()
+	}
+	if last.After(limit) {
+		if later := table.First(limit, last, 1); len(later) > 0 {
+			warnings = append(warnings, "the times from "+table.Format(later[0])+" are left to the schedule, which has not reached them yet")
+		}
+		last = limit
+	}
+	switch times = table.First(first.Add(-time.Second), last, maxBackfillIntervals+1); {
+	case len(times) == 0:
+		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time from %s to %s; widen the range", s.Name, request.From, cmp.Or(request.To, "now"))
+	case len(times) > maxBackfillIntervals:
+		return nil, nil, fmt.Errorf("schedule %s: the range has more than %d intervals; backfill up to %s first", s.Name, maxBackfillIntervals, table.Format(times[maxBackfillIntervals-1]))
+	}
+	return times, warnings, nil
+}
+
+// parseRange returns the first and the last second of a range. An empty from is the zero time, and an empty to is end.
+func parseRange(table timetable.Timetable, from, to string, end time.Time) (first, last time.Time, err error) {
+	if from != "" {
+		if first, _, err = table.ParseSpan(from); err != nil {
+			return first, last, fmt.Errorf("from: %w", err)
+		}
+	}
+	if to == "" {
+		return first, end, nil
+	}
+	if _, last, err = table.ParseSpan(to); err != nil {
+		return first, last, fmt.Errorf("to: %w", err)
+	}
+	if last.Before(first) {
+		return first, last, fmt.Errorf("the range ends (%s) before it begins (%s); swap the two", to, from)
+	}
+	return first, last, nil
+}
+
+// coveredTimes returns the Unix times that a backfill skips among times, which are sorted and not empty. s must have
+// been read before the call, so that a firing that has become a run since is in the index.
+func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, b *weirv1.Backfill, times []time.Time) (map[int64]bool, error) {
+	if b.Rerun {
+		return nil, nil
+	}
+	if err := c.syncIndex(ctx); err != nil {
+		return nil, err
+	}
+	covered, err := c.Archive().Covered(ctx, spanOf(s, times[0], times[len(times)-1]))
+	if err != nil {
+		return nil, err
+	}
+	for _, firing := range s.Waiting {
+		covered[pendingTime(firing).Unix()] = true
+	}
+	return covered, nil
+}
+
+// syncIndex fails unless the index has all runs. An interval would otherwise seem to have none.
+func (c *call) syncIndex(ctx context.Context) error {
+	warning, err := c.runs().SyncIndex(ctx)
+	if err == nil && warning != "" {
+		return status.Error(codes.FailedPrecondition, warning)
+	}
+	return err
+}
+
+func spanOf(s *weirv1.Schedule, first, last time.Time) runs.Span {
+	return runs.Span{Team: cmp.Or(s.Team, rbac.DefaultTeam), Schedule: s.Name, First: first, Last: last}
+}
+
+// pendingTime returns the logical time that the run of a firing will have.
+func pendingTime(firing *weirv1.Firing) time.Time {
+	if firing.LogicalTime != nil {
+		return timetable.Instant(firing.LogicalTime)
+	}
+	return firing.Time.AsTime().Truncate(time.Second)
+}
+
+// runBackfills advances backfills as their runs end, until ctx is canceled. It is separate from runSchedules, so that a
+// slow index cannot delay a scheduled run.
+func (c *call) runBackfills(ctx context.Context) {
+	for ctx.Err() == nil {
+		start := time.Now()
+		var due []*weirv1.Schedule
+		var retryAt time.Time
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { due = m.DueBackfills() })
+		for _, s := range due {
+			if err := c.advanceBackfill(ctx, s); err != nil && ctx.Err() == nil {
+				c.Logger().Debug("backfill not advanced yet", "schedule", s.Name, "error", err)
+				retryAt = time.Now().Add(consensus.RetryInterval)
+			}
+		}
+		elapsed := time.Since(start)
+		wait.Until(ctx, changed, retryAt)
+		wait.Throttle(ctx, start, elapsed)
+	}
+}
+
+// advanceBackfill skips the next times of a backfill if they are covered, or else fills its free slots. It stops at the
+// first error, because a later entry would move the cursor past a time that has no run.
+func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
+	table, err := timetable.New(s.Starts)
+	if err != nil {
+		return err
+	}
+	b := s.Backfill
+	skip := func(through time.Time, count int) error {
+		change := &weirv1.BackfillChange_Skip{Skip: &weirv1.BackfillSkip{Id: b.Id, Cursor: b.Cursor, Through: timestamppb.New(through), Count: uint32(count)}}
+		_, err := c.changeBackfill(ctx, "", &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: change})
+		return err
+	}
+	after := b.First.AsTime().Add(-time.Second)
+	if b.Cursor != nil {
+		after = b.Cursor.AsTime()
+	}
+	times := table.First(after, b.Last.AsTime(), lookahead)
+	if len(times) == 0 { // A newer time zone database has moved the last time.
+		return skip(b.Last.AsTime(), 0)
+	}
+	covered, err := c.coveredTimes(ctx, s, b, times)
+	if err != nil {
+		return err
+	}
+	numCovered := slices.IndexFunc(times, func(t time.Time) bool { return !covered[t.Unix()] })
+	if numCovered < 0 {
+		numCovered = len(times)
+	}
+	if numCovered > 0 {
+		return skip(times[numCovered-1], numCovered)
+	}
+	for _, t := range times[:min(len(times), int(b.Concurrency)-len(b.Active))] {
+		if covered[t.Unix()] {
+			break
+		}
+		firing := &weirv1.Firing{Time: timestamppb.New(t), Chain: []string{s.Name}, LogicalTime: &weirv1.LogicalTime{Time: table.Format(t), Backfill: true}}
+		due := state.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Backfill: b}
+		if err := c.submitFiring(ctx, due); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markBackfill makes a run part of a backfill. Its priority is one level below the workflow's, so that the schedule's
+// current runs are placed first.
+func markBackfill(run *weirv1.Run, due state.Due) {
+	run.Backfill, run.FiredAt, run.Cause, run.Fresh = due.Backfill.Id, due.Firing.Time, "a backfill", run.Fresh || due.Backfill.Rerun
+	run.Priority = max(cmp.Or(run.Priority, weirv1.Priority_PRIORITY_NORMAL)-1, weirv1.Priority_PRIORITY_LOW)
+}

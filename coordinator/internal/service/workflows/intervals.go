@@ -1,0 +1,116 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
+)
+
+const defaultIntervals, maxIntervals = 30, 1000
+
+// ListIntervals returns a page of the logical times of a schedule: those that have runs, and its past scheduled times.
+func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListIntervalsRequest) (*weirv1.ListIntervalsResponse, error) {
+	c, now := h.newCall(ctx), time.Now()
+	s, table, err := c.readSchedule(ctx, request.GetName())
+	if err != nil {
+		return nil, err
+	}
+	first, last, err := parseRange(table, request.From, request.To, now.AddDate(1000, 0, 0)) // A triggered run can have a future time.
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if err := c.syncIndex(ctx); err != nil {
+		return nil, err
+	}
+	limit := int(min(cmp.Or(request.Limit, defaultIntervals), maxIntervals))
+	withRuns, err := c.Archive().Intervals(ctx, spanOf(s, first, last), limit+1) // One more shows whether there is a next page.
+	if err != nil {
+		return nil, err
+	}
+	if request.From == "" {
+		first = historyStart(s, withRuns)
+	}
+	if last.After(now) {
+		last = now
+	}
+	scheduled := table.Last(first.Add(-time.Second), last, limit+1)
+	slices.Reverse(scheduled)
+	rows := make(map[int64]*weirv1.Interval)
+	for i, logical := range table.Intervals(scheduled) {
+		rows[scheduled[i].Unix()] = &weirv1.Interval{LogicalTime: logical}
+	}
+	for _, found := range withRuns {
+		rows[found.Time.Unix()] = intervalOf(found, table)
+	}
+
+	response, bytes := new(weirv1.ListIntervalsResponse), 0
+	for _, at := range slices.Backward(slices.Sorted(maps.Keys(rows))) {
+		row := rows[at]
+		if len(response.Intervals) == limit || bytes > lookup.PageBytes {
+			response.NextTo = row.LogicalTime.Time
+			break
+		}
+		row.Queued = isQueued(s, row, time.Unix(at, 0))
+		response.Intervals, bytes = append(response.Intervals, row), bytes+proto.Size(row)
+	}
+	listed := make(map[string]bool)
+	for _, found := range withRuns[:min(len(withRuns), limit)] {
+		for _, name := range found.Current.StepNames {
+			if !listed[name] {
+				listed[name], response.Steps = true, append(response.Steps, name)
+			}
+		}
+	}
+	return response, nil
+}
+
+// historyStart returns the time from which scheduled times without a run are listed. withRuns is sorted newest first.
+func historyStart(s *weirv1.Schedule, withRuns []runs.Interval) time.Time {
+	candidates := []time.Time{s.CreatedAt.AsTime()}
+	if s.Backfill != nil {
+		candidates = append(candidates, s.Backfill.First.AsTime())
+	}
+	if len(withRuns) > 0 {
+		candidates = append(candidates, withRuns[len(withRuns)-1].Time)
+	}
+	return slices.MinFunc(candidates, time.Time.Compare)
+}
+
+func intervalOf(found runs.Interval, table timetable.Timetable) *weirv1.Interval {
+	run := found.Current
+	row := &weirv1.Interval{
+		LogicalTime: run.LogicalTime, Runs: uint32(found.Runs), RunNumber: run.Number, State: run.State, Failure: run.Failure,
+		StartedAt: run.StartedAt, EndedAt: run.EndedAt, Steps: make(map[string]weirv1.StepState, len(run.StepNames)),
+	}
+	if run.LogicalTime.Zone == "" { // An earlier release started the run.
+		row.LogicalTime = table.At(found.Time)
+	}
+	for i, name := range run.StepNames {
+		row.Steps[name] = run.StepStates[i]
+	}
+	return row
+}
+
+// isQueued reports whether a pending firing or the schedule's backfill will start a run for a time.
+func isQueued(s *weirv1.Schedule, row *weirv1.Interval, at time.Time) bool {
+	if slices.ContainsFunc(s.Waiting, func(f *weirv1.Firing) bool { return pendingTime(f).Equal(at) }) {
+		return true
+	}
+	b := s.Backfill
+	if b == nil || b.Stopped != "" || at.Before(b.First.AsTime()) || at.After(b.Last.AsTime()) || b.Cursor != nil && !at.After(b.Cursor.AsTime()) {
+		return false
+	}
+	needsRun := row.Runs == 0 || row.State == weirv1.RunState_RUN_STATE_FAILED || row.State == weirv1.RunState_RUN_STATE_CANCELLED
+	return row.LogicalTime.Time == row.LogicalTime.IntervalEnd && (b.Rerun || needsRun)
+}
