@@ -5190,7 +5190,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
@@ -5597,7 +5597,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xb5?\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x85@\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5637,7 +5637,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\fPreviewTable\x12\x1c.weir.v1.PreviewTableRequest\x1a\x1d.weir.v1.PreviewTableResponse\x12A\n" +
 	"\bReadStep\x12\x18.weir.v1.ReadStepRequest\x1a\x19.weir.v1.ReadStepResponse0\x01\x12E\n" +
 	"\n" +
-	"ListPoints\x12\x1a.weir.v1.ListPointsRequest\x1a\x1b.weir.v1.ListPointsResponse\x12E\n" +
+	"ListPoints\x12\x1a.weir.v1.ListPointsRequest\x1a\x1b.weir.v1.ListPointsResponse\x12N\n" +
+	"\rListLoopItems\x12\x1d.weir.v1.ListLoopItemsRequest\x1a\x1e.weir.v1.ListLoopItemsResponse\x12E\n" +
 	"\n" +
 	"ReadEvents\x12\x1a.weir.v1.ReadEventsRequest\x1a\x1b.weir.v1.ReadEventsResponse\x12E\n" +
 	"\n" +
@@ -5877,136 +5878,138 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*PreviewTableRequest)(nil),          // 133: weir.v1.PreviewTableRequest
 	(*ReadStepRequest)(nil),              // 134: weir.v1.ReadStepRequest
 	(*ListPointsRequest)(nil),            // 135: weir.v1.ListPointsRequest
-	(*ReadEventsRequest)(nil),            // 136: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 137: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 138: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 139: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 140: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 141: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 142: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 143: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 144: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 145: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 146: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 147: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 148: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 149: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 150: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 151: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 152: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 153: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 154: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 155: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 156: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 157: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 158: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 159: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 160: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 161: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 162: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 163: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 164: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 165: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 166: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 167: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 168: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 169: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 170: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 171: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 172: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 173: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 174: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 175: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 176: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 177: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 178: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 179: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 180: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 181: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 182: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 183: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 184: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 185: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 186: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 187: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),                // 188: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 189: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 190: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 191: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 192: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 193: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),         // 194: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 195: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 196: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 197: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 198: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 199: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 200: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 201: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 202: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 203: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 204: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 205: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 206: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 207: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 208: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 209: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 210: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 211: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 212: weir.v1.ListPointsResponse
-	(*ReadEventsResponse)(nil),           // 213: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 214: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 215: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 216: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 217: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 218: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 219: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 220: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 221: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 222: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 223: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 224: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 225: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 226: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 227: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 228: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 229: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 230: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 231: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 232: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 233: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 234: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 235: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 236: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 237: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 238: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 239: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 240: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 241: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 242: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 243: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 244: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 245: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 246: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 247: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 248: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 249: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 250: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 251: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 252: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 253: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 254: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 255: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 256: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 257: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 258: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 259: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 260: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 261: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 262: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 263: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 264: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),               // 265: weir.v1.BackUpResponse
+	(*ListLoopItemsRequest)(nil),         // 136: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 137: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 138: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 139: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 140: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 141: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 142: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 143: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 144: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 145: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 146: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 147: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 148: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 149: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 150: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 151: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 152: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 153: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 154: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 155: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 156: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 157: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 158: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 159: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 160: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 161: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 162: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 163: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 164: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 165: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 166: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 167: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 168: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 169: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 170: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 171: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 172: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 173: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 174: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 175: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 176: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 177: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 178: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 179: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 180: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 181: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 182: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 183: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 184: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 185: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 186: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 187: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 188: weir.v1.RemoveSecretRequest
+	(*BackUpRequest)(nil),                // 189: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 190: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 191: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 192: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 193: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 194: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),         // 195: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 196: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 197: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 198: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 199: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 200: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 201: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 202: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 203: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 204: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 205: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 206: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 207: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 208: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 209: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 210: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 211: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 212: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 213: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 214: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 215: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 216: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 217: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 218: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 219: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 220: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 221: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 222: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 223: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 224: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 225: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 226: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 227: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 228: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 229: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 230: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 231: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 232: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 233: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 234: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 235: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 236: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 237: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 238: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 239: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 240: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 241: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 242: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 243: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 244: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 245: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 246: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 247: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 248: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 249: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 250: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 251: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 252: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 253: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 254: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 255: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 256: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 257: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 258: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 259: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 260: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 261: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 262: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 263: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 264: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 265: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 266: weir.v1.RemoveSecretResponse
+	(*BackUpResponse)(nil),               // 267: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6118,194 +6121,196 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	133, // 106: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
 	134, // 107: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
 	135, // 108: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	136, // 109: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	137, // 110: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	138, // 111: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 112: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 113: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	139, // 114: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 115: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 116: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 117: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 118: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 119: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	140, // 120: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	141, // 121: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	142, // 122: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	143, // 123: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	144, // 124: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	145, // 125: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	146, // 126: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	147, // 127: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	148, // 128: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 129: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	149, // 130: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	150, // 131: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	151, // 132: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	152, // 133: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	153, // 134: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	154, // 135: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 136: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	155, // 137: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 138: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 139: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	156, // 140: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	157, // 141: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	158, // 142: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	159, // 143: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 144: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 145: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 146: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 147: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	160, // 148: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 149: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 150: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 151: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	161, // 152: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	162, // 153: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	163, // 154: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	164, // 155: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	165, // 156: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	166, // 157: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 158: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 159: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 160: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 161: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 162: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	167, // 163: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	168, // 164: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	169, // 165: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	170, // 166: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	171, // 167: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	172, // 168: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	173, // 169: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	174, // 170: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	175, // 171: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	176, // 172: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	177, // 173: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	178, // 174: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	179, // 175: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	180, // 176: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	181, // 177: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	182, // 178: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	183, // 179: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	184, // 180: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	185, // 181: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	186, // 182: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	187, // 183: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	188, // 184: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 185: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	189, // 186: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 187: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 188: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	190, // 189: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	191, // 190: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 191: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 192: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 193: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	192, // 194: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	193, // 195: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 196: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	194, // 197: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	195, // 198: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	196, // 199: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 200: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	197, // 201: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	198, // 202: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	199, // 203: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	200, // 204: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	201, // 205: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	202, // 206: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	203, // 207: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	204, // 208: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	205, // 209: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	206, // 210: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 211: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	207, // 212: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	208, // 213: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	209, // 214: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 215: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	210, // 216: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	211, // 217: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	212, // 218: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	213, // 219: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	214, // 220: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	215, // 221: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 222: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 223: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	216, // 224: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 225: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 226: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 227: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 228: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 229: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	217, // 230: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	218, // 231: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	219, // 232: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	220, // 233: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	221, // 234: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	222, // 235: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	223, // 236: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	224, // 237: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	225, // 238: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 239: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	226, // 240: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	227, // 241: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	228, // 242: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	229, // 243: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	230, // 244: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	231, // 245: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 246: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	232, // 247: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 248: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 249: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	233, // 250: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	234, // 251: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	235, // 252: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	236, // 253: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 254: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 255: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 256: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 257: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	237, // 258: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 259: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 260: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 261: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	238, // 262: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	239, // 263: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	240, // 264: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	241, // 265: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	242, // 266: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	243, // 267: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 268: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 269: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 270: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 271: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 272: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	244, // 273: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	245, // 274: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	246, // 275: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	247, // 276: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	248, // 277: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	249, // 278: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	250, // 279: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	251, // 280: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	252, // 281: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	253, // 282: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	254, // 283: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	255, // 284: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	256, // 285: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	257, // 286: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	258, // 287: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	259, // 288: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	260, // 289: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	261, // 290: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	262, // 291: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	263, // 292: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	264, // 293: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	265, // 294: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	185, // [185:295] is the sub-list for method output_type
-	75,  // [75:185] is the sub-list for method input_type
+	136, // 109: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	137, // 110: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	138, // 111: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	139, // 112: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 113: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 114: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	140, // 115: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 116: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 117: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 118: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 119: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 120: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	141, // 121: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	142, // 122: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	143, // 123: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	144, // 124: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	145, // 125: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	146, // 126: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	147, // 127: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	148, // 128: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	149, // 129: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 130: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	150, // 131: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	151, // 132: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	152, // 133: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	153, // 134: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	154, // 135: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	155, // 136: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 137: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	156, // 138: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 139: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 140: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	157, // 141: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	158, // 142: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	159, // 143: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	160, // 144: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 145: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 146: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 147: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 148: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	161, // 149: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 150: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 151: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 152: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	162, // 153: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	163, // 154: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	164, // 155: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	165, // 156: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	166, // 157: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	167, // 158: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 159: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 160: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 161: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 162: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 163: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	168, // 164: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	169, // 165: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	170, // 166: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	171, // 167: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	172, // 168: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	173, // 169: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	174, // 170: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	175, // 171: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	176, // 172: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	177, // 173: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	178, // 174: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	179, // 175: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	180, // 176: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	181, // 177: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	182, // 178: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	183, // 179: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	184, // 180: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	185, // 181: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	186, // 182: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	187, // 183: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	188, // 184: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	189, // 185: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 186: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	190, // 187: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 188: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 189: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	191, // 190: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	192, // 191: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 192: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 193: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 194: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	193, // 195: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	194, // 196: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 197: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	195, // 198: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	196, // 199: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	197, // 200: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 201: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	198, // 202: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	199, // 203: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	200, // 204: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	201, // 205: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	202, // 206: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	203, // 207: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	204, // 208: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	205, // 209: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	206, // 210: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	207, // 211: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 212: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	208, // 213: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	209, // 214: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	210, // 215: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 216: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	211, // 217: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	212, // 218: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	213, // 219: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	214, // 220: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	215, // 221: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	216, // 222: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	217, // 223: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 224: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 225: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	218, // 226: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 227: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 228: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 229: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 230: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 231: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	219, // 232: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	220, // 233: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	221, // 234: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	222, // 235: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	223, // 236: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	224, // 237: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	225, // 238: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	226, // 239: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	227, // 240: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 241: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	228, // 242: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	229, // 243: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	230, // 244: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	231, // 245: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	232, // 246: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	233, // 247: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 248: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	234, // 249: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 250: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 251: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	235, // 252: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	236, // 253: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	237, // 254: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	238, // 255: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 256: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 257: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 258: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 259: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	239, // 260: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 261: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 262: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 263: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	240, // 264: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	241, // 265: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	242, // 266: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	243, // 267: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	244, // 268: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	245, // 269: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 270: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 271: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 272: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 273: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 274: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	246, // 275: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	247, // 276: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	248, // 277: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	249, // 278: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	250, // 279: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	251, // 280: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	252, // 281: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	253, // 282: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	254, // 283: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	255, // 284: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	256, // 285: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	257, // 286: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	258, // 287: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	259, // 288: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	260, // 289: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	261, // 290: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	262, // 291: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	263, // 292: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	264, // 293: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	265, // 294: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	266, // 295: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	267, // 296: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	186, // [186:297] is the sub-list for method output_type
+	75,  // [75:186] is the sub-list for method input_type
 	75,  // [75:75] is the sub-list for extension type_name
 	75,  // [75:75] is the sub-list for extension extendee
 	0,   // [0:75] is the sub-list for field type_name
@@ -6334,6 +6339,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_login_proto_init()
 	file_weir_v1_loglines_proto_init()
+	file_weir_v1_loops_proto_init()
 	file_weir_v1_needs_proto_init()
 	file_weir_v1_nodes_proto_init()
 	file_weir_v1_overview_proto_init()

@@ -55,6 +55,7 @@ const (
 	Control_PreviewTable_FullMethodName         = "/weir.v1.Control/PreviewTable"
 	Control_ReadStep_FullMethodName             = "/weir.v1.Control/ReadStep"
 	Control_ListPoints_FullMethodName           = "/weir.v1.Control/ListPoints"
+	Control_ListLoopItems_FullMethodName        = "/weir.v1.Control/ListLoopItems"
 	Control_ReadEvents_FullMethodName           = "/weir.v1.Control/ReadEvents"
 	Control_ListCurves_FullMethodName           = "/weir.v1.Control/ListCurves"
 	Control_CompareRuns_FullMethodName          = "/weir.v1.Control/CompareRuns"
@@ -205,6 +206,8 @@ type ControlClient interface {
 	ReadStep(ctx context.Context, in *ReadStepRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadStepResponse], error)
 	// Returns the metrics of a step, one page at a time.
 	ListPoints(ctx context.Context, in *ListPointsRequest, opts ...grpc.CallOption) (*ListPointsResponse, error)
+	// Returns the items of a loop, one page at a time.
+	ListLoopItems(ctx context.Context, in *ListLoopItemsRequest, opts ...grpc.CallOption) (*ListLoopItemsResponse, error)
 	// Returns the metrics of a run as TensorBoard event files.
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (*ReadEventsResponse, error)
 	// Returns metric curves of several runs, downsampled for plotting.
@@ -733,6 +736,16 @@ func (c *controlClient) ListPoints(ctx context.Context, in *ListPointsRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListPointsResponse)
 	err := c.cc.Invoke(ctx, Control_ListPoints_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListLoopItems(ctx context.Context, in *ListLoopItemsRequest, opts ...grpc.CallOption) (*ListLoopItemsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLoopItemsResponse)
+	err := c.cc.Invoke(ctx, Control_ListLoopItems_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1598,6 +1611,8 @@ type ControlServer interface {
 	ReadStep(*ReadStepRequest, grpc.ServerStreamingServer[ReadStepResponse]) error
 	// Returns the metrics of a step, one page at a time.
 	ListPoints(context.Context, *ListPointsRequest) (*ListPointsResponse, error)
+	// Returns the items of a loop, one page at a time.
+	ListLoopItems(context.Context, *ListLoopItemsRequest) (*ListLoopItemsResponse, error)
 	// Returns the metrics of a run as TensorBoard event files.
 	ReadEvents(context.Context, *ReadEventsRequest) (*ReadEventsResponse, error)
 	// Returns metric curves of several runs, downsampled for plotting.
@@ -1848,6 +1863,9 @@ func (UnimplementedControlServer) ReadStep(*ReadStepRequest, grpc.ServerStreamin
 }
 func (UnimplementedControlServer) ListPoints(context.Context, *ListPointsRequest) (*ListPointsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPoints not implemented")
+}
+func (UnimplementedControlServer) ListLoopItems(context.Context, *ListLoopItemsRequest) (*ListLoopItemsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLoopItems not implemented")
 }
 func (UnimplementedControlServer) ReadEvents(context.Context, *ReadEventsRequest) (*ReadEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadEvents not implemented")
@@ -2671,6 +2689,24 @@ func _Control_ListPoints_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ListPoints(ctx, req.(*ListPointsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListLoopItems_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLoopItemsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListLoopItems(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListLoopItems_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListLoopItems(ctx, req.(*ListLoopItemsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4144,6 +4180,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListPoints",
 			Handler:    _Control_ListPoints_Handler,
+		},
+		{
+			MethodName: "ListLoopItems",
+			Handler:    _Control_ListLoopItems_Handler,
 		},
 		{
 			MethodName: "ReadEvents",

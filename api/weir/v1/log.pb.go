@@ -103,6 +103,7 @@ type Entry struct {
 	//	*Entry_RemoveRuns
 	//	*Entry_RunsPurged
 	//	*Entry_SetStoreQuota
+	//	*Entry_ChangeLoop
 	//	*Entry_AppendSegments
 	//	*Entry_EndStream
 	//	*Entry_UpdateSearch
@@ -739,6 +740,15 @@ func (x *Entry) GetSetStoreQuota() *SetStoreQuotaRequest {
 	return nil
 }
 
+func (x *Entry) GetChangeLoop() *LoopChange {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_ChangeLoop); ok {
+			return x.ChangeLoop
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetAppendSegments() *StreamAppend {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_AppendSegments); ok {
@@ -1039,6 +1049,10 @@ type Entry_SetStoreQuota struct {
 	SetStoreQuota *SetStoreQuotaRequest `protobuf:"bytes,382,opt,name=set_store_quota,json=setStoreQuota,proto3,oneof"`
 }
 
+type Entry_ChangeLoop struct {
+	ChangeLoop *LoopChange `protobuf:"bytes,940,opt,name=change_loop,json=changeLoop,proto3,oneof"`
+}
+
 type Entry_AppendSegments struct {
 	AppendSegments *StreamAppend `protobuf:"bytes,810,opt,name=append_segments,json=appendSegments,proto3,oneof"`
 }
@@ -1172,6 +1186,8 @@ func (*Entry_RemoveRuns) isEntry_Command() {}
 func (*Entry_RunsPurged) isEntry_Command() {}
 
 func (*Entry_SetStoreQuota) isEntry_Command() {}
+
+func (*Entry_ChangeLoop) isEntry_Command() {}
 
 func (*Entry_AppendSegments) isEntry_Command() {}
 
@@ -3993,7 +4009,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xda\x1d\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x93\x1e\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4078,7 +4094,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"removeRuns\x127\n" +
 	"\vruns_purged\x18\xfd\x02 \x01(\v2\x13.weir.v1.RunsPurgedH\x00R\n" +
 	"runsPurged\x12H\n" +
-	"\x0fset_store_quota\x18\xfe\x02 \x01(\v2\x1d.weir.v1.SetStoreQuotaRequestH\x00R\rsetStoreQuota\x12A\n" +
+	"\x0fset_store_quota\x18\xfe\x02 \x01(\v2\x1d.weir.v1.SetStoreQuotaRequestH\x00R\rsetStoreQuota\x127\n" +
+	"\vchange_loop\x18\xac\a \x01(\v2\x13.weir.v1.LoopChangeH\x00R\n" +
+	"changeLoop\x12A\n" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x124\n" +
 	"\n" +
 	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStream\x12=\n" +
@@ -4428,32 +4446,33 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunRemoval)(nil),              // 77: weir.v1.RunRemoval
 	(*RunsPurged)(nil),              // 78: weir.v1.RunsPurged
 	(*SetStoreQuotaRequest)(nil),    // 79: weir.v1.SetStoreQuotaRequest
-	(*StreamAppend)(nil),            // 80: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 81: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 82: weir.v1.SearchUpdate
-	(*Coordinator)(nil),             // 83: weir.v1.Coordinator
-	(*Layout)(nil),                  // 84: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 85: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 86: weir.v1.Step
-	(*InputFile)(nil),               // 87: weir.v1.InputFile
-	(*Content)(nil),                 // 88: weir.v1.Content
-	(*NameUse)(nil),                 // 89: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 90: weir.v1.StreamRewind
-	(*Resources)(nil),               // 91: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 92: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 93: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 94: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 95: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 96: weir.v1.ModelVersion
-	(*Access)(nil),                  // 97: weir.v1.Access
-	(*LogArchive)(nil),              // 98: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 99: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 100: weir.v1.StoreState
-	(RunState)(0),                   // 101: weir.v1.RunState
-	(*LoggedData)(nil),              // 102: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 103: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 104: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 105: weir.v1.LoggedMetric
+	(*LoopChange)(nil),              // 80: weir.v1.LoopChange
+	(*StreamAppend)(nil),            // 81: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 82: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 83: weir.v1.SearchUpdate
+	(*Coordinator)(nil),             // 84: weir.v1.Coordinator
+	(*Layout)(nil),                  // 85: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 86: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 87: weir.v1.Step
+	(*InputFile)(nil),               // 88: weir.v1.InputFile
+	(*Content)(nil),                 // 89: weir.v1.Content
+	(*NameUse)(nil),                 // 90: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 91: weir.v1.StreamRewind
+	(*Resources)(nil),               // 92: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 93: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 94: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 95: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 96: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 97: weir.v1.ModelVersion
+	(*Access)(nil),                  // 98: weir.v1.Access
+	(*LogArchive)(nil),              // 99: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 100: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 101: weir.v1.StoreState
+	(RunState)(0),                   // 102: weir.v1.RunState
+	(*LoggedData)(nil),              // 103: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 104: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 105: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 106: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4516,79 +4535,80 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	77,  // 57: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
 	78,  // 58: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
 	79,  // 59: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	80,  // 60: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	81,  // 61: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	82,  // 62: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	83,  // 63: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 64: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	64,  // 65: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 66: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 67: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	84,  // 68: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	85,  // 69: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 70: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 71: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 72: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 73: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 74: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	83,  // 75: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	86,  // 76: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 77: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	87,  // 78: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	88,  // 79: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	89,  // 80: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	90,  // 81: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	91,  // 82: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 83: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 84: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 85: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	91,  // 86: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	91,  // 87: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 88: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	92,  // 89: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	93,  // 90: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	94,  // 91: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 92: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	95,  // 93: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	96,  // 94: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 95: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 96: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 97: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	95,  // 98: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	83,  // 99: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 100: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 101: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 102: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 103: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	95,  // 104: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	97,  // 105: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	98,  // 106: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	65,  // 107: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	99,  // 108: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	68,  // 109: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	69,  // 110: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	70,  // 111: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	100, // 112: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 113: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 114: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 115: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	101, // 116: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 117: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 118: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 119: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 120: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	102, // 121: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	103, // 122: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 123: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	104, // 124: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 125: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 126: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	105, // 127: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	128, // [128:128] is the sub-list for method output_type
-	128, // [128:128] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	80,  // 60: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	81,  // 61: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	82,  // 62: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	83,  // 63: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	84,  // 64: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 65: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	64,  // 66: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	44,  // 67: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	3,   // 68: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	85,  // 69: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	86,  // 70: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 71: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 72: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 73: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 74: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 75: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	84,  // 76: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	87,  // 77: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 78: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	88,  // 79: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	89,  // 80: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	90,  // 81: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	91,  // 82: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	92,  // 83: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 84: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 85: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 86: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	92,  // 87: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	92,  // 88: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 89: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	93,  // 90: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	94,  // 91: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	95,  // 92: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 93: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	96,  // 94: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	97,  // 95: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 96: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 97: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 98: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	96,  // 99: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	84,  // 100: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 101: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 102: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 103: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 104: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	96,  // 105: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	98,  // 106: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	99,  // 107: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	65,  // 108: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	100, // 109: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	68,  // 110: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	69,  // 111: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	70,  // 112: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	101, // 113: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	39,  // 114: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 115: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 116: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	102, // 117: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 118: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 119: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 120: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 121: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	103, // 122: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	104, // 123: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 124: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	105, // 125: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 126: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 127: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	106, // 128: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	129, // [129:129] is the sub-list for method output_type
+	129, // [129:129] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4606,6 +4626,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_people_proto_init()
 	file_weir_v1_logarchive_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_loops_proto_init()
 	file_weir_v1_nodes_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_queue_proto_init()
@@ -4681,6 +4702,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_RemoveRuns)(nil),
 		(*Entry_RunsPurged)(nil),
 		(*Entry_SetStoreQuota)(nil),
+		(*Entry_ChangeLoop)(nil),
 		(*Entry_AppendSegments)(nil),
 		(*Entry_EndStream)(nil),
 		(*Entry_UpdateSearch)(nil),

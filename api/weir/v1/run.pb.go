@@ -1687,6 +1687,11 @@ type Children struct {
 	List []*Child `protobuf:"bytes,7,rep,name=list,proto3" json:"list,omitempty"`
 	// Digest of the settings from which the list was built.
 	Config string `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
+	// Set for a large loop. list then holds only the rows in progress, the best one and the first failures, ordered by
+	// Child.index. Since log format 6, as is the next field.
+	Pages *LoopPages `protobuf:"bytes,940,opt,name=pages,proto3" json:"pages,omitempty"`
+	// How many runs may fail without failing the step; unset if the step has no max_failures.
+	MaxFailures *FailureLimit `protobuf:"bytes,941,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
 	// For a workflow in a file: its input values as a JSON object. References are resolved for each run.
 	With string `protobuf:"bytes,9,opt,name=with,proto3" json:"with,omitempty"`
 	// Time limit per child run; 0 means no limit.
@@ -1785,6 +1790,20 @@ func (x *Children) GetConfig() string {
 	return ""
 }
 
+func (x *Children) GetPages() *LoopPages {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *Children) GetMaxFailures() *FailureLimit {
+	if x != nil {
+		return x.MaxFailures
+	}
+	return nil
+}
+
 func (x *Children) GetWith() string {
 	if x != nil {
 		return x.With
@@ -1826,6 +1845,10 @@ type Child struct {
 	Outputs map[string]string `protobuf:"bytes,5,rep,name=outputs,proto3" json:"outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Why the run did not succeed or was stopped early.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Position among the loop values, starting at 0. Set only in a large loop, and by ListLoopItems.
+	Index uint32 `protobuf:"varint,940,opt,name=index,proto3" json:"index,omitempty"`
+	// In a large loop: the run exists, but none of its steps has started.
+	Queued bool `protobuf:"varint,941,opt,name=queued,proto3" json:"queued,omitempty"`
 	// The last round in which the run takes part, starting at 0. Its outputs are from the previous round until this round
 	// finishes.
 	Round uint32 `protobuf:"varint,20,opt,name=round,proto3" json:"round,omitempty"`
@@ -1907,6 +1930,20 @@ func (x *Child) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Child) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *Child) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
 }
 
 func (x *Child) GetRound() uint32 {
@@ -5598,7 +5635,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5750,7 +5787,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_preemptible\"\xc0\x02\n" +
+	"\f_preemptible\"\xa6\x03\n" +
 	"\bChildren\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\tR\x04body\x12\x12\n" +
 	"\x04loop\x18\x02 \x01(\bR\x04loop\x12\x17\n" +
@@ -5759,20 +5796,24 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05score\x18\x05 \x01(\tR\x05score\x12\x16\n" +
 	"\x06wanted\x18\x06 \x03(\tR\x06wanted\x12\"\n" +
 	"\x04list\x18\a \x03(\v2\x0e.weir.v1.ChildR\x04list\x12\x16\n" +
-	"\x06config\x18\b \x01(\tR\x06config\x12\x12\n" +
+	"\x06config\x18\b \x01(\tR\x06config\x12)\n" +
+	"\x05pages\x18\xac\a \x01(\v2\x12.weir.v1.LoopPagesR\x05pages\x129\n" +
+	"\fmax_failures\x18\xad\a \x01(\v2\x15.weir.v1.FailureLimitR\vmaxFailures\x12\x12\n" +
 	"\x04with\x18\t \x01(\tR\x04with\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\n" +
 	" \x01(\x04R\ttimeoutMs\x12\x18\n" +
 	"\ahalving\x18\x14 \x01(\bR\ahalving\x12(\n" +
-	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xca\x02\n" +
+	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xfa\x02\n" +
 	"\x05Child\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x11.weir.v1.RunStateR\x05state\x12\x12\n" +
 	"\x04each\x18\x04 \x01(\tR\x04each\x125\n" +
 	"\aoutputs\x18\x05 \x03(\v2\x1b.weir.v1.Child.OutputsEntryR\aoutputs\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x15\n" +
+	"\x05index\x18\xac\a \x01(\rR\x05index\x12\x17\n" +
+	"\x06queued\x18\xad\a \x01(\bR\x06queued\x12\x14\n" +
 	"\x05round\x18\x14 \x01(\rR\x05round\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x12\x1b\n" +
 	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x1a:\n" +
@@ -6330,16 +6371,18 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Approval)(nil),              // 69: weir.v1.Approval
 	(*PythonEnvironment)(nil),     // 70: weir.v1.PythonEnvironment
 	(*Stream)(nil),                // 71: weir.v1.Stream
-	(*Search)(nil),                // 72: weir.v1.Search
-	(*LogicalTime)(nil),           // 73: weir.v1.LogicalTime
-	(*Logged)(nil),                // 74: weir.v1.Logged
-	(*JobControl)(nil),            // 75: weir.v1.JobControl
-	(*Trial)(nil),                 // 76: weir.v1.Trial
-	(*ServedVersion)(nil),         // 77: weir.v1.ServedVersion
-	(*Layout)(nil),                // 78: weir.v1.Layout
-	(*Measures)(nil),              // 79: weir.v1.Measures
-	(*LabelWindow)(nil),           // 80: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 81: weir.v1.RemovedRun
+	(*LoopPages)(nil),             // 72: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 73: weir.v1.FailureLimit
+	(*Search)(nil),                // 74: weir.v1.Search
+	(*LogicalTime)(nil),           // 75: weir.v1.LogicalTime
+	(*Logged)(nil),                // 76: weir.v1.Logged
+	(*JobControl)(nil),            // 77: weir.v1.JobControl
+	(*Trial)(nil),                 // 78: weir.v1.Trial
+	(*ServedVersion)(nil),         // 79: weir.v1.ServedVersion
+	(*Layout)(nil),                // 80: weir.v1.Layout
+	(*Measures)(nil),              // 81: weir.v1.Measures
+	(*LabelWindow)(nil),           // 82: weir.v1.LabelWindow
+	(*RemovedRun)(nil),            // 83: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6381,105 +6424,107 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	70,  // 36: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
 	71,  // 37: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	14,  // 38: weir.v1.Children.list:type_name -> weir.v1.Child
-	72,  // 39: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 40: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 41: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 42: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 43: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 44: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 45: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 46: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 47: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 48: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 49: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 50: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 51: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 52: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 53: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 54: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 55: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 56: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 57: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 58: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 59: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 60: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 61: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 62: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 63: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 64: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 65: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 66: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 67: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 68: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 69: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 70: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 71: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 72: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 73: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 74: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	73,  // 75: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 76: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 77: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 78: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	74,  // 79: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 80: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	75,  // 81: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 82: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 83: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 84: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 85: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 86: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 87: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 88: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 89: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 90: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 91: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 92: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 93: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 94: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	76,  // 95: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	77,  // 96: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 97: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 98: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	78,  // 99: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 100: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	79,  // 101: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	80,  // 102: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 103: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	77,  // 104: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 105: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 106: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 107: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 108: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 109: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 110: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 111: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 112: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 113: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 114: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 115: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 116: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 117: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 118: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 119: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 120: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 121: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 122: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	81,  // 123: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 124: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 125: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 126: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 127: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 128: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 129: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 130: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	73,  // 131: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 132: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	133, // [133:133] is the sub-list for method output_type
-	133, // [133:133] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	72,  // 39: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	73,  // 40: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	74,  // 41: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 42: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 43: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 44: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 45: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 46: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 47: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 48: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 49: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 50: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 51: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 52: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 53: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	3,   // 54: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 55: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 56: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 57: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 58: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 59: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 60: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 61: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 62: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 63: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 64: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 65: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 66: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 67: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 68: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 69: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 70: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 71: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 72: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 73: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 74: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 75: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 76: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	75,  // 77: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 78: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 79: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 80: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	76,  // 81: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 82: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	77,  // 83: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 84: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 85: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 86: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 87: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 88: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 89: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 90: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 91: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 92: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 93: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 94: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 95: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 96: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	78,  // 97: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	79,  // 98: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 99: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 100: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	80,  // 101: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 102: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	81,  // 103: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	82,  // 104: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	58,  // 105: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	79,  // 106: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 107: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 108: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 109: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 110: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 111: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 112: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 113: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 114: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 115: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 116: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 117: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 118: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 119: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 120: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 121: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 122: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 123: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 124: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	83,  // 125: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 126: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 127: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 128: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 129: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 130: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 131: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 132: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	75,  // 133: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 134: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	135, // [135:135] is the sub-list for method output_type
+	135, // [135:135] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6493,6 +6538,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_looppages_proto_init()
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_search_proto_init()
