@@ -22,7 +22,7 @@ the [Python guide](../guides/python.md)."""
 # The page's sections. A name with a dot is a type that the API returns but the package does not export.
 SECTIONS = {
     "Local cluster": "dev devcluster.DevCluster",
-    "Training and runs": "train init submit run runs Cluster Run Runs Line frames.Rows",
+    "Training and runs": "train init submit run runs approvals Approval Cluster Run Runs Line frames.Rows",
     "Models and predictions": "models push evaluate evaluation deploy predict Client Answer",
     "Workflows": "workflow operator step when failure each steps Table File Folder Model "
     "workflows.Workflow workflows.Each workflows.Best local.Results",

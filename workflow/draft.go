@@ -21,6 +21,8 @@ type Draft struct {
 	Settings []DraftInput
 	// Units are the steps in source order.
 	Units []DraftStep
+	// Nested are the steps with built-in operators in child runs, named PARENT/STEP and sorted. Only those two fields are set.
+	Nested []DraftStep
 	// Mistakes are the problems that Compile would report, except for inputs without a value. Warnings are those of
 	// Workflow.Warnings.
 	Mistakes, Warnings Problems
@@ -66,6 +68,7 @@ func Check(file, source string, o Options) *Draft {
 		}
 		if sig := c.signatures[f.Name]; sig != nil {
 			step.Outputs = sig.outputs()
+			draft.Nested = append(draft.Nested, nestedSteps(f.Name, sig, 1)...)
 		}
 		draft.Units = append(draft.Units, step)
 		draft.Settings = append(draft.Settings, tunableSettings(f)...)
@@ -74,6 +77,22 @@ func Check(file, source string, o Options) *Draft {
 		draft.Warnings = w.Warnings()
 	}
 	return draft
+}
+
+// nestedSteps returns the built-in steps of the workflow that a step runs, at any depth.
+func nestedSteps(path string, sig *signature, depth int) (nested []DraftStep) {
+	steps := sig.steps
+	if sig.file != nil {
+		steps = sig.file.signatures
+	}
+	for _, name := range sortedKeys(steps) {
+		if op := steps[name].operator; op != nil {
+			nested = append(nested, DraftStep{Name: path + "/" + name, Operator: op.Name})
+		} else if depth < maxNested {
+			nested = append(nested, nestedSteps(path+"/"+name, steps[name], depth+1)...)
+		}
+	}
+	return nested
 }
 
 // tunableSettings returns the commonly tuned settings that a step sets to a literal value.

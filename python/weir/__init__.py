@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same names for use at run time.
     from weir import callbacks as callbacks
     from weir import steps as steps
+    from weir.approval import Approval as Approval
     from weir.client import Answer as Answer
     from weir.client import Client as Client
     from weir.cluster import Cluster as Cluster
+    from weir.cluster import approvals as approvals
     from weir.cluster import deploy as deploy
     from weir.cluster import evaluate as evaluate
     from weir.cluster import evaluation as evaluation
@@ -60,9 +62,10 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
 
 # The public names by module. A module is imported on first access, so "import weir" is fast and does not need PyTorch.
 _EXPORTS = {
+    "approval": "Approval",
     "callbacks": "",
     "client": "Answer Client",
-    "cluster": "Cluster deploy evaluate evaluation init models predict push run runs submit train",
+    "cluster": "Cluster approvals deploy evaluate evaluation init models predict push run runs submit train",
     "declare": "model",
     "devcluster": "dev",
     "embedding": "Embedding records",

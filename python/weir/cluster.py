@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 
 from weir import aliases, context, fitted, frames, proposal, serving, source, submission
 from weir.call import model_file
+from weir.approval import Approval, pending
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
 from weir.run import PREFIX, Run, Runs, fetch
@@ -374,6 +375,10 @@ class Cluster:
                 break
         return Runs(self, found)
 
+    def approvals(self) -> list[Approval]:
+        """List up to 1,000 steps that are waiting for approval, like `weir run approvals`."""
+        return pending(self)
+
     def models(self, name: str = "") -> frames.Rows:
         """List the model versions in the registry.
 
@@ -507,6 +512,7 @@ train = _on_default_cluster(Cluster.train)
 init = _on_default_cluster(Cluster.init)
 run = _on_default_cluster(Cluster.run)
 runs = _on_default_cluster(Cluster.runs)
+approvals = _on_default_cluster(Cluster.approvals)
 models = _on_default_cluster(Cluster.models)
 evaluate = _on_default_cluster(Cluster.evaluate)
 evaluation = _on_default_cluster(Cluster.evaluation)

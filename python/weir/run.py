@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 from urllib.parse import quote, urlencode
 
 from weir import display, frames, tensorboard
+from weir.approval import Approval, decide, pending
 from weir.errors import NoOutput, Refused, RunFailed
 from weir.transport import API
 
@@ -257,6 +258,28 @@ class Run(Mapping[str, Any]):
         self._update(self.cluster.call("POST", f"/runs/{self.id}/cancel")["run"])
         return self
 
+    def approvals(self) -> list[Approval]:
+        """Return the pending approvals of the run and its child runs."""
+        return pending(self.cluster, self.id)
+
+    def approve(self, step: str = "", comment: str = "") -> Run:
+        """Approve a pending approval of the run or of a child run, and return the run.
+
+        Args:
+            step: The `approve` step, if several are pending.
+            comment: The reason for the decision.
+
+        Raises:
+            Denied: The user lacks the role, or may not approve their own run.
+        """
+        decide(self.cluster, self.id, "approve", step, comment)
+        return self.refresh()
+
+    def reject(self, step: str = "", comment: str = "") -> Run:
+        """Reject a pending approval, which fails its step, and return the run. The arguments are those of `approve`."""
+        decide(self.cluster, self.id, "reject", step, comment)
+        return self.refresh()
+
     def remove(self) -> None:
         """Delete a finished run with its child runs, logs, checkpoints, metrics and files. This cannot be undone."""
         self.cluster.call("DELETE", f"/runs/{self.id}")
@@ -398,6 +421,9 @@ class _ProgressPrinter:
         if not running:  # between steps
             return
         parts = [f"run {run.number}: {', '.join(running)}"]
+        parts += [
+            step["reason"] for step in run.content["steps"] if step["state"] == "running" and step.get("needs_approval") and step["reason"]
+        ]
         if self._updates_in_place:
             for step in progress:
                 if step["total_versions"]:

@@ -1070,3 +1070,59 @@ def decision_threshold(
     positive: Class to detect. Default: the class of the threshold that the model already has, or else the second class.
     """
     return _add(DecisionThreshold, "decision_threshold", locals())
+
+
+class Alias(graph.Outputs):
+    """Outputs of alias."""
+
+    _kinds = {"name": "string", "version": "integer", "previous": "integer"}
+    name: str
+    """Name of the model or dataset."""
+    version: int
+    """Version to which the alias now points."""
+    previous: int
+    """Version to which the alias pointed before, or 0 if it is new."""
+
+
+def alias(
+    *,
+    model: Model | str | None = None,
+    data: File | None = None,
+    alias: str,
+    **options: Unpack[Options],
+) -> Alias:
+    """Point an alias at a registered version of a model or dataset. No new version is created. Submitting the workflow requires the operator role.
+
+    model: Model version: the output of an export step, or a name such as clicks@latest. Set either 'model' or 'data'.
+    data: Dataset version: a name such as clicks@latest, or an input that was given one.
+    alias: Alias to create or move, such as champion.
+    """
+    return _add(Alias, "alias", locals())
+
+
+class Approve(graph.Outputs):
+    """Outputs of approve."""
+
+    _kinds = {"user": "string", "time": "string", "comment": "string"}
+    user: str
+    """User who approved."""
+    time: str
+    """Time of the approval, in RFC 3339 format and UTC."""
+    comment: str
+    """Comment of the approver; may be empty."""
+
+
+def approve(
+    *,
+    message: str | None = None,
+    role: Literal["submitter", "operator", "admin"] | None = None,
+    self_approval: bool | None = None,
+    **options: Unpack[Options],
+) -> Approve:
+    """Wait until a user approves or rejects. The step holds no resources while it waits. A rejection fails the step, and so does its 'timeout'. List the step in the 'after' of the steps that require the approval. See docs/guides/approvals.md.
+
+    message: Plain text for the approver, such as 'Deploy with accuracy ${steps.evaluate.accuracy}?'. It is truncated to 2,000 bytes.
+    role: Minimum role that a user needs in the run's team to approve or reject. Default: "operator".
+    self_approval: Whether the user who submitted the run, or who owns its schedule, may approve it. Default: true.
+    """
+    return _add(Approve, "approve", locals())

@@ -21,6 +21,7 @@ export const pages: { path: string; page: ComponentType }[] = [
     ['/serving/:name?', 'serving'],
     ['/cluster', 'cluster'],
     ['/schedules', 'schedules'],
+    ['/approvals', 'approvals'],
     ['/people', 'users'],
   ].flatMap(([path = '', name = '']) => {
     const chunk = load(name)
@@ -36,6 +37,7 @@ export const navLinks = [
   { path: '/models', name: 'Models' },
   { path: '/serving', name: 'Serving' },
   { path: '/schedules', name: 'Schedules' },
+  { path: '/approvals', name: 'Approvals' },
   { path: '/cluster', name: 'Cluster' },
   { path: '/people', name: 'Users' },
 ].filter(({ path }) => pages.some((page) => page.path === path || page.path.startsWith(`${path}/:`)))

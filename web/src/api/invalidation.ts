@@ -36,6 +36,7 @@ const rules: Record<string, Rule> = {
   nodes: (changes) => nonEmpty(changes.nodes),
   cluster: (changes) => Boolean(changes.coordinators || changes.leader),
   overview: (changes) => nonEmpty(changes.runs) || nonEmpty(changes.progressed),
+  approvals: (changes) => nonEmpty(changes.runs) || Boolean(changes.more_runs),
   axis: () => false, // not an endpoint; see useAxisName
   files: () => false,
   filter: () => false,

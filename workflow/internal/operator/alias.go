@@ -1,8 +1,6 @@
 package operator
 
 import (
-	"strings"
-
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -24,15 +22,11 @@ var _ = register(Operator{
 		{Name: "previous", Kind: Integer, Doc: "Version to which the alias pointed before, or 0 if it is new."},
 	},
 	rule: func(config map[string]any, with *syntax.Node) (setting, problem string) {
-		data := with.Get("data").StringValue()
-		_, isName := ParseName(data)
 		switch {
 		case with.Get("model") != nil && with.Get("data") != nil:
 			return "data", "an alias points at one version; remove 'model' or 'data'"
 		case config["model"] == nil && config["data"] == nil:
 			return "alias", "the alias has no version to point at; set 'model' or 'data' to a version that exists"
-		case data != "" && !isName && !strings.Contains(data, "${"):
-			return "data", "data: a file has no aliases; register it with 'weir data add', and write NAME@latest"
 		}
 		return aliasRule(config, with)
 	},

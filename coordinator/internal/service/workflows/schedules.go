@@ -333,7 +333,7 @@ const migrationRetryInterval = 5 * time.Second
 // authorityFor returns the permission that a schedule of this workflow runs under.
 func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
 	authority := &weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: clusterSecret}
-	if operatorAction(request) != "" {
+	if operatorAction(request, nil) != "" {
 		authority.Role = weirv1.Right_RIGHT_OPERATOR
 	}
 	return authority

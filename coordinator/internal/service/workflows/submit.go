@@ -110,7 +110,8 @@ func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 	if c.Caller() == nil || c.Caller().HasRole(rbac.Operator, c.Team()) {
 		return nil
 	}
-	if action := operatorAction(request); action != "" {
+	names := &nameResolver{call: c.forTeam(c.Team())} // for steps that run a registered workflow
+	if action := operatorAction(request, names.find); action != "" {
 		return status.Errorf(codes.PermissionDenied, "%s: %s", action, c.Caller().Require(rbac.Operator, c.Team()))
 	}
 	return nil
@@ -118,11 +119,11 @@ func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
 
 // operatorAction describes a step of the workflow, or of a nested one, that requires the operator role. It returns "" if
 // there is none.
-func operatorAction(request *weirv1.SubmitRunRequest) string {
+func operatorAction(request *weirv1.SubmitRunRequest, names workflow.Names) string {
 	specs := append(slices.Collect(maps.Values(request.GetWorkflows())), request.GetSpec())
 	for _, text := range specs {
-		units := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows()}).Units
-		for _, unit := range units {
+		draft := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows(), Names: names})
+		for _, unit := range slices.Concat(draft.Units, draft.Nested) {
 			switch traits := workflow.TraitsOf(unit.Operator); {
 			case traits.Deploys:
 				return "step " + unit.Name + " deploys a model"

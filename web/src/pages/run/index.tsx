@@ -4,6 +4,7 @@ import { lazy, Suspense, useEffect, useState } from 'react'
 import { useParams } from 'wouter'
 import { useGet } from '../../api'
 import { Empty, Notice, Page, QueryView, Skeleton, useParameter, useShortcuts } from '../../ui'
+import { PendingApprovals } from '../approvals/pending'
 import { hasBranches } from './dependencies'
 import { Files, type FilesProps } from './files'
 import { Header, useActions } from './header'
@@ -79,6 +80,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
       <QueryView query={explanation} rows={run.state === 'failed' ? 8 : 2}>
         {(response) => <RunStatus explanation={response} onChange={run.state === 'failed' ? () => setDialog('change') : undefined} />}
       </QueryView>
+      {isActive && run.steps?.some((item) => item.needs_approval) && <PendingApprovals run={number} />}
       {hasBranches(run) && (
         <Suspense fallback={null}>
           <Graph run={run} selected={step} onSelect={setStep} />

@@ -29,7 +29,7 @@ export function RunStatus({ explanation, onChange }: { explanation: Explanation;
         ))}
       {explanation.outcome && <Outcome outcome={explanation.outcome} />}
       <AdviceList
-        list={explanation.advice ?? []}
+        list={(explanation.advice ?? []).filter(({ kind }) => kind !== 'approval')} // PendingApprovals has the buttons.
         run={explanation.number ?? 0}
         model={explanation.outcome?.models?.[0]?.model}
         onChange={onChange}
