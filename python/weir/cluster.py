@@ -16,8 +16,8 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
 from weir import aliases, context, fitted, frames, proposal, serving, source, submission
-from weir.call import model_file
 from weir.approval import Approval, pending
+from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
 from weir.run import PREFIX, Run, Runs, fetch
