@@ -19,6 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -197,15 +198,15 @@ func (r *runner) attributeFailure(spec *weirv1.TaskSpec, w *workdir.Dir, status 
 	exit.Message = strings.TrimPrefix(exit.GetMessage()+"; "+fault.Reason, "; ")
 }
 
-// scratchOf returns the scratch space of a task. One with a disk limit gets a $TMPDIR that counts toward the limit. The
-// caller removes Tmp.
+// scratchOf returns the scratch space of a task. One that has a disk limit, or spills to disk, gets a $TMPDIR that counts
+// toward its space. The caller removes Tmp.
 func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch.Task, err error) {
 	spec := launch.Spec
 	task = scratch.Task{Dir: w.Path, LimitBytes: spec.GetResources().GetDiskBytes()}
 	if w.User != nil && spec.GetRole() != weirv1.Role_ROLE_PS { // A parameter server runs no user code.
 		task.Home, task.RunTmp = w.User.Home, backingDirOf(w.User)
 	}
-	if task.LimitBytes == 0 || spec.GetEnvironment()["TMPDIR"] != "" {
+	if task.LimitBytes == 0 && !workflow.TraitsOf(spec.GetOperator()).Spills || spec.GetEnvironment()["TMPDIR"] != "" {
 		return task, nil
 	}
 	tmp := filepath.Join(w.Path, "tmp")

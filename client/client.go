@@ -139,6 +139,9 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err := checkColumns(ctx, w, request.Files); err != nil {
 		return nil, err
 	}
+	if err := checkQueries(ctx, w, request.Files); err != nil {
+		return nil, err
+	}
 	code, err := findCode(ctx, filepath.Dir(path), request, w.Steps())
 	if err == nil {
 		err = checkClasses(w.Steps(), code)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -26,6 +27,7 @@ type inputReport struct {
 type tableSettings struct {
 	Data, Test any
 	Join       []tableSettings
+	Tables     map[string]string
 }
 
 // tablesOf returns the names of the tables that a step reads.
@@ -42,7 +44,7 @@ func tablesOf(step *weirv1.Step) (names []string) {
 			}
 		}
 	}
-	return names
+	return append(names, slices.Sorted(maps.Values(settings.Tables))...)
 }
 
 // checkTables rejects steps that would read an unsupported table.

@@ -102,6 +102,9 @@ func readsUnrecordedFiles(e edition.Edition, t Type, value any, files map[string
 	case []any:
 		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(e, *t.Items, item, files) })
 	case map[string]any:
+		if t.Items != nil && t.Items.Table {
+			return slices.ContainsFunc(sortedKeys(value), func(name string) bool { return readsUnrecordedFiles(e, *t.Items, value[name], files) })
+		}
 		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(e, s.Type, value[s.Name], files) })
 	}
 	return false

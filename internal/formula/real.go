@@ -14,6 +14,17 @@ const (
 // Log returns the natural logarithm of a positive number, with the same bits on every machine.
 func Log(x float64) float64 { return logarithm(x) }
 
+// Exp returns e to the power of a finite number, with the same bits on every machine.
+func Exp(x float64) float64 { return exponential(x) }
+
+// Pow returns x to the power of y, with the same bits on every machine, or NaN if that is not a finite real number.
+func Pow(x, y float64) float64 {
+	if v := realPower(number(x), number(y)); v.Is {
+		return v.Number
+	}
+	return math.NaN()
+}
+
 // logarithm sums the series ln m = 2 (s + s³/3 + s⁵/5 + …), where s = (m-1)/(m+1) and m is the mantissa of x.
 func logarithm(x float64) float64 {
 	if x <= 0 {

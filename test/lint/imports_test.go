@@ -28,7 +28,7 @@ var areas = []area{
 
 	// The domain.
 	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb internal/rowfile/...", "platform"},
-	{"data", "dataloader/...", "platform model"},
+	{"data", "dataloader/... internal/sqlquery/...", "platform model"},
 	{"checkpoint", "checkpoint", "platform"},
 	{"training", "training/...", "platform model data"},
 	{"slurm", "internal/slurm/... slurm/batch", ""},

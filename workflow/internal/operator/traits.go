@@ -14,8 +14,13 @@ type Traits struct {
 	CustomLoop bool
 	// RunsCommand marks an operator whose processes are a user's program, which also defines the outputs.
 	RunsCommand bool
-	// ReadsTables marks an operator whose settings "data", "test" and "join" can name table files.
+	// ReadsTables marks an operator whose settings "data", "test", "join" and "tables" can name table files.
 	ReadsTables bool
+	// Queries marks an operator that runs a SQL query. Its settings are a SQLConfig.
+	Queries bool
+	// Spills marks an operator whose temporary files can be as large as its data. Its $TMPDIR is in the agent's work
+	// directory, which is on a disk and is cleaned up however the process ends.
+	Spills bool
 	// Splits marks an operator that turns a table into datasets. Its settings are a SplitConfig. Datasets contain the
 	// paths of their files, so the paths are part of the cache key.
 	Splits bool

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
@@ -61,6 +62,19 @@ func (r *Reader) ReadStrings() ([]string, error) {
 		}
 	}
 	return t.fields, nil
+}
+
+// StoresStrings reports whether the file stores a column that ReadStrings returns as strings, and not as numbers or
+// times.
+func (r *Reader) StoresStrings(column int) bool {
+	for _, c := range r.featureColumns {
+		if c.index == column && c.leaf != nil {
+			_, isDecimal := c.logical.(*format.DecimalType)
+			kind := c.leaf.Type().Kind()
+			return (kind == parquet.ByteArray || kind == parquet.FixedLenByteArray) && !isDecimal && !c.isFloat16()
+		}
+	}
+	return false
 }
 
 // WrapError implements tabular.Reader.

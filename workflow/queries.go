@@ -1,0 +1,55 @@
+package workflow
+
+import (
+	"encoding/json"
+
+	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/internal/operator"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+type (
+	// SQLConfig holds the settings of the sql operator.
+	SQLConfig = operator.SQLConfig
+	// SQLReadOptions describes how the sql operator reads one table.
+	SQLReadOptions = operator.SQLReadOptions
+)
+
+// CheckQueries reports the mistakes that check finds in the workflow's SQL queries. The caller provides the database
+// engine, which a pure package cannot import. check returns a problem or "", and its bytes in config.Query if it knows
+// them. Tables that come from other steps have no file yet, and the values of parameters may be placeholders. The error
+// is of type Problems.
+func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, start, end int)) error {
+	p := syntax.NewReporter(w.document.File, w.document.Source)
+	compiled := make(map[*syntax.Node]string)
+	for _, step := range w.steps {
+		compiled[w.document.root.Get("steps").Get(step.Name)] = step.Config
+	}
+	for _, step := range allSteps(w.document.root) {
+		if !operator.OfStep(step.Value).Queries {
+			continue
+		}
+		with := step.Value.Get("with")
+		settings, ok := compiled[step.Value]
+		if !ok && with != nil { // The steps of a loop are compiled for each item.
+			settings = syntax.EncodeJSON(with.Value)
+		}
+		var config SQLConfig
+		if json.Unmarshal([]byte(settings), &config) != nil {
+			continue // Some settings come from another step.
+		}
+		if found, _ := expression.References(config.Query); len(found) > 0 {
+			continue
+		}
+		config.Query = expression.Unescape(config.Query)
+		problem, start, end := check(config)
+		switch query := with.Get("query"); {
+		case problem == "":
+		case start < end && query.StringValue() == config.Query:
+			p.Report(query.Subspan(config.Query, start, end), "%s", problem)
+		default:
+			p.Report(syntax.LocateSetting(with, "query", syntax.LocateSetting(with, "file", step.At)), "%s", problem)
+		}
+	}
+	return p.Err()
+}
