@@ -49,7 +49,6 @@ const (
 // dialectAdvice has the equivalents of constructs from other databases, by the token at which SQLite stops.
 var dialectAdvice = map[string]string{
 	"qualify":  "SQLite has no QUALIFY, so compute the window function in a subquery and filter its result",
-	"asof":     "for an as-of join, see docs/guides/sql.md",
 	"interval": dateAdvice,
 	"ilike":    "LIKE already ignores the case of ASCII letters",
 	"extract":  "write CAST(strftime('%H', at) AS INTEGER) for a part of a time",
@@ -148,6 +147,9 @@ func (d *database) checkPitfalls() error {
 		case t.kind == numberToken && matches(text, "0000-00-00"):
 			t.end = t.start + len("0000-00-00")
 			return d.errorAt(t, "%s is a subtraction; write the date in single quotes, or pass it under 'parameters'", text[:t.end-t.start])
+		case t.is("ASOF", "SEMI", "ANTI", "POSITIONAL") && d.tokens.at(i+1).is("JOIN", "LEFT") && !d.tokens.at(i-1).is("AS", "FROM", "JOIN"):
+			// SQLite would take the word for an alias, and run an ordinary join.
+			return d.errorAt(t, "SQLite has no %s JOIN; use a correlated subquery, as docs/guides/sql.md shows", strings.ToUpper(t.text))
 		case !d.tokens.at(i-1).is("AS") || !d.tokens.at(t.opener-1).is("CAST"):
 		case t.is("date", "datetime", "time", "timestamp", "timestamptz"):
 			return d.errorAt(t, "CAST to %s yields a number in SQLite; write date(x), time(x) or datetime(x)", t.text)

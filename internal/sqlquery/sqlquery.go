@@ -85,6 +85,10 @@ func Run(ctx context.Context, q Query, host Host) (*Result, error) {
 		return nil, err
 	}
 	defer d.conn.Close()
+	return d.run(ctx)
+}
+
+func (d *database) run(ctx context.Context) (*Result, error) {
 	d.conn.Watch(ctx, d.tick)
 	if err := d.analyze(); err != nil {
 		return nil, err
@@ -94,6 +98,7 @@ func Run(ctx context.Context, q Query, host Host) (*Result, error) {
 			return nil, fmt.Errorf("table %s: %w", t.Name, err)
 		}
 	}
+	d.conn.Authorize(nil)
 	if err := d.conn.Exec("COMMIT", "PRAGMA query_only = ON"); err != nil {
 		return nil, err
 	}
@@ -163,6 +168,9 @@ func open(q Query, path string, host Host) (*database, error) {
 // analyze compiles the query against empty tables, which finds its mistakes and the columns that it uses before any
 // record is read.
 func (d *database) analyze() error {
+	if err := d.checkPitfalls(); err != nil {
+		return err
+	}
 	isComplete := true
 	for _, input := range d.query.Tables {
 		t, err := d.addTable(input)
@@ -179,7 +187,7 @@ func (d *database) analyze() error {
 	if err != nil {
 		return d.explain(err, true)
 	}
-	if err := errors.Join(d.checkPitfalls(), d.decodeParameters()); err != nil || s == nil {
+	if err := d.decodeParameters(); err != nil || s == nil {
 		return err
 	}
 	if slices.ContainsFunc(s.Parameters(), func(name string) bool { return name == "" || !strings.ContainsAny(name[:1], ":@$") }) {
