@@ -55,7 +55,7 @@ func (a *Agent) adoptServing() (outdated []*task) {
 			a.logger.Info("reattached to task", "task", id, "pid", r.Identity.PID)
 			a.users.adoptServing(a.serving.processDir(id))
 			a.superviseServing(ctx, t, func(processDir) (process.Detached, error) {
-				return a.detacher.Adopt(process.Launch{Spec: r.spec}, r.Identity), nil
+				return a.detacher.Adopt(process.Launch{Spec: r.spec, Observe: a.meter.Observe}, r.Identity), nil
 			})
 		})
 	}
@@ -95,7 +95,7 @@ func (a *Agent) runServing(ctx context.Context, t *task) {
 		if err := state.saveDevices(allocation.Devices); err != nil {
 			return nil, err
 		}
-		launch.Output = state.output()
+		launch.Output, launch.Observe = state.output(), a.meter.Observe
 		environment, err := a.users.acquireServing(state)
 		if err != nil {
 			return nil, err

@@ -59,6 +59,10 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"LabelRun": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.LabelRunRequest{Run: of.run, Note: proto.String("mine")}}
 	},
+	"GetRunUsage": func(of resources) []proto.Message { return []proto.Message{&weirv1.GetRunUsageRequest{Run: of.run}} },
+	"DismissAlerts": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.DismissAlertsRequest{Runs: []string{of.run}}}
+	},
 	"ShowTimes":    func(of resources) []proto.Message { return []proto.Message{&weirv1.ShowTimesRequest{Run: of.run}} },
 	"ReadLogs":     func(of resources) []proto.Message { return []proto.Message{&weirv1.ReadLogsRequest{Run: of.run}} },
 	"ExplainRun":   func(of resources) []proto.Message { return []proto.Message{&weirv1.ExplainRunRequest{Run: of.run}} },
@@ -177,7 +181,7 @@ var listRequests = map[string][]proto.Message{
 	"ListRuns": {
 		&weirv1.ListRunsRequest{}, &weirv1.ListRunsRequest{Summaries: true, Whole: true, Children: true, Telling: 9}, &weirv1.ListRunsRequest{Summaries: true, Filter: "params.colour = 'vista'"},
 	},
-	"GetOverview":     {&weirv1.GetOverviewRequest{}},
+	"GetOverview":     {&weirv1.GetOverviewRequest{}, &weirv1.GetOverviewRequest{Unresolved: true}},
 	"ReadFilter":      {&weirv1.ReadFilterRequest{Text: "vis"}, &weirv1.ReadFilterRequest{Text: "col"}, &weirv1.ReadFilterRequest{Text: "params.vistacolour = "}, &weirv1.ReadFilterRequest{Text: "workflow = "}},
 	"ListModels":      {&weirv1.ListModelsRequest{}, &weirv1.ListModelsRequest{Summaries: true}},
 	"ListVersions":    {&weirv1.ListVersionsRequest{}},
@@ -195,6 +199,8 @@ var listRequests = map[string][]proto.Message{
 	"WatchJob":        {&weirv1.WatchJobRequest{Id: 1}},
 	"ChangeJobs":      {&weirv1.ChangeJobsRequest{Jobs: []*weirv1.JobID{{Id: 1}}, Change: &weirv1.JobChange{Verb: weirv1.JobChange_VERB_CANCEL}}},
 	"GetRun":          {&weirv1.GetRunRequest{Run: "last"}, &weirv1.GetRunRequest{Run: "1"}},
+
+	"ListDeploymentAlerts": {&weirv1.ListDeploymentAlertsRequest{}},
 }
 
 // conflictingRequests holds requests that create a resource under a name that another team uses.
@@ -212,7 +218,8 @@ var exemptMethods = map[string]string{
 	"LabelNode": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,
 	"ShowStore": noTeam, "PruneStore": noTeam, "SetStoreQuota": noTeam, "BackUp": noTeam, "CreateLogin": callerOnly, "UseLogin": callerOnly, "GetCaller": callerOnly,
 	"ChangeBucketAccess": noTeam,
-	"SubmitJob":          "see TestJobsOfTeams", "SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
+	"GetNodeUsage":       noTeam, "GetQueueUsage": "see TestQueueHistoryOfTeams",
+	"SubmitJob": "see TestJobsOfTeams", "SetSecret": "it sets one of the caller's own team", "Track": "see TestMLflowClientsOfTeams",
 }
 
 // sharedProcess is a serving process that is shared by all teams.

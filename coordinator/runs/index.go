@@ -41,6 +41,7 @@ CREATE TABLE run (
 	deleted INTEGER NOT NULL,
 	team TEXT NOT NULL,
 	schedule TEXT,
+	interval INTEGER, -- see intervalOf
 	time INTEGER -- logical time of a scheduled run, in Unix seconds
 );
 CREATE INDEX run_order ON run (going, number);
@@ -50,6 +51,9 @@ CREATE INDEX run_user ON run (user, number);
 CREATE INDEX run_ended ON run (ended);
 CREATE INDEX run_workflow ON run (workflow);
 CREATE INDEX run_schedule ON run (schedule, team, time) WHERE schedule IS NOT NULL;
+CREATE INDEX run_failed ON run (ended) WHERE state = 'failed' AND parent IS NULL;
+CREATE INDEX run_succeeded ON run (team, workflow, number) WHERE state = 'succeeded' AND parent IS NULL;
+CREATE INDEX run_interval ON run (team, workflow, interval, number) WHERE state = 'succeeded' AND interval IS NOT NULL;
 CREATE INDEX run_parent ON run (parent) WHERE parent IS NOT NULL;
 CREATE TABLE summary (number INTEGER PRIMARY KEY, content BLOB NOT NULL);
 CREATE TABLE name (id INTEGER PRIMARY KEY, kind TEXT NOT NULL, name TEXT NOT NULL, family INTEGER NOT NULL, UNIQUE (kind, name));
@@ -247,10 +251,10 @@ func (w *writer) put(r row) error {
 		return err
 	}
 	active := s.EndedAt == nil
-	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
+	if err := w.exec("INSERT INTO run VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)", s.Number, s.Id, r.batch, r.offset, active,
 		nullIfEmpty(s.Workflow), summary.State(s.State), nullIfEmpty(s.User), nullIfEmpty(s.Note), nullIfEmpty(s.Parent), nullIfEmpty(r.request),
 		unixMillis(s.SubmittedAt), unixMillis(s.StartedAt), unixMillis(s.EndedAt), nullIfEmpty(cmp.Or(s.Name, s.Workflow)), s.Deleted, s.Team,
-		nullIfEmpty(s.Schedule), logicalSeconds(s)); err != nil {
+		nullIfEmpty(s.Schedule), intervalOf(s), logicalSeconds(s)); err != nil {
 		return err
 	}
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(s)

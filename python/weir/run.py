@@ -194,6 +194,24 @@ class Run(Mapping[str, Any]):
         frame = self.points(step).frame()
         return frame.set_index("step") if len(frame) else frame
 
+    def usage(self, step: str = "") -> list[dict[str, Any]]:
+        """Return the CPU and memory usage of up to 1,000 processes of the run, or of one step.
+
+        Each has its `step`, `name`, `node` and `reserved` resources. `cpu_seconds` and `peak_memory_bytes` are None if
+        they were not measured. A process that ran for five seconds also has the curves `cpu_cores` and `memory_bytes`,
+        with one value for each of `times`.
+
+        Raises:
+            NotFound: The run has no such step.
+        """
+        processes: list[dict[str, Any]] = self.cluster.call("GET", f"/runs/{self.id}/usage", step=step, limit=1000)["processes"]
+        for process in processes:
+            for total in ("cpu_seconds", "peak_memory_bytes"):
+                process.setdefault(total, None)
+            for curve in ("cpu_cores", "memory_bytes"):
+                process[curve] = [float(value) for value in process[curve]]  # JSON has NaN as a string.
+        return processes
+
     def evaluation(self, step: str = "") -> dict[str, Any]:
         """Return the report of an `evaluate` step. docs/guides/evaluation.md describes its fields.
 

@@ -140,7 +140,7 @@ func setStoreQuota(cmd *cobra.Command, args []string) error {
 
 // ownerName returns a display name for the run or model that owns a share of the store.
 func ownerName(ctx context.Context, client weirv1.ControlClient, share *weirv1.StoreShare) string {
-	if !slices.Contains([]string{"checkpoints", "logs", "points", "history", "artifacts"}, share.GetKind()) {
+	if !slices.Contains([]string{"checkpoints", "logs", "points", "history", "artifacts", "usage"}, share.GetKind()) {
 		return share.GetOwner()
 	}
 	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: share.GetOwner()})

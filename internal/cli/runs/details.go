@@ -147,12 +147,13 @@ func softwareWarning(step *weirv1.Step) string {
 	return ""
 }
 
-// printUsage prints the CPU time and peak memory of each step, to help users size their resource requests. Roles whose
+// printUsage prints the CPU usage and peak memory of each step, to help users size their resource requests. Roles whose
 // processes exited before their memory was sampled are omitted.
 func printUsage(w io.Writer, run *weirv1.Run) {
 	type usage struct {
-		cpu             float64 // seconds, of all processes
-		peak, requested uint64  // bytes, of the largest process
+		cpu                  float64 // seconds, of all processes
+		cores, reservedCores float64 // the mean usage and the request of the processes that have exited
+		peak, requested      uint64  // bytes, of the largest process
 	}
 	rows := [][]string{}
 	for _, step := range run.GetSteps() {
@@ -160,6 +161,10 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 		for _, task := range step.GetTasks() {
 			u := byRole[task.GetRole()]
 			u.cpu += task.GetExit().GetCpuSeconds()
+			if seconds := Elapsed(task.GetStartedAt(), task.GetEndedAt(), time.Time{}).Seconds(); seconds > 0 {
+				u.cores += task.GetExit().GetCpuSeconds() / seconds
+				u.reservedCores += float64(task.GetResources().GetCpuMillis()) / 1000
+			}
 			u.peak = max(u.peak, task.GetExit().GetPeakMemoryBytes())
 			u.requested = max(u.requested, task.GetResources().GetMemoryBytes())
 			byRole[task.GetRole()] = u
@@ -169,6 +174,7 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 				rows = append(rows, []string{
 					"  " + step.GetName(), output.Enum(role), output.Duration(time.Duration(u.cpu*float64(time.Second))) + " CPU time",
 					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.requested)),
+					fmt.Sprintf("mean %.2f of %.3g cores", u.cores, u.reservedCores),
 				})
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
@@ -38,22 +39,22 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 	}
 	limit := int(cmp.Or(min(request.GetLimit(), maxOverviewLimit), defaultOverviewLimit))
 	response := new(weirv1.GetOverviewResponse)
-	list := func(conditions []filter.Condition, order string, newestFirst bool) (items []*weirv1.RunNews, total uint64, err error) {
+	list := func(conditions []filter.Condition, order string, newestFirst bool) ([]*weirv1.RunNews, uint64, error) {
 		runFilter := filter.Filter{Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newestFirst}}}
 		if request.GetUser() != "" {
 			runFilter.Conditions = append(runFilter.Conditions, filter.Is(filter.User, request.User))
 		}
-		page, err := c.Archive().List(ctx, runs.Query{Filter: runFilter, Limit: limit, Bytes: lookup.PageBytes})
-		for _, run := range page.Runs {
-			summary.Trim(run, nil)
-			items = append(items, &weirv1.RunNews{Run: run})
-		}
-		return items, uint64(page.Total), err
+		return newsOf(c.Archive().List(ctx, runs.Query{Filter: runFilter, Limit: limit, Bytes: lookup.PageBytes}))
 	}
 	var err error
-	if response.Failed, response.TotalFailed, err = list([]filter.Condition{
-		filter.Is(filter.State, "failed"), filter.Since(filter.Ended, now.Add(-failedWindow)),
-	}, filter.Ended, true); err == nil {
+	if request.GetUnresolved() {
+		response.Failed, response.TotalFailed, err = newsOf(c.unresolved(ctx, request.GetUser(), limit))
+	} else {
+		response.Failed, response.TotalFailed, err = list([]filter.Condition{
+			filter.Is(filter.State, "failed"), filter.Since(filter.Ended, now.Add(-failedWindow)),
+		}, filter.Ended, true)
+	}
+	if err == nil {
 		// Oldest first, because those are running while newer ones wait.
 		response.Running, response.TotalRunning, err = list([]filter.Condition{filter.IsAny(filter.State, "running", "pending")}, filter.Number, false)
 	}
@@ -69,6 +70,24 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 	all, err := c.Archive().List(ctx, runs.Query{Limit: 1, Bytes: lookup.PageBytes})
 	response.Total = uint64(all.Total)
 	return response, err
+}
+
+// newsOf converts the result of a list to the items of an overview and their total.
+func newsOf(page runs.Page, err error) (items []*weirv1.RunNews, total uint64, _ error) {
+	for _, run := range page.Runs {
+		summary.Trim(run, nil)
+		items = append(items, &weirv1.RunNews{Run: run})
+	}
+	return items, uint64(page.Total), err
+}
+
+// unresolved returns the failures that are not fixed, and that the caller has not dismissed.
+func (c *call) unresolved(ctx context.Context, user string, limit int) (runs.Page, error) {
+	dismissed, err := c.dismissals.Get(ctx, auth.CallOf(ctx).User)
+	if err != nil {
+		c.Logger().Debug("dismissed failures are listed again", "error", err)
+	}
+	return c.Archive().Unresolved(ctx, user, limit, dismissed.HidesRun)
 }
 
 // ReadFilter parses a partially typed run filter and suggests completions.

@@ -1,0 +1,39 @@
+package state_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+func TestDecisionsListTheEndOfTheLastRollout(t *testing.T) {
+	l := priceCluster(t)
+	want := func(want string) {
+		t.Helper()
+		got := ""
+		for _, d := range l.Decisions(time.Time{}) {
+			got += fmt.Sprintf("%s@%d %t %s", d.Deployment, d.Version, d.Promoted, d.Reason)
+		}
+		if got != want {
+			t.Errorf("decisions: got %q, want %q", got, want)
+		}
+	}
+	decide := func(version int, action weirv1.DeploymentAction, reason string) {
+		l.mustApply(t, isDeploy("", deployVersion(version, `,"traffic":0.1`)))
+		l.serve(t, uint64(version))
+		l.mustApply(t, deploymentAction(action, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = reason }))
+	}
+	want("")
+	decide(2, rollback, "slower")
+	want("price@2 false slower")
+	decide(3, promote, "better: by 2 %")
+	want("price@3 true better: by 2 %")
+	l.serve(t, 3)
+	want("price@3 true better: by 2 %")
+	if old, hidden := l.Decisions(l.now.Add(time.Hour)), l.For(rbac.Teams{"ads"}).Decisions(time.Time{}); len(old)+len(hidden) > 0 {
+		t.Errorf("old decisions: %v; those of another team: %v", old, hidden)
+	}
+}
