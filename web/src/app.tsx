@@ -5,7 +5,6 @@ import { Palette, ShortcutList } from './palette'
 import { navLinks, pages } from './routes'
 import { Empty, Notice, Page, Skeleton, useShortcuts } from './ui'
 import { UserMenu } from './usermenu'
-import { markSeen } from './visits'
 
 /** ErrorBoundary shows a page's rendering error instead of unmounting the whole console. */
 class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }> {
@@ -32,10 +31,6 @@ export function App() {
     addEventListener('keydown', onKeyDown)
     return () => removeEventListener('keydown', onKeyDown)
   }, [])
-  useEffect(() => {
-    const run = /^\/runs\/(\d+)$/.exec(location)?.[1]
-    if (run) markSeen(run)
-  }, [location])
   const close = () => setOpen(undefined)
   return (
     <>

@@ -1,7 +1,5 @@
-// Per-browser history in localStorage: which runs the user has seen, and when they last visited.
-const seenKey = 'weir.looked'
+// When the user last visited, kept per browser in localStorage.
 const visitKey = 'weir.visit'
-const maxSeenRuns = 500
 const visitGapMs = 30 * 60_000
 
 function read<T>(key: string, fallback: T): T {
@@ -16,22 +14,8 @@ function write(key: string, value: unknown) {
   try {
     localStorage.setItem(key, JSON.stringify(value))
   } catch {
-    // Without localStorage, every failure appears unseen.
+    // Without localStorage, the last visit is always a day ago.
   }
-}
-
-/** markSeen records that the user opened these runs or dismissed their failures. */
-export function markSeen(...runs: string[]) {
-  const times = read<Record<string, number>>(seenKey, {})
-  for (const run of runs) times[run] = Date.now()
-  const newest = Object.entries(times).sort((a, b) => b[1] - a[1])
-  write(seenKey, Object.fromEntries(newest.slice(0, maxSeenRuns)))
-}
-
-/** isUnseen reports whether the user has not seen a run since it ended. */
-export function isUnseen(run: number | undefined, endedAt?: string): boolean {
-  const at = read<Record<string, number>>(seenKey, {})[String(run)]
-  return at === undefined || (endedAt !== undefined && Date.parse(endedAt) > at)
 }
 
 let since: Date | undefined

@@ -9,7 +9,7 @@ steps:
     with: {command: [python3, -c, "{}['age']"]}
 `
 
-test('the home page lists a failure until its run is opened', async ({ page, weir, write, checkPage }) => {
+test('the home page lists a failure until it is dismissed or fixed', async ({ page, weir, write, checkPage }) => {
   await weir('submit', await write('breaks.yaml', breaks), '--watch').catch(() => {}) // the run is expected to fail
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/')
@@ -17,11 +17,17 @@ test('the home page lists a failure until its run is opened', async ({ page, wei
   const failure = page.getByRole('link', { name: /breaks/ }).first()
   await expect(failure).toContainText('KeyError')
   await checkPage('home')
-  const failures = await page.getByRole('link', { name: /breaks/ }).count()
   await failure.click()
   await expect(page).toHaveURL(/\/runs\/\d+$/)
+  const run = page.url().split('/').at(-1)
   await page.goBack()
-  await expect(page.getByRole('link', { name: /breaks/ })).toHaveCount(failures - 1)
+  const dismiss = page.getByRole('button', { name: `Dismiss run ${run}`, exact: true })
+  await dismiss.click()
+  await expect(dismiss).toHaveCount(0)
+  await weir('run', 'retry', String(run), '--watch').catch(() => {}) // it fails again
+  await expect(dismiss).toBeVisible()
+  await weir('submit', await write('breaks.yaml', breaks.replace("{}['age']", 'pass')), '--watch')
+  await expect(dismiss).toHaveCount(0)
 })
 
 test('the command palette opens a run, and ? lists the shortcuts', async ({ page, weir }) => {

@@ -91,6 +91,8 @@ test('a candidate is promoted and rolled back from the deployment page', async (
   await expect(page.getByText('fruit is serving version 2.')).toBeVisible()
   await page.getByRole('button', { name: 'Roll back to version 1' }).click()
   await expect(page.getByText('fruit is serving version 1.')).toBeVisible()
+  await page.goto('/')
+  await expect(page.getByRole('region', { name: 'Deployments' })).toContainText('Version 2 was promoted')
 })
 
 test('trees count rounds, and explain their predictions', async ({ page, checkPage }) => {

@@ -9,9 +9,9 @@ export type Schemas = components['schemas']
 const prefix = '/api/v1'
 type Prefixed = keyof paths & string
 type StripPrefix<P> = P extends `/api/v1${infer Rest}` ? Rest : never
-type FullPath<P extends string> = `/api/v1${P}` & Prefixed
 type Method = 'get' | 'post' | 'put' | 'delete'
-type Operation<P extends string, V extends Method> = paths[FullPath<P>][V]
+// An intersection with Prefixed would exceed the size limit of unions.
+type Operation<P extends string, V extends Method> = `/api/v1${P}` extends infer Full extends Prefixed ? paths[Full][V] : never
 
 /** PathOf is the union of the paths that support an HTTP method, such as '/runs/{run}/cancel'. */
 export type PathOf<V extends Method> = { [P in Prefixed]: paths[P][V] extends object ? StripPrefix<P> : never }[Prefixed]

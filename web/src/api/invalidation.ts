@@ -37,6 +37,7 @@ const rules: Record<string, Rule> = {
   cluster: (changes) => Boolean(changes.coordinators || changes.leader),
   overview: (changes) => nonEmpty(changes.runs) || nonEmpty(changes.progressed),
   approvals: (changes) => nonEmpty(changes.runs) || Boolean(changes.more_runs),
+  alerts: (changes) => nonEmpty(changes.deployments),
   axis: () => false, // not an endpoint; see useAxisName
   files: () => false,
   filter: () => false,
@@ -50,6 +51,8 @@ const rules: Record<string, Rule> = {
 export function invalidates(changes: Changes, path: string, parameters: Record<string, unknown> = {}): boolean {
   if (changes.all) return true
   if (path === '/models/{model}/report') return nonEmpty(changes.runs) // Any run may evaluate the version.
+  if (path.endsWith('/usage') && !path.startsWith('/runs/')) return false // These histories are polled.
+  if (path === '/runs/{run}/usage') return runsRule({ ...changes, progressed: [] }, parameters, path)
   const rule = rules[path.split('/')[1] ?? '']
   return rule ? rule(changes, parameters, path) : true
 }

@@ -4,6 +4,57 @@
  */
 
 export interface paths {
+    "/api/v1/alerts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists deployments with drift, and recently decided A/B tests and canaries. */
+        get: operations["listDeploymentAlerts"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/alerts/dismiss": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Hides failed runs and deployment alerts from the caller's home page. */
+        post: operations["dismissAlerts"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/approvals": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the steps that are waiting for approval. */
+        get: operations["listApprovals"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/audit": {
         parameters: {
             query?: never;
@@ -307,6 +358,74 @@ export interface paths {
         get: operations["showDeploymentNAME"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/endpoints/{model}/docs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the same description as an HTML page. */
+        get: operations["endpointPage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/endpoints/{model}/feedback": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Reports the outcomes of earlier predictions, as a gateway does. */
+        post: operations["sendFeedback"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/endpoints/{model}/openapi.json": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the OpenAPI document of a model's plain JSON endpoint. */
+        get: operations["endpointDocument"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/endpoints/{model}/predict": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Returns named results for a plain JSON record or a list of them, as a gateway does. */
+        post: operations["predictRecords"];
         delete?: never;
         options?: never;
         head?: never;
@@ -705,6 +824,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/nodes/{node}/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the CPU and memory usage of a node over time. */
+        get: operations["getNodeUsageNODE"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/overview": {
         parameters: {
             query?: never;
@@ -790,6 +926,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/queue/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the length of the queue, its resources and its wait times over time. */
+        get: operations["getQueueUsage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/runs": {
         parameters: {
             query?: never;
@@ -821,6 +974,23 @@ export interface paths {
         post?: never;
         /** Removes a finished run with its child runs, logs, checkpoints, metrics and files. */
         delete: operations["removeRunRUN"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/runs/{run}/approval": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Approves or rejects a pending approval of a run or of one of its child runs. */
+        post: operations["decideApprovalRUN"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1166,6 +1336,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/runs/{run}/usage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the CPU and memory usage of the processes of a run over time. */
+        get: operations["getRunUsageRUN"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/schedules": {
         parameters: {
             query?: never;
@@ -1212,6 +1399,41 @@ export interface paths {
         put?: never;
         /** Pauses, resumes, triggers, takes over or removes a schedule. */
         post: operations["changeScheduleNAMEACTION"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/schedules/{name}/backfill": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Runs a schedule's workflow for a range of past scheduled times. */
+        post: operations["startBackfillNAME"];
+        /** Stops the backfill of a schedule, and cancels its active runs. */
+        delete: operations["cancelBackfillNAME"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/schedules/{name}/intervals": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the runs of a schedule by logical time, with the state of each step. */
+        get: operations["listIntervalsNAME"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -1502,6 +1724,29 @@ export interface components {
             /** @description Number of steps with running processes; only for limits. */
             steps?: number;
         };
+        /** @description Approval is the request of an approve step and, once a user has decided, the decision. */
+        Approval: {
+            comment?: string;
+            /** Format: date-time */
+            decided_at?: string;
+            /**
+             * @description Unspecified while the approval is pending, and if it timed out or was cancelled.
+             * @enum {string}
+             */
+            decision?: "unspecified" | "approve" | "reject";
+            /** @description Users who may reject but not approve, because the step sets self_approval: false. */
+            excluded_users?: string[];
+            /** @description The step sets self_approval: false. */
+            forbids_self_approval?: boolean;
+            /** @description Plain text for the approver, with references resolved. */
+            message?: string;
+            /** @description Idempotency key of the decision. */
+            request_id?: string;
+            /** @description The role that a user needs in the run's team to decide: "submitter", "operator" or "admin". */
+            role?: string;
+            /** @description The user who decided. */
+            user?: string;
+        };
         /** @description Assignment maps the replicas and partitions of a training job to its tasks. */
         Assignment: {
             /** @description The copies of each partition. If set, a server's indices are the partitions for which it is the primary. Empty if the gang has a process of an earlier release; every change of servers then rolls all partitions back to a checkpoint. Since log format 5. */
@@ -1549,6 +1794,43 @@ export interface components {
             /** @description Token id; empty for the cluster secret. */
             token?: string;
         };
+        /** @description Backfill runs a schedule's workflow for a range of past scheduled times, oldest first. Since log format 6. */
+        Backfill: {
+            /** @description Ids of the unfinished runs. */
+            active?: string[];
+            cancelled?: number;
+            /** @description Maximum number of concurrent runs. */
+            concurrency?: number;
+            /**
+             * Format: date-time
+             * @description All scheduled times up to and including this one have a run or were skipped; unset at first.
+             */
+            cursor?: string;
+            /** Format: date-time */
+            ended_at?: string;
+            failed?: number;
+            /**
+             * Format: date-time
+             * @description The first and the last scheduled time.
+             */
+            first?: string;
+            /** @description Identifies the backfill: the index of the log entry that started it. */
+            id?: number;
+            /** Format: date-time */
+            last?: string;
+            /** @description No interval is skipped, and the step cache is bypassed. */
+            rerun?: boolean;
+            skipped?: number;
+            /** Format: date-time */
+            started_at?: string;
+            /** @description Why no further runs start, although intervals remain. */
+            stopped?: string;
+            succeeded?: number;
+            /** @description Number of intervals, and how many of them had each outcome. */
+            total?: number;
+            /** @description The user who requested the backfill. Its runs belong to the owner of the schedule. */
+            user?: string;
+        };
         BackUpResponse: Record<string, never>;
         /** @description BucketAccess is the policy for reading buckets with the cluster's credentials. Since log format 6. */
         BucketAccess: {
@@ -1573,6 +1855,9 @@ export interface components {
             };
             /** @description See Software.digest. */
             software?: string;
+        };
+        CancelBackfillResponse: {
+            backfill?: components["schemas"]["Backfill"];
         };
         CancelRunRequest: {
             /** @description Idempotency key. */
@@ -1675,6 +1960,8 @@ export interface components {
             name?: string;
             /** @description Idempotency key. */
             request_id?: string;
+            /** @description For trigger: the run's logical time, as in SubmitRunRequest. Default: now. */
+            time?: string;
         };
         ChangeScheduleResponse: Record<string, never>;
         ChangeTeamRequest: {
@@ -1770,13 +2057,21 @@ export interface components {
         Child: {
             /** @description The run's value of "each", as JSON. */
             each?: string;
+            /** @description Position among the loop values, starting at 0. Set only in a large loop, and by ListLoopItems. */
+            index?: number;
             number?: number;
             /** @description The outputs listed in Children.wanted, as JSON. */
             outputs?: {
                 [key: string]: unknown;
             };
+            /** @description A search stopped this trial early; its state is CANCELLED. Since log format 6, as is the next field. */
+            pruned?: boolean;
+            /** @description In a large loop: the run exists, but none of its steps has started. */
+            queued?: boolean;
             /** @description Why the run did not succeed or was stopped early. */
             reason?: string;
+            /** @description The run has ended, and the history of the search has all its results. */
+            recorded?: boolean;
             /** @description The last round in which the run takes part, starting at 0. Its outputs are from the previous round until this round finishes. */
             round?: number;
             /** @description Empty until the run is created. A PENDING child with an id is about to be resumed. */
@@ -1800,7 +2095,13 @@ export interface components {
             list?: components["schemas"]["Child"][];
             /** @description There is one run for each value of "each". */
             loop?: boolean;
+            /** @description How many runs may fail without failing the step; unset if the step has no max_failures. */
+            max_failures?: components["schemas"]["FailureLimit"];
+            /** @description Set for a large loop. list then holds only the rows in progress, the best one and the first failures, ordered by Child.index. Since log format 6, as is the next field. */
+            pages?: components["schemas"]["LoopPages"];
             score?: string;
+            /** @description Set if the loop samples with TPE or prunes. Since log format 6. */
+            search?: components["schemas"]["Search"];
             /** @description Time limit per child run; 0 means no limit. */
             timeout_ms?: number;
             /** @description Names of the outputs that other steps reference. */
@@ -2037,6 +2338,25 @@ export interface components {
             records?: number;
             value?: string;
         };
+        DecideApprovalRequest: {
+            /** @description If not 0, the request fails unless the step is in this attempt. It keeps a decision from applying to a later request. */
+            attempt?: number;
+            /** @description At most 1,000 bytes. */
+            comment?: string;
+            /**
+             * @description approve or reject.
+             * @enum {string}
+             */
+            decision?: "unspecified" | "approve" | "reject";
+            /** @description Idempotency key. */
+            request_id?: string;
+            run?: string;
+            /** @description May be empty if the run and its child runs have only one pending approval. */
+            step?: string;
+        };
+        DecideApprovalResponse: {
+            approval?: components["schemas"]["StepApproval"];
+        };
         DeleteDeploymentResponse: Record<string, never>;
         /** @description Deployment serves a model version under a name. */
         Deployment: {
@@ -2092,6 +2412,22 @@ export interface components {
             version?: number;
             /** @description Node selector for the deployment's dedicated processes. */
             where?: components["schemas"]["Where"][];
+        };
+        /** @description DeploymentAlert reports drift, or that a rollout, such as an A/B test or a canary, was decided. */
+        DeploymentAlert: {
+            deployment?: string;
+            /** @description Identifies the alert in DismissAlertsRequest. */
+            id?: string;
+            /** @description "drift", "promoted" or "rolled back". */
+            kind?: string;
+            /** @description What drifted, or the reason for the decision. */
+            text?: string;
+            /**
+             * Format: date-time
+             * @description When the rollout was decided; unset for drift.
+             */
+            time?: string;
+            version?: number;
         };
         /** @description DeploymentNote is an entry in a deployment's history. */
         DeploymentNote: {
@@ -2174,6 +2510,16 @@ export interface components {
             truth?: string;
             version?: number;
         };
+        /** @description DismissAlertsRequest hides items from the caller's home page. Other users still see them. */
+        DismissAlertsRequest: {
+            /** @description Ids of deployment alerts; at most 100. */
+            alerts?: string[];
+            /** @description Dismisses every run of the caller's teams that has failed so far. */
+            all_runs?: boolean;
+            /** @description Ids or numbers of failed runs; at most 100. A run that is retried and fails again reappears. */
+            runs?: string[];
+        };
+        DismissAlertsResponse: Record<string, never>;
         /** @description DraftInput describes a workflow input for building a form. */
         DraftInput: {
             /** @description Values allowed by the settings that use the input; empty for any value. */
@@ -2364,6 +2710,13 @@ export interface components {
             /** @description Unset if no process was involved. */
             task?: components["schemas"]["Task"];
         };
+        /** @description FailureLimit is the value of max_failures. At most one field is set. */
+        FailureLimit: {
+            /** @description Number of items that may fail. */
+            count?: number;
+            /** @description Share of the items that may fail, in millionths. */
+            per_million?: number;
+        };
         /** @description Fault injects a failure into a process, for tests, drills and demonstrations. */
         Fault: {
             /** @description Duration of a temporary fault. */
@@ -2450,6 +2803,13 @@ export interface components {
             cause?: string;
             /** @description See Run.chain. */
             chain?: string[];
+            /**
+             * Format: date-time
+             * @description See Run.deadline_at. If it is unset, the deadline counts from the submission of the run.
+             */
+            deadline_at?: string;
+            /** @description The logical time that a user specified, or that of the triggering run. Since log format 6, as is the next field. */
+            logical_time?: components["schemas"]["LogicalTime"];
             /** @description Sequence number within the schedule, starting at 1. */
             number?: number;
             /** Format: date-time */
@@ -2491,8 +2851,23 @@ export interface components {
             term?: number;
             version?: string;
         };
+        /** @description GetNodeUsageResponse has one value per interval in each list; NaN if it was not measured. */
+        GetNodeUsageResponse: {
+            /** @description The node's current capacity. */
+            capacity?: components["schemas"]["Resources"];
+            /** @description Mean CPU usage and peak memory usage of all tasks on the node. */
+            cpu_cores?: (number | string)[];
+            /** @description Length of an interval in seconds. */
+            interval?: number;
+            memory_bytes?: (number | string)[];
+            /** @description Mean reservations of the tasks. */
+            reserved_cpu_cores?: (number | string)[];
+            reserved_memory_bytes?: (number | string)[];
+            /** @description Start of each interval, in Unix seconds. Empty if nothing was measured. */
+            times?: number[];
+        };
         GetOverviewResponse: {
-            /** @description Runs that failed in the last week, newest first. */
+            /** @description Runs that failed in the last week or, if requested, the unresolved failures; newest first. */
             failed?: components["schemas"]["RunNews"][];
             /** @description Runs that succeeded after the requested time, newest first. */
             finished?: components["schemas"]["RunNews"][];
@@ -2503,6 +2878,26 @@ export interface components {
             total_failed?: number;
             total_finished?: number;
             total_running?: number;
+        };
+        /** @description GetQueueUsageResponse has one value per interval in each list; NaN if it was not measured. Everything except free covers only the caller's teams. */
+        GetQueueUsageResponse: {
+            /** @description What nothing reserved on the schedulable nodes. */
+            free?: components["schemas"]["ResourceCurves"];
+            /** @description Length of an interval in seconds. */
+            interval?: number;
+            max_wait_seconds?: (number | string)[];
+            mean_wait_seconds?: (number | string)[];
+            /** @description What the waiting steps requested. */
+            requested?: components["schemas"]["ResourceCurves"];
+            /** @description What the running steps reserved. */
+            reserved?: components["schemas"]["ResourceCurves"];
+            running?: (number | string)[];
+            /** @description Number of steps that started, and how long they had waited. The waits are NaN if none started. */
+            started?: (number | string)[];
+            /** @description Start of each interval, in Unix seconds. Empty if nothing was measured. */
+            times?: number[];
+            /** @description Mean number of steps that waited to start, and that ran. */
+            waiting?: (number | string)[];
         };
         GetReportResponse: {
             /** Format: date-time */
@@ -2523,6 +2918,12 @@ export interface components {
             run?: components["schemas"]["Run"];
             /** @description Total number of logged files. */
             total_files?: number;
+        };
+        GetRunUsageResponse: {
+            /** @description By step, newest attempt first, then by role and index. */
+            processes?: components["schemas"]["ProcessUsage"][];
+            /** @description Number of processes, regardless of the limit. */
+            total?: number;
         };
         /** @description Headway is the progress of a step. Unknown values are 0. */
         Headway: {
@@ -2590,6 +2991,26 @@ export interface components {
             summary?: string;
             /** @description A starter workflow, as 'weir init' generates it; empty if none is suitable. */
             workflow?: string;
+        };
+        /** @description Interval is a logical time of a schedule, with its current run: an active one, or else the one that ended last. */
+        Interval: {
+            /** Format: date-time */
+            ended_at?: string;
+            /** @description Why the run failed. */
+            failure?: string;
+            logical_time?: components["schemas"]["LogicalTime"];
+            /** @description A run for this time has yet to start: it waits for the previous run, or a backfill has not reached it. */
+            queued?: boolean;
+            run_number?: number;
+            /** @description Number of runs for this time. If it is 0, the following fields are unset, except for queued. */
+            runs?: number;
+            /** Format: date-time */
+            started_at?: string;
+            /** @enum {string} */
+            state?: "unspecified" | "pending" | "running" | "succeeded" | "failed" | "cancelled";
+            steps?: {
+                [key: string]: "unspecified" | "waiting" | "queued" | "running" | "succeeded" | "failed" | "skipped" | "cancelled";
+            };
         };
         /** @description Job is a run as Slurm's commands display it. Array tasks that wait for the same reason are merged into one Job, as are tasks that were cancelled before they had a run. */
         Job: {
@@ -3023,6 +3444,11 @@ export interface components {
             /** @description Total number of runs that used the version. */
             uses?: number;
         };
+        ListApprovalsResponse: {
+            /** @description Up to 1,000 pending approvals, in the order of their run numbers. */
+            approvals?: components["schemas"]["StepApproval"][];
+            total?: number;
+        };
         ListCheckpointsResponse: {
             checkpoints?: components["schemas"]["Checkpoint"][];
         };
@@ -3032,6 +3458,12 @@ export interface components {
             /** @description Window of the moving average in training steps. It grows in powers of two, so that smoothed curves rarely change. */
             smoothed_over?: number;
         };
+        ListDeploymentAlertsResponse: {
+            /** @description Drift first, then decisions, newest first. Those that the caller has dismissed are omitted. */
+            alerts?: components["schemas"]["DeploymentAlert"][];
+            /** @description Number of deployments with recent requests whose drift could not be checked. */
+            unchecked?: number;
+        };
         ListDeploymentsResponse: {
             deployments?: components["schemas"]["Deployment"][];
             /** @description Nodes whose gateway has not confirmed the new routes. If the request asks which deployments of a change are "deploying" and there are none, the response waits up to 3 seconds for all connected gateways to apply the routes. Clients repeat the call until this list is empty; the CLI and the Python package give up after 10 seconds. */
@@ -3040,6 +3472,14 @@ export interface components {
             shown?: components["schemas"]["ShowDeploymentResponse"][];
             /** @description Total number of deployments, across all pages. */
             total?: number;
+        };
+        ListIntervalsResponse: {
+            /** @description Newest first. */
+            intervals?: components["schemas"]["Interval"][];
+            /** @description The value of "to" for the next page; empty after the last page. */
+            next_to?: string;
+            /** @description The names of the steps of these runs, in the order of the newest run that has them. */
+            steps?: string[];
         };
         ListJobsResponse: {
             /** @description Sorted by id. */
@@ -3242,6 +3682,18 @@ export interface components {
             made?: boolean;
             step?: number;
         };
+        /** @description LogicalTime is the time that a run is for, however late it executes, and the interval of data that it covers. Times are RFC 3339 with the offset of the zone, so that reading them needs no time zone database. Since log format 6. */
+        LogicalTime: {
+            /** @description A backfill chose the time. */
+            backfill?: boolean;
+            interval_end?: string;
+            /** @description The data interval includes its start and excludes its end. It is the last one between two scheduled times that ends at or before time. Without a cron trigger, both equal time. */
+            interval_start?: string;
+            /** @description The scheduled time. For other runs, the time of the trigger or submission, unless the user specified one. */
+            time?: string;
+            /** @description The time zone of the workflow's first cron trigger, such as "Europe/Berlin", or "UTC". */
+            zone?: string;
+        };
         LogLine: {
             /** @description Number of the child run that the task belongs to, if any. */
             run?: number;
@@ -3262,6 +3714,30 @@ export interface components {
             run?: number;
             step?: string;
             task_id?: string;
+        };
+        /** @description LoopPage references an encoded LoopRows. */
+        LoopPage: {
+            bytes?: number;
+            digest?: string;
+            failed?: number;
+            /** @description Numbers of rows in these states. */
+            succeeded?: number;
+        };
+        /** @description LoopPages locates the rows of a large loop in the blob store. Children.list is then a window of the rows, which takes precedence over the pages. */
+        LoopPages: {
+            /** @description The items before this index have finished in the current attempt, or are in the window. */
+            cursor?: number;
+            failed?: number;
+            /** @description The loop values are the combinations of a grid. */
+            grid?: boolean;
+            /** @description One page per thousand items. Empty until the leader has stored the loop values. */
+            list?: components["schemas"]["LoopPage"][];
+            /** @description Number of LoopChange entries that were applied in the current attempt. */
+            revision?: number;
+            /** @description Numbers of items outside the window that have succeeded, and that have failed in the current attempt. */
+            succeeded?: number;
+            /** @description Number of items. */
+            total?: number;
         };
         MadeModel: {
             aliases?: string[];
@@ -3635,6 +4111,29 @@ export interface components {
             /** @description Number of columns in the table. */
             total_columns?: number;
         };
+        /** @description ProcessUsage is the CPU and memory usage of one process of a step, including its descendants. */
+        ProcessUsage: {
+            attempt?: number;
+            /** @description Mean CPU usage and peak memory usage in each interval; NaN if it was not measured. */
+            cpu_cores?: (number | string)[];
+            /** @description CPU time so far; absent if it was not measured. */
+            cpu_seconds?: number | string;
+            /** @description Length of an interval in seconds. */
+            interval?: number;
+            memory_bytes?: (number | string)[];
+            /** @description Display name within the step, such as "worker 2". */
+            name?: string;
+            node?: string;
+            /** @description Absent if it was not measured, as for a process that exited within half a second. */
+            peak_memory_bytes?: number;
+            reserved?: components["schemas"]["Resources"];
+            /** @description The period that cpu_seconds covers. */
+            seconds?: number | string;
+            step?: string;
+            task_id?: string;
+            /** @description Start of each interval, in Unix seconds. Empty for a process that ran for less than five seconds. */
+            times?: number[];
+        };
         /** @description Progress is the latest progress that the workers of a training job reported. It is kept only in memory. */
         Progress: {
             /** @description NaN, Infinity and -Infinity are strings. */
@@ -3694,6 +4193,18 @@ export interface components {
             /** @description Caveats to review before relying on the model. */
             notes?: string[];
             workflow?: string;
+        };
+        /** @description Pruning configures asynchronous successive halving (ASHA). */
+        Pruning: {
+            /** @description "highest" or "lowest". */
+            best?: string;
+            metric?: string;
+            /** @description The training step of the first rung; 0 for the first step at which a trial logs the metric. */
+            min_steps?: number;
+            /** @description Each rung is this many times further than the previous one, and one in this many trials passes it. */
+            reduction_factor?: number;
+            /** @description The step of a trial that logs the metric. */
+            step?: string;
         };
         PutScheduleRequest: {
             /** @description Idempotency key. */
@@ -3914,6 +4425,12 @@ export interface components {
             /** @description TLS was already required. */
             unchanged?: boolean;
         };
+        /** @description ResourceCurves holds the mean amount of each resource per interval. */
+        ResourceCurves: {
+            cpu_cores?: (number | string)[];
+            gpus?: (number | string)[];
+            memory_bytes?: (number | string)[];
+        };
         Resources: {
             /** @description CPU in millicores. */
             cpu_millis?: number;
@@ -3970,6 +4487,8 @@ export interface components {
             around?: {
                 [key: string]: unknown;
             };
+            /** @description Backfill.id, if a backfill started the run. */
+            backfill?: number;
             /** @description See Children.body. A child run has no spec. */
             body?: string;
             /** @description A user cancelled the run, but steps with the condition "always" have not finished. */
@@ -3981,8 +4500,19 @@ export interface components {
             /** @description Index of the log entry that last changed the run. */
             changed_index?: number;
             code?: components["schemas"]["CodeFolder"][];
+            /**
+             * Format: date-time
+             * @description When the deadline expires. A retry sets it again.
+             */
+            deadline_at?: string;
+            /** @description The run has failed, and ended at or after its deadline. */
+            deadline_missed?: boolean;
+            /** @description The workflow's deadline; 0 for none. */
+            deadline_ms?: number;
             /** @description The edition: the version of the rules for interpreting the run's data and models; 0 means the first edition. */
             edition?: number;
+            /** @description The users who have retried the run with other inputs or settings, if it needs approval. Since log format 6. */
+            editors?: string[];
             /** Format: date-time */
             ended_at?: string;
             events?: components["schemas"]["Event"][];
@@ -4015,6 +4545,8 @@ export interface components {
             log_format?: number;
             /** @description Data that programs have logged to the run. */
             logged?: components["schemas"]["Logged"];
+            /** @description The time that the run is for. Unset for batch jobs and logged runs. Since log format 6, as are the next four fields. */
+            logical_time?: components["schemas"]["LogicalTime"];
             /** @description The versions to which names in the spec resolved when the run started. Retries use the same versions. */
             names?: components["schemas"]["NameUse"][];
             /** @description A user's note about the run. */
@@ -4035,6 +4567,10 @@ export interface components {
             parent?: string;
             /** @enum {string} */
             priority?: "unspecified" | "low" | "normal" | "high";
+            /** @description Why a search stopped this trial early; empty if it did not. Since log format 6, as is the next field. */
+            pruned?: string;
+            /** @description Id of the run that this one reproduces, whose searches it replays. */
+            replays?: string;
             /** @description Id of the request that created the run. */
             request_id?: string;
             /** @description The workflow's declared outputs by name, as strings with references. */
@@ -4117,6 +4653,7 @@ export interface components {
             /** @description Why the run failed. */
             failure?: string;
             id?: string;
+            logical_time?: components["schemas"]["LogicalTime"];
             /** @description The key in metrics that best indicates the run's quality; empty if there is none. */
             main_metric?: string;
             /** @description It is unknown whether higher or lower values of main_metric are better, so main_metric_lower has no meaning. */
@@ -4137,11 +4674,18 @@ export interface components {
             };
             /** @description See Run.parent. */
             parent?: string;
+            /** @description A search stopped this trial early. */
+            pruned?: boolean;
+            /** @description The schedule that started the run. The next three fields are set only for such runs. */
+            schedule?: string;
             spec_sha256?: string;
             /** Format: date-time */
             started_at?: string;
             /** @enum {string} */
             state?: "unspecified" | "pending" | "running" | "succeeded" | "failed" | "cancelled";
+            /** @description The names of the steps, and their states in the same order. */
+            step_names?: string[];
+            step_states?: ("unspecified" | "waiting" | "queued" | "running" | "succeeded" | "failed" | "skipped" | "cancelled")[];
             steps?: number;
             steps_ended?: number;
             /** Format: date-time */
@@ -4175,8 +4719,14 @@ export interface components {
         Schedule: {
             /** @description The permission that the schedule's user needs. Since log format 6. */
             authority?: components["schemas"]["ScheduleAuthority"];
+            /** @description The current or last backfill. */
+            backfill?: components["schemas"]["Backfill"];
+            /** @description Which scheduled times run after an outage or a pause: "all", "latest" or "none". If it is empty, the latest one runs after an outage, and none after a pause. Since log format 6, as are the next two fields. */
+            catch_up?: string;
             /** Format: date-time */
             created_at?: string;
+            /** @description See Run.deadline_ms. */
+            deadline_ms?: number;
             /**
              * Format: date-time
              * @description All scheduled times up to and including this one have been processed.
@@ -4239,6 +4789,30 @@ export interface components {
             records?: number;
             /** @description NaN, Infinity and -Infinity are strings. */
             up_to?: number | string;
+        };
+        /** @description Search holds the settings and the history of an adaptive search. Its trials are the loop's child runs. */
+        Search: {
+            /** @description Results and decisions in commit order. Each decision is a function of the run's seed and the events before it. */
+            history?: components["schemas"]["SearchEvent"][];
+            /** @description Unset if no trial is stopped early. */
+            pruning?: components["schemas"]["Pruning"];
+            /** @description "tpe" if the values of a trial are suggested from earlier results; empty if all are known in advance. */
+            sampler?: string;
+        };
+        /** @description SearchEvent is a result or a decision of a search. */
+        SearchEvent: {
+            /** @description The suggested values as JSON. Set only in the log; the state has them in Child.each. */
+            each?: string;
+            /** @enum {string} */
+            kind?: "unspecified" | "suggested" | "promoted" | "pruned" | "finished";
+            /** @description Why the trial was pruned, or a warning about it. Set only in the log; the state has it in Child.reason. */
+            reason?: string;
+            /** @description At a rung: the training step of the value. */
+            step?: number;
+            /** @description Index into Children.list. */
+            trial?: number;
+            /** @description The metric at a rung, or the score of a finished trial. Unset if it is missing or not finite. */
+            value?: number | string;
         };
         SearchLogResponse: {
             lines?: components["schemas"]["NumberedLine"][];
@@ -4512,9 +5086,36 @@ export interface components {
             /** @description Time zone of the cron expression. */
             zone?: string;
         };
+        StartBackfillRequest: {
+            /** @description Maximum number of concurrent runs, up to 100; 0 means 1. */
+            concurrency?: number;
+            /** @description Returns the plan and starts nothing. */
+            dry_run?: boolean;
+            /** @description The range of scheduled times, including both ends. Each is a date (2026-03-01) or a time (2026-03-01T03:00) in the schedule's zone, or an RFC 3339 time. A date includes the whole day. */
+            from?: string;
+            /** @description Schedule name. */
+            name?: string;
+            /** @description Idempotency key. */
+            request_id?: string;
+            /** @description Also runs the intervals that have succeeded or are active, and bypasses the step cache. */
+            rerun?: boolean;
+            /** @description Default: now. */
+            to?: string;
+        };
+        StartBackfillResponse: {
+            /** @description In a dry run, skipped is the number of intervals that would be skipped. */
+            backfill?: components["schemas"]["Backfill"];
+            /** @description In a dry run, the first 1,000 intervals that would run. */
+            planned?: components["schemas"]["LogicalTime"][];
+            warnings?: string[];
+            /** @description The schedule's time zone. */
+            zone?: string;
+        };
         Step: {
             /** @description The steps that the spec lists in "after"; a subset of needs. This and the following fields require log format 3 or later. */
             after?: string[];
+            /** @description Set once an approve step has asked for a decision. Since log format 6, as is the next field. */
+            approval?: components["schemas"]["Approval"];
             /** @description Assignment of replicas and partitions to tasks; train only. */
             assignment?: components["schemas"]["Assignment"];
             /** @description Current attempt, starting at 1. */
@@ -4554,6 +5155,8 @@ export interface components {
             name?: string;
             /** @description Names of the steps that this step depends on. */
             needs?: string[];
+            /** @description The step is an approve step, or its child runs contain one. */
+            needs_approval?: boolean;
             /**
              * Format: date-time
              * @description The step is not queued again before this time (backoff after a failed attempt).
@@ -4619,6 +5222,32 @@ export interface components {
             worked_ms?: number;
             /** @description Set while a preempted training job commits its final checkpoint. */
             yield?: components["schemas"]["Yield"];
+        };
+        /** @description StepApproval is an approval with the step that it belongs to. */
+        StepApproval: {
+            approval?: components["schemas"]["Approval"];
+            attempt?: number;
+            /** @description Why the caller may not approve; empty if the caller may. */
+            cannot_approve?: string;
+            /** @description Why the caller may not reject; empty if the caller may. */
+            cannot_reject?: string;
+            /**
+             * Format: date-time
+             * @description When the earliest time limit of the step or its run expires; unset if there is none.
+             */
+            expires_at?: string;
+            /** Format: date-time */
+            requested_at?: string;
+            /** @description Number of the top-level run, if the step belongs to a child run. */
+            root_run?: number;
+            /** @description Run number. */
+            run?: number;
+            run_id?: string;
+            step?: string;
+            /** @description The user who submitted the run, or who owns its schedule. */
+            submitter?: string;
+            team?: string;
+            workflow?: string;
         };
         StepTimes: {
             marks?: components["schemas"]["Mark"][];
@@ -4740,6 +5369,8 @@ export interface components {
             };
             /** @description Conditions for starting the run; unset to start immediately. */
             terms?: components["schemas"]["JobTerms"];
+            /** @description The run's logical time: a date or a time in the zone of the workflow's cron trigger, or an RFC 3339 time. A date means its first scheduled time, or else its start. Default: that of "like", or else now. */
+            time?: string;
             /** @description For scheduled runs, the login name of the schedule's creator. For other runs, the client sends the name as call metadata. */
             user?: string;
             /** @description Contents of the workflow files that the spec references, directly or indirectly, by path relative to the spec's directory. */
@@ -5097,6 +5728,100 @@ export interface components {
 }
 export type $defs = Record<string, never>;
 export interface operations {
+    listDeploymentAlerts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListDeploymentAlertsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    dismissAlerts: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["DismissAlertsRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DismissAlertsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    listApprovals: {
+        parameters: {
+            query?: {
+                /** @description Lists only the approvals of this run and of its child runs; empty for all runs. */
+                run?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListApprovalsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     readAudit: {
         parameters: {
             query?: {
@@ -5827,6 +6552,144 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ShowDeploymentResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    endpointPage: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description A deployment, a model, or a version such as digits@3. */
+                model: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The gateway's response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/html": unknown;
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    sendFeedback: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description A deployment, a model, or a version such as digits@3. */
+                model: string;
+            };
+            cookie?: never;
+        };
+        /** @description At most 1 MiB. The model's openapi.json has the schema. */
+        requestBody: {
+            content: {
+                "application/json": unknown;
+            };
+        };
+        responses: {
+            /** @description The gateway's response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": unknown;
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    endpointDocument: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description A deployment, a model, or a version such as digits@3. */
+                model: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The gateway's response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": unknown;
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    predictRecords: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description A deployment, a model, or a version such as digits@3. */
+                model: string;
+            };
+            cookie?: never;
+        };
+        /** @description At most 1 MiB. The model's openapi.json has the schema. */
+        requestBody: {
+            content: {
+                "application/json": unknown;
+            };
+        };
+        responses: {
+            /** @description The gateway's response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": unknown;
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
@@ -6686,6 +7549,41 @@ export interface operations {
             };
         };
     };
+    getNodeUsageNODE: {
+        parameters: {
+            query?: {
+                /** @description Length of the period that ends now; 0 means an hour, and the most is 30 days. */
+                seconds?: number;
+            };
+            header?: never;
+            path: {
+                /** @description Node name. */
+                node: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetNodeUsageResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     getOverview: {
         parameters: {
             query?: {
@@ -6693,6 +7591,8 @@ export interface operations {
                 limit?: number;
                 /** @description Includes runs that succeeded after this time; the default is the last day. */
                 since?: string;
+                /** @description Lists failures of any age, unless they were fixed or the caller has dismissed them. A failure is fixed by a later successful run of its workflow or, for a scheduled run, of its interval. */
+                unresolved?: boolean;
                 /** @description Only runs of this user; empty for all users. */
                 user?: string;
             };
@@ -6854,6 +7754,38 @@ export interface operations {
             };
         };
     };
+    getQueueUsage: {
+        parameters: {
+            query?: {
+                /** @description Length of the period that ends now; 0 means an hour, and the most is 30 days. */
+                seconds?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetQueueUsageResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     listRuns: {
         parameters: {
             query?: {
@@ -6996,6 +7928,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["RemoveRunResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    decideApprovalRUN: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["DecideApprovalRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DecideApprovalResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
@@ -7741,6 +8708,43 @@ export interface operations {
             };
         };
     };
+    getRunUsageRUN: {
+        parameters: {
+            query?: {
+                /** @description Maximum number of processes; 0 means 50, and the most is 1,000. */
+                limit?: number;
+                /** @description Step name; empty for all steps. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Run id or number. */
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetRunUsageResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     listSchedules: {
         parameters: {
             query?: {
@@ -7863,6 +8867,115 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["ChangeScheduleResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    startBackfillNAME: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Schedule name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["StartBackfillRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StartBackfillResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    cancelBackfillNAME: {
+        parameters: {
+            query?: {
+                /** @description Idempotency key. */
+                request_id?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Schedule name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CancelBackfillResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    listIntervalsNAME: {
+        parameters: {
+            query?: {
+                /** @description The range of logical times, as in StartBackfillRequest. By default it begins with the schedule or its earliest run. */
+                from?: string;
+                /** @description Maximum number of intervals, up to 1,000; 0 means 30. */
+                limit?: number;
+                to?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Schedule name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListIntervalsResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */

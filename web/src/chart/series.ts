@@ -41,10 +41,11 @@ export interface XAxis {
 }
 
 const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit' })
+const day = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' })
 
-/** formatX describes a position on the x axis: "step 1,200", "14:03:10", "recall 0.85". */
+/** formatX describes a position on the x axis: "step 1,200", "14:03:10", "23 Dec 14:03:10", "recall 0.85". */
 export function formatX({ kind, name }: XAxis, value: number): string {
-  if (kind === 'time') return clock.format(value)
+  if (kind === 'time') return `${day.format(value) === day.format() ? '' : `${day.format(value)} `}${clock.format(value)}`
   return `${name} ${kind === 'step' ? Math.round(value).toLocaleString('en-US') : value.toLocaleString('en-US', { maximumSignificantDigits: 4 })}`
 }
 

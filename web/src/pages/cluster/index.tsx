@@ -1,6 +1,7 @@
 import { type Schemas, useGet } from '../../api'
-import { Command, Empty, formatBytes, Notice, Page, QueryView, StateMark, Time } from '../../ui'
+import { Command, Empty, formatBytes, Notice, Page, QueryView, StateMark, Time, useParameter } from '../../ui'
 import './cluster.css'
+import { NodeHistory, QueueHistory } from './history'
 import { Nodes, WorkLink } from './nodes'
 
 type ClusterSummary = Schemas['ShowClusterResponse']
@@ -9,16 +10,19 @@ type QueuedWork = Schemas['WaitingWork']
 /** Cluster is the page that shows health findings, nodes with their workloads, the queue and the control plane. */
 export default function Cluster() {
   const query = useGet('/cluster/summary', {}, { pollMs: 2000 })
+  const [node, setNode] = useParameter('node')
   return (
     <Page title="Cluster" sentence={query.data?.summary}>
       <QueryView query={query}>
         {(cluster) => (
           <>
             <Findings cluster={cluster} />
+            {node && !cluster.nodes?.some((n) => n.node?.name === node) && <NodeHistory node={node} />}
             <div className="cluster-split">
-              <Nodes nodes={cluster.nodes ?? []} total={cluster.total_nodes ?? 0} />
+              <Nodes nodes={cluster.nodes ?? []} total={cluster.total_nodes ?? 0} selected={node} onSelect={setNode} />
               <Queue queue={cluster.queue ?? []} total={cluster.total_waiting ?? 0} />
             </div>
+            <QueueHistory />
             <div className="cluster-split">
               <Coordinators cluster={cluster} />
               <Store store={cluster.store} />

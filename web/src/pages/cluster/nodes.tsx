@@ -1,6 +1,7 @@
 import { Link } from 'wouter'
 import { type Schemas, useCaller, usePost } from '../../api'
 import { Button, Empty, formatBytes, formatNumber, Notice, StateMark } from '../../ui'
+import { NodeHistory } from './history'
 
 type Node = Schemas['NodeWork']
 type Share = Schemas['WorkShare']
@@ -11,15 +12,23 @@ function fraction(of: Resources | undefined, all: Resources | undefined, field: 
   return (of?.[field] ?? 0) / Math.max(all?.[field] ?? 0, 1)
 }
 
+interface NodesProps {
+  nodes: Node[]
+  total: number
+  /** The name of the node whose history is shown, or an empty string. */
+  selected: string
+  onSelect: (name: string) => void
+}
+
 /** Nodes lists the nodes. Each workload is a block whose width is its share of the node's dominant resource. */
-export function Nodes({ nodes, total }: { nodes: Node[]; total: number }) {
+export function Nodes({ nodes, total, selected, onSelect }: NodesProps) {
   return (
     <section aria-label="Nodes">
       <h2>Nodes</h2>
       {nodes.length === 0 && <Empty command="weir agent">No nodes yet. Start an agent on each machine to add it to the cluster.</Empty>}
       <ul className="cluster-nodes">
         {nodes.map((n) => (
-          <NodeRow key={n.node?.name} node={n} />
+          <NodeRow key={n.node?.name} node={n} isOpen={n.node?.name === selected} onSelect={onSelect} />
         ))}
       </ul>
       {total > nodes.length && (
@@ -31,8 +40,16 @@ export function Nodes({ nodes, total }: { nodes: Node[]; total: number }) {
   )
 }
 
-function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
-  const { capacity, used } = node ?? {}
+function NodeRow({
+  node: { node, state, text, work = [] },
+  isOpen,
+  onSelect,
+}: {
+  node: Node
+  isOpen: boolean
+  onSelect: (name: string) => void
+}) {
+  const { name = '', capacity, used } = node ?? {}
   const cpu = fraction(used, capacity, 'cpu_millis')
   const memory = fraction(used, capacity, 'memory_bytes')
   const field = memory > cpu ? 'memory_bytes' : 'cpu_millis'
@@ -43,11 +60,14 @@ function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
           state={state === 'ready' ? 'succeeded' : state === 'stopped' ? 'cancelled' : 'failed'}
           title={state === 'silent' ? 'unreachable' : state}
         />
-        <b>{node?.name}</b>
+        <b>{name}</b>
         <span className="faint">
           {formatNumber((used?.cpu_millis ?? 0) / 1000)} of {formatNumber((capacity?.cpu_millis ?? 0) / 1000)} CPU,{' '}
           {formatBytes(used?.memory_bytes ?? 0)} of {formatBytes(capacity?.memory_bytes ?? 0)}
         </span>
+        <Button kind="quiet" name={`${isOpen ? 'Hide usage' : 'Usage'} of ${name}`} onClick={() => onSelect(isOpen ? '' : name)}>
+          {isOpen ? 'Hide usage' : 'Usage'}
+        </Button>
         <Drain node={node} />
       </div>
       <div
@@ -59,6 +79,7 @@ function NodeRow({ node: { node, state, text, work = [] } }: { node: Node }) {
         ))}
       </div>
       {text && <p>{text}</p>}
+      {isOpen && <NodeHistory node={name} />}
     </li>
   )
 }

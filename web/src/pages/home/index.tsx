@@ -2,8 +2,10 @@ import { useQueryClient } from '@tanstack/react-query'
 import { useState } from 'react'
 import { Link } from 'wouter'
 import { type ApiResponse, prefetch, useGet } from '../../api'
-import { Button, Command, Duration, formatNumber, Page, QueryView, StateMark, Time, useShortcuts } from '../../ui'
-import { isUnseen, lastVisit, markSeen } from '../../visits'
+import { Command, Duration, formatNumber, Page, QueryView, StateMark, Time, useShortcuts } from '../../ui'
+import { lastVisit } from '../../visits'
+import { PendingApprovals } from '../approvals/pending'
+import { DeploymentAlerts, Dismiss } from './alerts'
 import './home.css'
 
 type Overview = ApiResponse<'/overview'>
@@ -58,6 +60,7 @@ function Row({ activity }: { activity: Activity }) {
         )}
         <span className="when">{run.ended_at ? <Time at={run.ended_at} /> : <Duration from={run.started_at ?? run.submitted_at} />}</span>
       </Link>
+      {run.state === 'failed' && <Dismiss name={`Dismiss run ${run.number}`} items={{ runs: [run.id ?? ''] }} />}
     </li>
   )
 }
@@ -119,32 +122,36 @@ function moveFocus(by: number) {
 
 export default function Home() {
   const [since] = useState(lastVisit)
-  const [, rerender] = useState(0)
-  const overview = useGet('/overview', { since: since.toISOString() })
+  const overview = useGet('/overview', { since: since.toISOString(), unresolved: true })
+  const alerts = useGet('/alerts', {}, { pollMs: 30_000 })
   useShortcuts({ j: { description: 'Next run', run: () => moveFocus(1) }, k: { description: 'Previous run', run: () => moveFocus(-1) } })
-  const { failed = [], running = [], finished = [], total = 0, total_running = 0, total_finished = 0 } = overview.data ?? {}
-  const unseen = failed.filter(({ run }) => isUnseen(run?.number, run?.ended_at))
-  if (overview.data && total === 0) return <GettingStarted />
+  const {
+    failed = [],
+    running = [],
+    finished = [],
+    total = 0,
+    total_failed = 0,
+    total_running = 0,
+    total_finished = 0,
+  } = overview.data ?? {}
+  if (overview.data && total === 0 && !alerts.data?.alerts?.length) return <GettingStarted />
   return (
-    <Page title="Home" head={overview.data ? headline(unseen.length, total_running, total_finished) : 'Home'}>
+    <Page title="Home" head={overview.data ? headline(total_failed, total_running, total_finished) : 'Home'}>
       <QueryView query={overview}>
         {() => (
           <>
-            <List title="Failed" all={unseen} total={unseen.length} filter="state = 'failed'">
-              <Button
-                kind="quiet"
-                title="Hide these failures in this browser. They remain on the Runs page."
-                onClick={() => {
-                  markSeen(...unseen.map(({ run }) => String(run?.number)))
-                  rerender((n) => n + 1)
-                }}
-              >
-                Dismiss
-              </Button>
+            <PendingApprovals />
+            <List title="Failed" all={failed} total={total_failed} filter="state = 'failed'">
+              {total_failed > 1 && (
+                <Dismiss name="Dismiss all failures" items={{ all_runs: true }}>
+                  Dismiss all
+                </Dismiss>
+              )}
             </List>
+            <DeploymentAlerts {...alerts.data} />
             <List title="Running" all={running} total={total_running} filter="state in ('running', 'pending')" />
             <List title="Succeeded since your last visit" all={finished} total={total_finished} filter="state = 'succeeded'" />
-            {unseen.length + running.length + finished.length === 0 && (
+            {failed.length + running.length + finished.length === 0 && (
               <p>
                 No active runs, and no new results since your last visit. <Link href="/runs">View all runs</Link>
               </p>

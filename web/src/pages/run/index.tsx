@@ -20,6 +20,7 @@ import './run.css'
 
 const Graph = lazy(() => import('./graph'))
 const Evaluation = lazy(() => import('./evaluation'))
+const Resources = lazy(() => import('./resources'))
 const Metrics = lazy(() => import('./metrics').then((module) => ({ default: module.Metrics })))
 
 export default function RunPage() {
@@ -115,6 +116,19 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
                 </Suspense>
               ),
             },
+            ...(logged
+              ? []
+              : [
+                  {
+                    key: 'resources',
+                    name: 'Resources',
+                    body: (active: boolean) => (
+                      <Suspense fallback={<Skeleton />}>
+                        <Resources run={run} step={step} active={active} />
+                      </Suspense>
+                    ),
+                  },
+                ]),
             {
               key: 'settings',
               name: 'Parameters',
