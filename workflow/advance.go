@@ -113,6 +113,9 @@ func Apply(run *weirv1.Run, actions []Action, now time.Time) {
 			step.Config = a.Config
 			step.Attempt++
 			if step.Children != nil {
+				if search := step.Children.Search; search != nil && step.Children.Config != cachekey.Digest(a.Config) {
+					search.History = nil // It belongs to the trials of other settings.
+				}
 				step.Children.List, step.Children.Config = a.Children, cachekey.Digest(a.Config)
 			}
 		case StepSkipped:

@@ -52,15 +52,19 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 	unchanged, round := children.Config == cachekey.Digest(config) && len(children.List) == len(values), Round(children)
 	list := make([]*weirv1.Child, len(values))
 	for i, value := range values {
+		if children.Search.GetSampler() != "" {
+			value = "" // The sampler chooses it when the trial may start.
+		}
 		list[i] = &weirv1.Child{State: weirv1.RunState_RUN_STATE_PENDING, Each: value}
 		if !unchanged {
 			continue
 		}
 		switch prev := children.List[i]; {
-		case prev.State == weirv1.RunState_RUN_STATE_SUCCEEDED || prev.Round < round:
+		case prev.State == weirv1.RunState_RUN_STATE_SUCCEEDED || prev.Round < round || prev.Pruned:
 			list[i] = prev
 		default:
 			list[i].RunId, list[i].Number, list[i].Round = prev.RunId, prev.Number, prev.Round
+			list[i].Each = cmp.Or(value, prev.Each)
 		}
 	}
 	return list, nil
@@ -68,6 +72,7 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 
 // Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
 func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
+	row.Recorded = false
 	if row.State, row.Reason = run.State, ""; row.Round == 0 || RunEnded(run.State) {
 		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
 	}
@@ -88,6 +93,9 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 // childrenOutcome reports whether all child runs of a step have ended and, if the step must fail, why. A step that
 // selects the best run tolerates failures of the others.
 func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
+	if Searching(children) {
+		return false, ""
+	}
 	var failed []*weirv1.Child
 	for _, child := range children.List {
 		if !RunEnded(child.State) {
@@ -108,7 +116,8 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 	if len(failed) == 0 {
 		return true, ""
 	}
-	problem = describeChild(failed[0])
+	// A failure explains more than a pruned trial does.
+	problem = describeChild(failed[max(slices.IndexFunc(failed, func(c *weirv1.Child) bool { return !c.Pruned }), 0)])
 	if len(children.List) > 1 {
 		problem = fmt.Sprintf("%d of %d runs did not succeed, the first: %s", len(failed), len(children.List), problem)
 	}
@@ -120,6 +129,9 @@ func describeChild(child *weirv1.Child) string {
 	name := "a run"
 	if child.Number > 0 {
 		name = fmt.Sprintf("run %d", child.Number)
+	}
+	if child.Pruned {
+		return name + " was pruned: " + child.Reason
 	}
 	if child.State == weirv1.RunState_RUN_STATE_CANCELLED {
 		return name + " was cancelled"

@@ -58,7 +58,7 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 		inner.loopVars, inner.firstPassOnly = loop.valuesAt(pass), c.firstPassOnly || pass > 0
 		steps := inner.compileBody(f, body, sig)
 		needsApproval = needsApproval || NeedsApproval(steps)
-		if pass == 0 && len(c.Reported) == prevProblems {
+		if pass == 0 && len(c.Reported) == prevProblems && !c.compileAdaptive(f, value, children, steps) {
 			c.checkSearch(f, children, numSamples, steps)
 		}
 		for name := range inner.captured {
@@ -74,7 +74,7 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 		return nil
 	}
 	settings := value.(map[string]any)
-	children.AtMost = uint32(intOr(settings["at_most"], 0))
+	children.AtMost = uint32(intOr(settings["at_most"], parallelTrials(children)))
 	step := &weirv1.Step{
 		Name: f.Name, Operator: OperatorWorkflow, Config: syntax.EncodeJSON(config), Children: children,
 		When: when, OutlivesFailure: isHandler, State: weirv1.StepState_STEP_STATE_WAITING, MaxAttempts: 1,

@@ -161,7 +161,7 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 	}
 	if !children.Halving {
 		if numSamples == 0 {
-			c.Report(search.At, "'search' requires 'samples', 'halving: true', or both")
+			c.Report(search.At, "'search' requires 'samples', 'prune' or 'halving: true'")
 		}
 		return
 	}

@@ -56,11 +56,17 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		if failed && !slices.Contains(names, step.Name) && next.Children != nil {
 			next.Children.List, next.Children.Config = step.Children.GetList(), step.Children.GetConfig()
+			if next.Children.Search != nil {
+				next.Children.Search.History = step.Children.GetSearch().GetHistory()
+			}
 		}
 		steps[i] = next
 	}
 	if len(retried) == 0 {
 		return fmt.Errorf("run %d succeeded; specify the step to retry from", run.Number)
+	}
+	if run.Pruned = ""; len(names) > 0 {
+		run.Replays = "" // The steps may differ from the original's now.
 	}
 	run.Steps = steps
 	run.State = weirv1.RunState_RUN_STATE_RUNNING
@@ -183,7 +189,7 @@ func OnlyMissing(parent *weirv1.Run, step, child string) bool {
 			return false
 		}
 		for _, row := range s.GetChildren().GetList() {
-			if s.Name == step && row.State != weirv1.RunState_RUN_STATE_SUCCEEDED && row.RunId != child {
+			if s.Name == step && row.State != weirv1.RunState_RUN_STATE_SUCCEEDED && row.RunId != child && !row.Pruned {
 				return false
 			}
 		}

@@ -24,9 +24,9 @@ var stepType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "when", Type: Type{Kind: Any}, Doc: "Condition, such as steps.evaluate.accuracy >= 0.95. If it is false, the step and its dependents are skipped. To run the step after a failure, use the keyword 'always' or 'failed', alone or in a condition. These keywords refer to the steps listed in 'after', or to all other steps if 'after' is not set."},
 	Setting{Name: "after", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Additional dependencies: steps that must succeed first, even though this step does not read their outputs. Skipped dependencies are ignored, but if all of them are skipped, this step is skipped too."},
 	Setting{Name: "each", Type: Type{Kind: Any}, Doc: "Run the step once per value (a loop or hyperparameter sweep). Accepts a grid such as {lr: [0.01, 0.1], units: [16, 64]}, a list, a range such as 1..10, or a list output of another step. The current value is ${each.lr} for a grid and ${each} otherwise. The step's outputs become lists in the same order."},
-	Setting{Name: "at_most", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "For a loop ('each'): maximum number of concurrent runs. Default: no limit."},
+	Setting{Name: "at_most", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "For a loop ('each'): maximum number of concurrent runs. Default: 4 with 'sampler: tpe', otherwise no limit."},
 	Setting{Name: "best", Type: Type{Kind: Text, Pattern: bestPattern, Form: "'highest' or 'lowest' followed by an output, such as highest evaluate.accuracy"}, Doc: "For a loop ('each'): select the best run by one of its outputs. The best run's outputs are ${steps.STEP.best.OUTPUT}, and its loop values are ${steps.STEP.best.each.NAME}. Failed runs are excluded."},
-	Setting{Name: "search", Type: searchType, Doc: "For a loop ('each'): use random search or successive halving instead of a full grid search. With 'samples', a loop value can also be an interval such as 0.001..0.3, or log(0.001..0.3) for log-uniform sampling."},
+	Setting{Name: "search", Type: searchType, Doc: "For a loop ('each'): use random search, TPE, pruning or successive halving instead of a full grid search. With 'samples', a loop value can also be an interval such as 0.001..0.3, or log(0.001..0.3) for log-uniform sampling."},
 	Setting{Name: "resources", Type: resourcesType, Doc: "Resources for each process of the step."},
 	secretsSetting, pythonSetting, imageSetting,
 	Setting{Name: "where", Since: edition.Placement, Type: whereType, Doc: "Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."},
@@ -347,7 +347,8 @@ const (
 )
 
 var searchType = operator.ObjectOf(
-	Setting{Name: "draws", Alias: "samples", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "Number of combinations to sample for random search. The sample is determined by the run's seed. Default: all combinations."},
+	Setting{Name: "draws", Alias: "samples", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "Number of combinations to sample for random search or TPE. The sample is determined by the run's seed. Default: all combinations."},
+	samplerSetting, pruneSetting,
 	Setting{Name: "halving", Since: edition.Halving, Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one training job: a train or replicate step."},
 )
 

@@ -79,7 +79,9 @@ func openSlots(step *weirv1.Step) []int {
 	for i, child := range step.Children.List {
 		switch child.State {
 		case weirv1.RunState_RUN_STATE_PENDING:
-			open = append(open, i)
+			if !workflow.AwaitsValues(step.Children, child) {
+				open = append(open, i)
+			}
 		case weirv1.RunState_RUN_STATE_RUNNING:
 			running++
 		}
@@ -133,7 +135,7 @@ func (c change) startChildren(list []*weirv1.ChildRun) error {
 
 func (c change) startChild(child *weirv1.ChildRun) error {
 	parent, step, slot := c.childSlot(child.GetParent())
-	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || len(openSlots(step)) == 0 {
+	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || len(openSlots(step)) == 0 || workflow.AwaitsValues(step.Children, slot) {
 		return fmt.Errorf("%w: %s is not waiting for a child run", ErrStale, child.GetParent())
 	}
 	switch begin := child.Begin.(type) {
@@ -193,6 +195,9 @@ func (c change) reportToParent(run *weirv1.Run) error {
 	if run.Fraction != workflow.Fraction(step.Children, slot) {
 		return nil // A user retried an earlier round, and the slot is waiting for a later one.
 	}
+	if slot.Pruned {
+		return nil // The decision is final, even if the run finishes first or is retried.
+	}
 	workflow.Report(step, slot, run)
 	if !isActive(step) {
 		c.touch(parent)
@@ -214,6 +219,9 @@ func (c change) reportToParent(run *weirv1.Run) error {
 // describeChild formats the result of a child run as one line.
 func describeChild(step *weirv1.Step, child *weirv1.Child) string {
 	text := fmt.Sprintf("run %d %s", child.Number, statePhrases[strings.TrimPrefix(child.State.String(), "RUN_STATE_")])
+	if child.Pruned {
+		return fmt.Sprintf("run %d was pruned: %s", child.Number, child.Reason)
+	}
 	if score := child.Outputs[step.Children.Score]; score != "" {
 		text += fmt.Sprintf(" with %s %s", step.Children.Score, score)
 	}
@@ -251,7 +259,7 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 	if workflow.RunEnded(run.State) {
 		return
 	}
-	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(openSlots(s)) > 0 }) {
+	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return isSearching(s) || len(openSlots(s)) > 0 }) {
 		m.awaitingChildren[run.Id] = true
 	}
 	if slices.ContainsFunc(run.Steps, isQueuedDeploy) || slices.ContainsFunc(run.Steps, isSwitching) {

@@ -177,6 +177,9 @@ const (
 	// RuleStall: agents report idle commands, and a command whose processes are all idle is noted or restarted. It added
 	// stall.proto, Step.stall_ms and Step.notes. See stall.go.
 	RuleStall Rule = 6
+	// RuleSearch: a loop can choose and stop its trials by the results of earlier ones. It added search.proto,
+	// Child.pruned and recorded, and Run.pruned and replays. See search.go.
+	RuleSearch Rule = 6
 	// RuleElasticCommands: a command gang can have a range of sizes. It added Preemption.grows. See resize.go.
 	RuleElasticCommands Rule = 6
 	// RuleGatewayWait: a deploy step keeps running after its change is committed, until the leader reports in a Deploys

@@ -270,6 +270,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleChildren) {
 			return "", c.startChildren(command.ChildRuns.GetRuns())
 		}
+	case *weirv1.Entry_UpdateSearch:
+		if c.Has(RuleSearch) {
+			return "", c.updateSearch(command.UpdateSearch)
+		}
 	case *weirv1.Entry_Tick:
 		if c.Has(RuleChildren) {
 			return "", c.tick(command.Tick)

@@ -61,6 +61,9 @@ const (
 
 	// PausedLoops lets successive halving pause and resume a custom training loop.
 	PausedLoops Edition = 3
+
+	// AdaptiveSearch adds the search settings sampler and prune.
+	AdaptiveSearch Edition = 3
 )
 
 // Rules for warm starts.

@@ -283,7 +283,7 @@ def each(values: Any = None, /, *, step: str = "", at_most: int | None = None, s
         values: A list of values. The current one is `trial.item`.
         step: The name of the loop step.
         at_most: The maximum number of concurrent iterations.
-        search: The hyperparameter search settings, as in a YAML workflow.
+        search: The hyperparameter search settings, as in a YAML workflow, such as `{"sampler": "tpe", "samples": 40}`.
         **named: Lists of values by name, instead of `values`.
 
     Yields:

@@ -262,12 +262,16 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 //   - "output JSON" writes JSON to $WEIR_OUTPUTS.
 //   - "getenv VARIABLE" outputs the value of an environment variable and its length.
 //   - "sleep DURATION" sleeps.
+//   - "learn X" logs and outputs a loss; see fakeTraining.
 //   - "fail TEXT" fails with that message.
 func runFakeCommand(ctx context.Context, launch agent.Launch) error {
 	command := launch.Spec.Command
 	fmt.Fprintln(launch.Stdout, strings.Join(command, " "))
 	if command[0] == "fail" {
 		return errors.New(command[1])
+	}
+	if command[0] == "learn" {
+		return fakeTraining(ctx, launch)
 	}
 	if command[0] == "sleep" {
 		duration, err := time.ParseDuration(command[1])

@@ -40,6 +40,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 		Params: make(map[string]string), Metrics: make(map[string]float64),
 	}
 	s.Team = cmp.Or(run.GetTeam(), rbac.DefaultTeam)
+	s.Pruned = run.GetPruned() != ""
 	addSchedule(s, run)
 	if failure := run.GetFailure(); failure != nil {
 		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exitPrefix.ReplaceAllString(failure.Message, "")

@@ -169,6 +169,9 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 	}
 	for _, i := range order[:min(len(order), bestRuns)] {
 		row := []string{fmt.Sprint(c.Runs[i].GetNumber()), formatMetric(metric, int(i))}
+		if c.Runs[i].GetPruned() {
+			row[0] += " (pruned)"
+		}
 		for _, s := range settings {
 			row = append(row, comparisonCell(s.GetValues()[i]))
 		}

@@ -180,7 +180,7 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 	l.Header = append(l.Header, "ID", "SPEC", "USER", "TAGS", "NOTE")
 	for _, run := range list.runs {
 		row := []string{
-			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), output.Enum(run.GetState()), formatStepCount(run),
+			strconv.FormatUint(run.GetNumber(), 10), titleOf(run), stateOf(run.GetState(), run.GetPruned()), formatStepCount(run),
 			output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)), output.Age(run.GetSubmittedAt(), now),
 		}
 		if severalTeams {

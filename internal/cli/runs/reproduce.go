@@ -31,6 +31,7 @@ func newRunReproduceCommand() *cobra.Command {
 compare the model digests and metrics. All steps run again except 'export' and 'deploy'
 steps. The exit code is 1 if any result differs. For metrics that commands report or log
 with MLflow, the last values are compared, except for timings such as 'train_runtime'.
+A search with 'sampler: tpe' or 'prune' replays the trials of the original run.
 
 Without --team, the new run belongs to the original run's team, provided that you have
 permission to submit to that team.

@@ -273,7 +273,7 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 			if child.GetNumber() > 0 {
 				number = strconv.FormatUint(child.GetNumber(), 10)
 			}
-			row := []string{mark + number, output.Enum(child.GetState()), describeEach(child.GetEach())}
+			row := []string{mark + number, stateOf(child.GetState(), child.GetPruned()), describeEach(child.GetEach())}
 			for _, name := range names {
 				row = append(row, roundNumber(output.ShortJSON(child.GetOutputs()[name])))
 			}

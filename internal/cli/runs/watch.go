@@ -239,7 +239,7 @@ func DescribeRun(run *weirv1.Run, reports []*weirv1.Progress, now time.Time) []s
 }
 
 func describeHeader(run *weirv1.Run, now time.Time) string {
-	return fmt.Sprintf("%s  run %d  %s  %s", titleOf(summary.Of(run)), run.GetNumber(), output.Enum(run.GetState()),
+	return fmt.Sprintf("%s  run %d  %s  %s", titleOf(summary.Of(run)), run.GetNumber(), stateOf(run.GetState(), run.GetPruned() != ""),
 		output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now)))
 }
 

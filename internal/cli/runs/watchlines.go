@@ -228,6 +228,9 @@ func milestones(run *weirv1.Run, now time.Time) []milestone {
 	if run.GetState() == weirv1.RunState_RUN_STATE_CANCELLED {
 		outcome = "run was cancelled"
 	}
+	if run.GetPruned() != "" {
+		outcome = "run was pruned (" + run.GetPruned() + ")"
+	}
 	if run.GetStartedAt() != nil {
 		outcome += " after " + output.Duration(Elapsed(run.GetStartedAt(), run.GetEndedAt(), now))
 	}

@@ -21,6 +21,7 @@ const kinds: Record<string, string> = {
   down: 'failed',
   silent: 'failed',
   stopped: 'cancelled',
+  pruned: 'cancelled',
 }
 
 /** stateLabel returns the display name of a state. */

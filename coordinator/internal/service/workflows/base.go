@@ -224,6 +224,9 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	}
 	if rerun {
 		workflow.Reproduce(run, fromRun)
+		if c.Has(state.RuleSearch) && run.Spec == fromRun.Spec && run.Seed == fromRun.Seed && maps.Equal(run.Inputs, fromRun.Inputs) {
+			run.Replays = fromRun.Id
+		}
 		return nil
 	}
 	oldWorkflow, _, err := c.recompile(fromRun)

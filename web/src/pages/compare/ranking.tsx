@@ -17,7 +17,7 @@ export function Ranking({ comparison, order, onHover }: { comparison: Comparison
         width: '80px',
         cell: (i) => (
           <>
-            <StateMark state={comparison.runs?.[i]?.state} /> {comparison.runs?.[i]?.number}
+            <StateMark state={comparison.runs?.[i]?.pruned ? 'pruned' : comparison.runs?.[i]?.state} /> {comparison.runs?.[i]?.number}
           </>
         ),
       },

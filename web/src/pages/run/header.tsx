@@ -8,10 +8,11 @@ import { type Explanation, hasEnded, type Run } from './types'
 export function Header({ run }: { run: Run }) {
   return (
     <span className="run-head">
-      <StateMark state={run.state} />
+      <StateMark state={run.pruned ? 'pruned' : run.state} />
       <span className="run-name">{[run.workflow, run.logged?.name].filter(Boolean).join(' / ')}</span>
       <span>{run.number}</span>
       <span className="run-notes">
+        {run.pruned && <span>pruned {run.pruned}</span>}
         {run.user && <span>{run.user}</span>}
         <Time at={run.submitted_at} />
         {(run.started_at || !run.ended_at) && <Duration from={run.started_at ?? run.submitted_at} to={run.ended_at} />}

@@ -170,10 +170,10 @@ function Detail({ step }: { step: Step }) {
           {children.map((child, i) => (
             // biome-ignore lint/suspicious/noArrayIndexKey: the order of the child runs is stable
             <li className="run-child" key={i} data-best={child === best || undefined} title={child === best ? 'Best run' : undefined}>
-              <StateMark state={child.state} />
+              <StateMark state={child.pruned ? 'pruned' : child.state} />
               {child.number ? <Link href={`/runs/${child.number}`}>run {child.number}</Link> : <span className="faint">not started</span>}
               <MiddleEllipsis text={formatLoopValue(child.each)} />
-              <span className="run-length">{step.children?.score && score(child.outputs?.[step.children.score])}</span>
+              <span className="run-length" title={child.reason}>{child.pruned ? 'pruned' : step.children?.score && score(child.outputs?.[step.children.score])}</span>
             </li>
           ))}
         </ul>

@@ -98,7 +98,7 @@ export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorte
       key: 'state',
       head: '',
       width: '16px',
-      cell: ({ run }) => <StateMark state={run.state} title={run.failure ? `failed: ${run.failure}` : run.state} />,
+      cell: ({ run }) => <StateMark state={run.pruned ? 'pruned' : run.state} title={run.failure ? `failed: ${run.failure}` : undefined} />,
     },
     {
       key: 'workflow',
