@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -30,7 +31,8 @@ func TestRequestLogIsReadableAsTable(t *testing.T) {
 			`{"instances":[{"delay":99,"origin":"JFK","date":""}]}`, `{"instances":[{"delay":3,"origin":"","date":""}]}`,
 		}[i]
 		response, err := client.Answer(t.Context(), &mux.Request{
-			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", Header: mux.Header{JSONBytes: -1},
+			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", RequestID: "r" + strconv.Itoa(i),
+			Header: mux.Header{JSONBytes: -1},
 		})
 		if err != nil || response.Code != 200 {
 			t.Fatalf("%v, %+v", err, response)
@@ -56,15 +58,15 @@ func TestRequestLogIsReadableAsTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.Join(names, " "), "delay origin date weir_time weir_version weir_answer weir_prediction weir_probability_punctual weir_probability_late weir_id weir_record"; got != want {
+	if got, want := strings.Join(names, " "), "delay origin date weir_time weir_version weir_answer weir_prediction weir_probability_punctual weir_probability_late weir_id weir_record weir_request_id"; got != want {
 		t.Errorf("columns %s, want %s", got, want)
 	}
 	var got []string
-	err = source.Read(t.Context(), open, []string{"delay", "origin", "date", "weir_version", "weir_answer", "weir_prediction"}, func(fields []string, _ *dataloader.Place) error {
+	err = source.Read(t.Context(), open, []string{"delay", "origin", "date", "weir_version", "weir_answer", "weir_prediction", "weir_request_id"}, func(fields []string, _ *dataloader.Place) error {
 		got = append(got, strings.Join(fields, ";"))
 		return nil
 	})
-	want := []string{"1.5;ORD;2001-01-14 21:55;3;token;late", "-2;Łódź, PL;2001-01-14 05:00;3;token;punctual", "3;;;3;token;late"}
+	want := []string{"1.5;ORD;2001-01-14 21:55;3;token;late;r0", "-2;Łódź, PL;2001-01-14 05:00;3;token;punctual;r0", "3;;;3;token;late;r2"}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("records %q, %v, want %q", got, err, want)
 	}

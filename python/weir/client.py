@@ -43,6 +43,7 @@ class Answer(Mapping[str, list[Any]]):
         request_id: The ID that the request had, if any.
         explained_columns: The columns of the output `contributions`. Empty unless an explanation was requested.
         explained_classes: The classes whose scores are explained: the second of two classes, or all of them.
+        http_request_id: The `X-Request-Id` header, by which logs and traces identify the request. Feedback cannot use it.
     """
 
     outputs: dict[str, list[Any]]
@@ -56,6 +57,7 @@ class Answer(Mapping[str, list[Any]]):
     request_id: str = ""
     explained_columns: list[str] = field(default_factory=list)
     explained_classes: list[str] = field(default_factory=list)
+    http_request_id: str = field(default="", compare=False)
 
     def __getitem__(self, output: str) -> list[Any]:
         if output not in self.outputs:
@@ -152,6 +154,7 @@ class Client:
         exclude: Iterable[Any] = (),
         by: str = "",
         score: str = "",
+        headers: Mapping[str, str] | None = None,
     ) -> Answer:
         """Request predictions for a batch of records.
 
@@ -170,6 +173,7 @@ class Client:
             exclude: With `top`, the names of items to omit. A search of the catalog also takes one list per record.
             by: With `top`, the column that names the candidates. Default: the catalog's column, or `item`.
             score: With `top`, the class or label to rank by.
+            headers: Further HTTP headers, such as `traceparent` or `X-Request-Id`.
 
         Returns:
             The model's outputs, with one element per record.
@@ -196,7 +200,8 @@ class Client:
             body["parameters"] = {"explain": True}
         if top is not None:
             body.setdefault("parameters", {}).update(top=top, exclude=names, by=by, score=score)
-        header, response = self._request(_path(name, version, "infer"), body, {"Weir-Key": key} if key else {})
+        sent = {**(headers or {}), **({"Weir-Key": key} if key else {})}
+        header, response = self._request(_path(name, version, "infer"), body, sent)
         outputs = {output["name"]: _rows(output["data"], output["shape"]) for output in response["outputs"]}
         parameters = response.get("parameters", {})
         digest = parameters.get("digest", "")
@@ -213,6 +218,7 @@ class Client:
             response.get("id", ""),
             json.loads(parameters.get("explained_columns", "[]")),
             json.loads(parameters.get("explained_classes", "[]")),
+            header.get("X-Request-Id", ""),
         )
 
     def feedback(self, answer: Answer, **values: Any) -> None:

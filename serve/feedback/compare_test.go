@@ -104,6 +104,11 @@ func TestCompareV1Responses(t *testing.T) {
 		want            *weirv1.AnswersCompared
 	}{
 		{`{"predictions":[1,2]}`, `{"predictions":[1,3]}`, numbers},
+		{`{"version":1,"results":[{"value":1},{"value":2}]}`, `{"version":2,"results":[{"value":1},{"value":3}]}`, numbers},
+		{
+			`{"results":[{"label":"a","probabilities":{"a":0.75,"b":0.25},"explanation":[{"bias":1}]}]}`,
+			`{"results":[{"label":"b","probabilities":{"b":0.75,"a":0.25},"explanation":[{"bias":2}]}]}`, classes,
+		},
 		{`{"outputs":[1,2]}`, `{"outputs":[1,3]}`, numbers},
 		{`{"outputs":{"label":["a"],"probabilities":[[0.75,0.25]]}}`, `{"outputs":{"label":["b"],"probabilities":[[0.25,0.75]]}}`, classes},
 		{

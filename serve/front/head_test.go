@@ -11,6 +11,7 @@ var heads = []string{
 	"POST /v2/models/digits/infer HTTP/1.1\r\nHost: localhost:8000\r\nContent-Length: 12\r\nContent-Type: application/json\r\nAccept-Encoding: gzip, deflate\r\nConnection: keep-alive",
 	"GET /v2/health/ready?x=1 HTTP/1.1\r\nhost: [::1]:8000\r\nConnection: close",
 	"POST /x HTTP/1.1\r\nHost: a\r\nInference-Header-Content-Length: 7\r\nweir-key:  user 7 \t\r\ncontent-encoding: gzip\r\nContent-Encoding: br\r\nContent-Length: 0",
+	"POST /x HTTP/1.1\r\nHost: a\r\nx-request-id: 7\r\ntraceparent: 00-1-2-01\r\ntracestate: a=1",
 }
 
 func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
@@ -37,6 +38,7 @@ func FuzzPlainHeadsMeanWhatNetHTTPReads(f *testing.F) {
 			method: r.Method, path: r.URL.EscapedPath(), length: r.ContentLength, contentType: r.Header.Get("Content-Type"),
 			contentEncoding: r.Header.Get("Content-Encoding"), acceptEncoding: r.Header.Get("Accept-Encoding"),
 			jsonLength: r.Header.Get(HeaderLength), key: r.Header.Get(HeaderKey), connectionClose: r.Close,
+			requestID: r.Header.Get("X-Request-Id"), trace: traceContext(r.Header),
 		}
 		if h != want {
 			t.Errorf("%q\ngot  %+v\nwant %+v", text, h, want)

@@ -205,7 +205,7 @@ func TestRoutingByNameAndVersion(t *testing.T) {
 		{"GET", "/v2/health/ready", 200, `{"live":true,"ready":true}`},
 		{"POST", "/v2/health/ready", 405, `{"error":"/v2/health/ready requires GET, got POST"}`},
 		{"GET", "/v1/models", 200, `{"models":["digits"]}`},
-		{"GET", "/nothing", 404, `{"error":"no endpoint at /nothing; use POST /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models"}`},
+		{"GET", "/nothing", 404, `{"error":"no endpoint at /nothing; use POST /v2/models/NAME/predict, /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models"}`},
 	} {
 		code, header, body := c.send(q.method, q.path, "body")
 		if code != q.code || body != q.body {

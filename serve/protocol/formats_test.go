@@ -166,7 +166,7 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, format string,
 			tb.Fatal(err)
 		}
 		r.Protocol, r.Path = GRPC, "ModelInfer"
-	case "rows", "objects", "columns":
+	case "rows", "objects", "columns", "records", "envelope":
 		r.Path = PathPredictV1
 		columns, rows := object{}, []any{}
 		for _, tensor := range t.tensors(m, random, false) {
@@ -187,11 +187,16 @@ func (t *table) write(tb testing.TB, m *Model, random *rand.Rand, format string,
 		if r.Body = marshal(tb, object{"instances": rows}); format == "columns" {
 			r.Body = marshal(tb, object{"inputs": columns})
 		}
+		if format == "records" {
+			r.Path, r.Body = PathPredict, marshal(tb, rows)
+		} else if format == "envelope" {
+			r.Path, r.Body = PathPredict, marshal(tb, object{"records": rows})
+		}
 	}
 	return r
 }
 
-var requestFormats = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", "rows", "objects", "columns"}
+var requestFormats = []string{"JSON", "JSON, data first", "binary", "gRPC", "gRPC, raw", "rows", "objects", "columns", "records", "envelope"}
 
 // randomTable returns records with numbers of all magnitudes, missing values and strings in several scripts.
 func randomTable(m *Model, random *rand.Rand) *table {

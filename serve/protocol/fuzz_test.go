@@ -16,7 +16,7 @@ import (
 // encoding. Allocations must be proportional to the request's size, whatever lengths it declares.
 func FuzzDecode(f *testing.F) {
 	m := houseModel(f, "city", "hour(seen)", "each(tags)")
-	transports := []string{PathInfer, PathPredictV1, "ModelInfer"}
+	transports := []string{PathInfer, PathPredictV1, "ModelInfer", PathPredict}
 	random := rand.New(rand.NewPCG(7, 7))
 	for _, format := range requestFormats {
 		r := randomTable(m, random).write(f, m, random, format, true)

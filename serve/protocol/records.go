@@ -96,7 +96,8 @@ func (rr *recordReader) readEnvelope() error {
 		case r.peek() != '{':
 			err = r.mustBe("context", "an object")
 		default:
-			context, err = r.pos, r.skip()
+			context = r.pos
+			err = r.skip()
 		}
 		return err
 	})

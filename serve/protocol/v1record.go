@@ -89,9 +89,6 @@ func (q *Query) readBase64(t *inputTensor) error {
 // readImported reads the next record's value for an input of an imported model. The first record determines the shape.
 func (q *Query) readImported(t *inputTensor) error {
 	r := &q.reader
-	if r.peek() == '{' {
-		return q.readBase64(t)
-	}
 	if t.count == 1 {
 		shape, err := r.peekShape(len(t.columns[0].Shape) + 1)
 		if err != nil {
@@ -103,6 +100,9 @@ func (q *Query) readImported(t *inputTensor) error {
 		}
 	}
 	n := 0
+	if len(t.shape) == 1 && r.peek() == '{' {
+		return q.readBase64(t)
+	}
 	if len(t.shape) == 1 {
 		return q.readValue(t, t.count-1)
 	}

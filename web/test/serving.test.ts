@@ -95,6 +95,13 @@ test('a candidate is promoted and rolled back from the deployment page', async (
   await expect(page.getByRole('region', { name: 'Deployments' })).toContainText('Version 2 was promoted')
 })
 
+test('the deployment page links to the reference of its JSON endpoint', async ({ page }) => {
+  await page.goto('/serving/fruit')
+  await page.getByRole('link', { name: 'API reference' }).click()
+  await expect(page.getByRole('row', { name: /^colour string or null/ })).toBeVisible()
+  await expect(page.getByText('Classes: apple, plum.')).toBeVisible()
+})
+
 test('trees count rounds, and explain their predictions', async ({ page, checkPage }) => {
   write('fruit.csv', table())
   const trees = workflow

@@ -158,6 +158,8 @@ process   71 on n1 is ready
 process   72 on n2 is loading the model
 follows   price@latest (redeployed whenever the alias moves)
 address   http://node:8000/v2/models/price/infer
+json      http://node:8000/v2/models/price/predict
+docs      http://node:8000/v2/models/price/docs
 
 WHEN       VERSION  EVENT   BY   
 1m00s ago  price@2  trying  ann  gets 10 % of the requests

@@ -70,3 +70,21 @@ func TestSocketInLongPath(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTracingVariablesReachTheGateway(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct {
+		environment, want string
+		changed           bool
+	}{
+		{"PATH=/bin", "", false},
+		{"OTEL_B=x=y SECRET=1 OTEL_A=1", "OTEL_A=1 OTEL_B=x=y", true},
+		{"OTEL_A=1 OTEL_B=x=y", "OTEL_A=1 OTEL_B=x=y", false},
+		{"", "", true},
+	} {
+		changed, err := SetTracing(dir, TracingVariables(strings.Fields(c.environment)))
+		if got := strings.Join(Tracing(dir), " "); err != nil || changed != c.changed || got != c.want {
+			t.Errorf("%q: got %q, changed %v, %v", c.environment, got, changed, err)
+		}
+	}
+}
