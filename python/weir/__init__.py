@@ -12,6 +12,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.client import Answer as Answer
     from weir.client import Client as Client
     from weir.cluster import Cluster as Cluster
+    from weir.cluster import add_schedule as add_schedule
     from weir.cluster import approvals as approvals
     from weir.cluster import deploy as deploy
     from weir.cluster import evaluate as evaluate
@@ -22,6 +23,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.cluster import push as push
     from weir.cluster import run as run
     from weir.cluster import runs as runs
+    from weir.cluster import schedule as schedule
     from weir.cluster import submit as submit
     from weir.cluster import train as train
     from weir.declare import model as model
@@ -42,6 +44,8 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.kinds import Folder as Folder
     from weir.kinds import Model as Model
     from weir.kinds import Table as Table
+    from weir.logical import LogicalTime as LogicalTime
+    from weir.logical import logical_time as logical_time
     from weir.loop import DistributedOptimizer as DistributedOptimizer
     from weir.operators import operator as operator
     from weir.pretrained import features as features
@@ -51,6 +55,7 @@ if TYPE_CHECKING:  # For editors and type checkers. _EXPORTS lists the same name
     from weir.run import Run as Run
     from weir.run import Runs as Runs
     from weir.saving import checkpoint as checkpoint
+    from weir.schedules import Schedule as Schedule
     from weir.task import output as output
     from weir.task import report as report
     from weir.task import should_stop as should_stop
@@ -65,7 +70,7 @@ _EXPORTS = {
     "approval": "Approval",
     "callbacks": "",
     "client": "Answer Client",
-    "cluster": "Cluster approvals deploy evaluate evaluation init models predict push run runs submit train",
+    "cluster": "Cluster add_schedule approvals deploy evaluate evaluation init models predict push run runs schedule submit train",
     "declare": "model",
     "devcluster": "dev",
     "embedding": "Embedding records",
@@ -80,6 +85,8 @@ _EXPORTS = {
     "gpu": "device",
     "reduction": "ordered",
     "saving": "checkpoint",
+    "logical": "LogicalTime logical_time",
+    "schedules": "Schedule",
     "task": "output report should_stop",
     "workflows": "each failure step when workflow",
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import functools
 import inspect
 import json
@@ -20,7 +21,9 @@ from weir.approval import Approval, pending
 from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
+from weir.logical import format_time
 from weir.run import PREFIX, Run, Runs, fetch
+from weir.schedules import Schedule
 from weir.spec import Spec, Workflow
 from weir.transport import Body, ServerPool
 
@@ -87,6 +90,7 @@ class Cluster:
         fresh: bool = False,
         from_run: str | int | Run | None = None,
         like: str | int | Run = "",
+        logical_time: str | dt.date | None = None,
         **more: Any,
     ) -> Run:
         """Submit a workflow. Local input files are uploaded if necessary.
@@ -101,6 +105,8 @@ class Cluster:
             from_run: An earlier run that supplies omitted values and the outputs of unchanged steps. If the workflow
                 has an input named `from_run`, this argument sets that input instead.
             like: An alias of `from_run`.
+            logical_time: The time that the run is for, as in `weir submit --time`. If the workflow has an input of this
+                name, this argument sets that input instead.
             **more: More workflow inputs, such as `data="clicks.csv"`.
 
         Returns:
@@ -117,11 +123,35 @@ class Cluster:
         spec = submission.read(workflow)
         if from_run is not None and re.search(r"""\bfrom_run["']?\s*:""", spec.text):  # The workflow declares such an input.
             more["from_run"], from_run = from_run, None
+        if logical_time is not None and re.search(r"""\blogical_time["']?\s*:""", spec.text):
+            more["logical_time"], logical_time = logical_time, None
         like = aliases.either("from_run", from_run, "like", like or None) or ""
         request = submission.prepare(self, spec, {**(inputs or {}), **more})
         request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like.id if isinstance(like, Run) else str(like)}
         request["settings"] = submission.settings(settings or {})
+        if logical_time:
+            request["time"] = format_time(logical_time)
         return Run(self, self.call("POST", "/runs", request)["run"])
+
+    def add_schedule(self, /, workflow: str | os.PathLike[str] | Workflow | Spec, **inputs: Any) -> Schedule:
+        """Run a workflow whenever a trigger in its `start` field fires. A schedule of the same name is replaced.
+
+        Args:
+            workflow: A `@weir.workflow` function, the path of a YAML file, or YAML text.
+            **inputs: The workflow inputs.
+        """
+        request = submission.prepare(self, submission.read(workflow), inputs)
+        return Schedule(self, self.call("POST", "/schedules", {"run": request})["schedule"]["name"])
+
+    def schedule(self, name: str) -> Schedule:
+        """Return an existing schedule.
+
+        Args:
+            name: The name of the schedule's workflow.
+        """
+        found = Schedule(self, name)
+        found.describe()  # Raises NotFound now instead of on first use.
+        return found
 
     def train(
         self,
@@ -508,6 +538,8 @@ def _on_default_cluster(method: Callable[Concatenate[Cluster, P], T]) -> Callabl
 
 
 submit = _on_default_cluster(Cluster.submit)
+add_schedule = _on_default_cluster(Cluster.add_schedule)
+schedule = _on_default_cluster(Cluster.schedule)
 train = _on_default_cluster(Cluster.train)
 init = _on_default_cluster(Cluster.init)
 run = _on_default_cluster(Cluster.run)

@@ -22,6 +22,7 @@ export const pages: { path: string; page: ComponentType }[] = [
     ['/cluster', 'cluster'],
     ['/schedules', 'schedules'],
     ['/approvals', 'approvals'],
+    ['/schedules/:name', 'schedule'],
     ['/people', 'users'],
   ].flatMap(([path = '', name = '']) => {
     const chunk = load(name)

@@ -31,3 +31,34 @@ steps: {hello: {operator: command, with: {command: [echo, hello], code: none}}}
   await page.getByRole('button', { name: 'Delete', exact: true }).click()
   await expect(row).toHaveCount(0)
 })
+
+test('a backfill fills the grid of intervals by steps', async ({ page, weir, checkPage }) => {
+  const dir = mkdtempSync(join(tmpdir(), 'weir-'))
+  const file = join(dir, 'daily.yaml')
+  writeFileSync(
+    file,
+    `apiVersion: weir/v1
+kind: Workflow
+name: daily
+start: [{cron: "0 3 * * *", zone: Asia/Kolkata}]
+steps:
+  ingest: {operator: command, with: {command: [sh, -c, 'test $WEIR_RUN_DATE != 2025-03-02'], code: none}}
+  report: {operator: command, after: [ingest], with: {command: ['true'], code: none}}
+`,
+  )
+  await weir('schedule', 'add', file)
+  rmSync(dir, { recursive: true })
+  await page.goto('/schedules/daily?to=2025-03-04')
+  await page.getByRole('button', { name: 'Backfill…' }).click()
+  await page.getByLabel('First date').fill('2025-03-01')
+  await page.getByLabel('Last date').fill('2025-03-03')
+  await page.getByRole('button', { name: 'Preview' }).click()
+  await expect(page.getByText('Intervals to run: 3.')).toBeVisible()
+  await checkPage('backfill')
+  await page.getByRole('button', { name: 'Start backfill' }).click()
+  await expect(page.getByText('Last backfill: 3 of 3 done (2 succeeded, 1 failed)')).toBeVisible({ timeout: 30_000 })
+  await expect(page.getByRole('row', { name: /2025-03-02 03:00/ }).getByRole('link', { name: 'ingest failed' })).toBeVisible()
+  await expect(page.getByRole('row', { name: /2025-03-04 03:00/ })).toContainText('no run')
+  await checkPage('intervals')
+  await weir('schedule', 'rm', 'daily')
+})

@@ -181,7 +181,8 @@ function Lineage({ run }: { run: Run }) {
       )}
       {run.schedule && (
         <>
-          Started by schedule <Link href="/schedules">{run.schedule}</Link>
+          Started by schedule <Link href={`/schedules/${run.schedule}`}>{run.schedule}</Link>
+          {run.logical_time ? ` for ${run.logical_time.time}` : ''}
           {run.cause ? `: ${run.cause}` : ''}.{' '}
         </>
       )}

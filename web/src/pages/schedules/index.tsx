@@ -87,7 +87,9 @@ function Row({ schedule }: { schedule: Schedule }) {
   return (
     <li>
       <div className="what">
-        <strong>{name}</strong>
+        <Link href={`/schedules/${name}`}>
+          <strong>{name}</strong>
+        </Link>
         <span>{schedule.described?.join('; ')}</span>
       </div>
       <div className="next">

@@ -1,0 +1,83 @@
+import { Link, useParams } from 'wouter'
+import { type Schemas, useGet } from '../../api'
+import { Button, type DataColumn, DataTable, Duration, Empty, Page, QueryView, StateMark, stateLabel, useParameter } from '../../ui'
+import { BackfillButton, BackfillProgress } from './backfill'
+import './schedule.css'
+
+type Interval = Schemas['Interval']
+
+const pageSize = 50
+
+/** wallClock formats an RFC 3339 time as it is written, in the schedule's zone instead of the browser's. */
+const wallClock = (time = '') => time.slice(0, time.slice(17, 19) === '00' ? 16 : 19).replace('T', ' ')
+
+function summarize(schedule: Schemas['Schedule'] | undefined, intervals: Interval[]): string {
+  if (!schedule) return ''
+  const failed = intervals.filter((interval) => interval.state === 'failed').length
+  const missing = intervals.filter((interval) => !interval.runs && !interval.queued).length
+  const problems = [failed && `${failed} failed`, missing && `${missing} ${missing === 1 ? 'has' : 'have'} no run`].filter(Boolean)
+  const triggers = `${schedule.paused ? 'Paused. Triggers' : 'Triggers'}: ${schedule.described?.join('; ')}.`
+  return problems.length > 0 ? `${triggers} Of the intervals shown, ${problems.join(' and ')}.` : triggers
+}
+
+/** The page of a schedule: a grid of its intervals by steps. */
+export default function Schedule() {
+  const { name = '' } = useParams()
+  const [to, setTo] = useParameter('to')
+  const schedule = useGet('/schedules/{name}', { name }).data?.schedules?.[0]
+  const query = useGet('/schedules/{name}/intervals', { name, to: to || undefined, limit: pageSize })
+  const hasCron = schedule?.starts?.some((start) => start.cron)
+  return (
+    <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={hasCron && <BackfillButton name={name} />}>
+      {schedule?.backfill && <BackfillProgress name={name} backfill={schedule.backfill} />}
+      <QueryView query={query}>
+        {({ intervals = [], steps = [], next_to: older }) =>
+          intervals.length === 0 ? (
+            <Empty command={`weir schedule trigger ${name}`}>No intervals yet. To start a run now:</Empty>
+          ) : (
+            <div className="intervals">
+              <DataTable name="Intervals" rows={intervals} columns={columnsFor(intervals, steps)} />
+              <p>
+                {to && <Button onClick={() => setTo('')}>Newest</Button>} {older && <Button onClick={() => setTo(older)}>Older</Button>}
+              </p>
+            </div>
+          )
+        }
+      </QueryView>
+    </Page>
+  )
+}
+
+function columnsFor(intervals: Interval[], steps: string[]): DataColumn<Interval>[] {
+  return [
+    {
+      head: `Time (${intervals[0]?.logical_time?.zone})`,
+      cell: ({ logical_time: t }) => <span title={`Interval: ${t?.interval_start} to ${t?.interval_end}`}>{wallClock(t?.time)}</span>,
+    },
+    { head: 'Run', cell: (interval) => <RunCell interval={interval} /> },
+    ...steps.map((step) => ({ head: step, cell: (interval: Interval) => <StepCell interval={interval} step={step} /> })),
+    { head: 'Duration', align: 'right', cell: ({ started_at: from, ended_at: to }) => from && <Duration from={from} to={to} /> },
+    { head: 'Failure', cell: (interval) => interval.failure },
+  ]
+}
+
+function RunCell({ interval: { runs = 0, run_number: number, state, queued } }: { interval: Interval }) {
+  if (!runs) return <span className="faint">{queued ? 'queued' : 'no run'}</span>
+  return (
+    <>
+      <StateMark state={state} /> <Link href={`/runs/${number}`}>run {number}</Link>
+      {runs > 1 && <span className="faint"> ({runs} runs)</span>}
+      {queued && <span className="faint"> (queued again)</span>}
+    </>
+  )
+}
+
+function StepCell({ interval, step }: { interval: Interval; step: string }) {
+  const state = interval.steps?.[step]
+  if (!state) return null
+  return (
+    <Link className="step" data-state={state} href={`/runs/${interval.run_number}?step=${step}`}>
+      <StateMark state={state} title={`${step} ${stateLabel(state)}`} />
+    </Link>
+  )
+}
