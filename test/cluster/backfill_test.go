@@ -184,7 +184,7 @@ func TestBackfillDoesNotDelayTheScheduleAndCanBeCancelled(t *testing.T) {
 
 func TestCatchUp(t *testing.T) {
 	t.Parallel()
-	const all, latest = "00:10 succeeded, 00:20 succeeded, 00:30 succeeded", "00:30 succeeded"
+	const all, latest = "00:01 succeeded, 00:02 succeeded, 00:03 succeeded", "00:03 succeeded"
 	for _, test := range []struct{ fields, stop, want string }{
 		{"catch_up: all, deadline: 1m, ", "outage", all},
 		{"catch_up: none, ", "outage", ""},
@@ -193,19 +193,19 @@ func TestCatchUp(t *testing.T) {
 		{"", "pause", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			fields := test.fields + `start: [{cron: "*/10 * * * *"}], ` + quickStep
+			fields := test.fields + `start: [{cron: "1-3 0 * * *"}], ` + quickStep
 			n := newNightly(t, 1, fields)
 			if test.stop == "pause" {
 				n.change(weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE, "")
-				<-time.After(37 * time.Minute)
+				<-time.After(9 * time.Minute)
 				n.put(fields) // A replacement keeps the backlog.
 				n.change(weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME, "")
 			} else {
 				n.stop("c1")
-				<-time.After(37 * time.Minute)
+				<-time.After(9 * time.Minute)
 				n.start(n.peers[0])
 			}
-			<-time.After(90 * time.Second)
+			<-time.After(30 * time.Second)
 			n.wantRuns(test.want)
 		})
 	}
