@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from weir import arrays, frames, graph, transfer
+from weir import arrays, frames, graph, logical, transfer
 from weir import values as json_values
 from weir.errors import NoOutput
 from weir.graph import Expression, Reference, Scope, Step
@@ -183,6 +183,8 @@ class _LocalRun:
                 return self._inputs[names[0]]
             if namespace == "each":
                 return self._loop_variables[".".join(reference.names)]
+            if namespace == "run" and names[0] != "number":
+                return logical.value_of(names[0])
             return 0 if namespace == "run" else ""  # A local run has no number and no failure details.
         produced, name = self.outputs[reference.step], ".".join(reference.names)
         if produced is None:
