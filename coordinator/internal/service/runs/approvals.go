@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
@@ -79,7 +80,7 @@ func (h Handler) DecideApproval(ctx context.Context, request *weirv1.DecideAppro
 		// The step's role replaces the rule that a submitter may change only their own runs.
 		entry := &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_DecideApproval{DecideApproval: decision}}
 		if _, err := c.For(caller.Caller, rbac.Viewer).Execute(ctx, entry); err != nil {
-			return nil, err
+			return nil, leader.UserError(err)
 		}
 		c.View(func(m *state.Machine) { response.Approval = m.DecidedBy(requestID) })
 	}
