@@ -3825,6 +3825,8 @@ type Schedule struct {
 	DeadlineMs uint64 `protobuf:"varint,901,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
 	// The current or last backfill.
 	Backfill *Backfill `protobuf:"bytes,902,opt,name=backfill,proto3" json:"backfill,omitempty"`
+	// The workflow's subscriptions, for events that occur without a compiled run. Since log format 6.
+	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
 	// The registered names behind the values that the request took from its base. Since log format 6.
 	Names         []*NameUse `protobuf:"bytes,270,rep,name=names,proto3" json:"names,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4025,6 +4027,13 @@ func (x *Schedule) GetDeadlineMs() uint64 {
 func (x *Schedule) GetBackfill() *Backfill {
 	if x != nil {
 		return x.Backfill
+	}
+	return nil
+}
+
+func (x *Schedule) GetNotify() []*Subscription {
+	if x != nil {
+		return x.Notify
 	}
 	return nil
 }
@@ -5190,7 +5199,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
@@ -5484,7 +5493,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05alias\x18\x04 \x01(\tR\x05alias\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\".\n" +
 	"\x10SetAliasResponse\x12\x1a\n" +
-	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\x98\a\n" +
+	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xc8\a\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\arequest\x12&\n" +
@@ -5513,7 +5522,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\bcatch_up\x18\x84\a \x01(\tR\acatchUp\x12 \n" +
 	"\vdeadline_ms\x18\x85\a \x01(\x04R\n" +
 	"deadlineMs\x12.\n" +
-	"\bbackfill\x18\x86\a \x01(\v2\x11.weir.v1.BackfillR\bbackfill\x12'\n" +
+	"\bbackfill\x18\x86\a \x01(\v2\x11.weir.v1.BackfillR\bbackfill\x12.\n" +
+	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x12'\n" +
 	"\x05names\x18\x8e\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\"k\n" +
 	"\x05Start\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x12\n" +
@@ -5597,7 +5607,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x85@\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xbfC\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5724,7 +5734,12 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05Track\x12\x15.weir.v1.TrackRequest\x1a\x16.weir.v1.TrackResponse\x12B\n" +
 	"\tSetSecret\x12\x19.weir.v1.SetSecretRequest\x1a\x1a.weir.v1.SetSecretResponse\x12H\n" +
 	"\vListSecrets\x12\x1b.weir.v1.ListSecretsRequest\x1a\x1c.weir.v1.ListSecretsResponse\x12K\n" +
-	"\fRemoveSecret\x12\x1c.weir.v1.RemoveSecretRequest\x1a\x1d.weir.v1.RemoveSecretResponse\x12;\n" +
+	"\fRemoveSecret\x12\x1c.weir.v1.RemoveSecretRequest\x1a\x1d.weir.v1.RemoveSecretResponse\x12Q\n" +
+	"\x0ePutDestination\x12\x1e.weir.v1.PutDestinationRequest\x1a\x1f.weir.v1.PutDestinationResponse\x12W\n" +
+	"\x10ListDestinations\x12 .weir.v1.ListDestinationsRequest\x1a!.weir.v1.ListDestinationsResponse\x12Z\n" +
+	"\x11RemoveDestination\x12!.weir.v1.RemoveDestinationRequest\x1a\".weir.v1.RemoveDestinationResponse\x12T\n" +
+	"\x0fTestDestination\x12\x1f.weir.v1.TestDestinationRequest\x1a .weir.v1.TestDestinationResponse\x12Z\n" +
+	"\x11ListNotifications\x12!.weir.v1.ListNotificationsRequest\x1a\".weir.v1.ListNotificationsResponse\x12;\n" +
 	"\x06BackUp\x12\x16.weir.v1.BackUpRequest\x1a\x17.weir.v1.BackUpResponse0\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
@@ -5850,166 +5865,177 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(RunState)(0),                        // 105: weir.v1.RunState
 	(*ScheduleAuthority)(nil),            // 106: weir.v1.ScheduleAuthority
 	(*Backfill)(nil),                     // 107: weir.v1.Backfill
-	(*NameUse)(nil),                      // 108: weir.v1.NameUse
-	(*LogicalTime)(nil),                  // 109: weir.v1.LogicalTime
-	(*Content)(nil),                      // 110: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 111: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 112: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 113: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 114: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 115: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 116: weir.v1.DecideApprovalRequest
-	(*ListSegmentsRequest)(nil),          // 117: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 118: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 119: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 120: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 121: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 122: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 123: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 124: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 125: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 126: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 127: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 128: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 129: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 130: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 131: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 132: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 133: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 134: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 135: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 136: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 137: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 138: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 139: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 140: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 141: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 142: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 143: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 144: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 145: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 146: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 147: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 148: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 149: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 150: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 151: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 152: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 153: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 154: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 155: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 156: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 157: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 158: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 159: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 160: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 161: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 162: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 163: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 164: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 165: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 166: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 167: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 168: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 169: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 170: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 171: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 172: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 173: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 174: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 175: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 176: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 177: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 178: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 179: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 180: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 181: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 182: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 183: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 184: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 185: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 186: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 187: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 188: weir.v1.RemoveSecretRequest
-	(*BackUpRequest)(nil),                // 189: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 190: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 191: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 192: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 193: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 194: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),         // 195: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 196: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 197: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 198: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 199: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 200: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 201: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 202: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 203: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 204: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 205: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 206: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 207: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 208: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 209: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 210: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 211: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 212: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 213: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 214: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 215: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 216: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 217: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 218: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 219: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 220: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 221: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 222: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 223: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 224: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 225: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 226: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 227: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 228: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 229: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 230: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 231: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 232: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 233: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 234: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 235: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 236: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 237: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 238: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 239: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 240: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 241: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 242: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 243: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 244: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 245: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 246: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 247: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 248: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 249: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 250: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 251: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 252: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 253: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 254: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 255: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 256: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 257: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 258: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 259: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 260: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 261: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 262: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 263: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 264: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 265: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 266: weir.v1.RemoveSecretResponse
-	(*BackUpResponse)(nil),               // 267: weir.v1.BackUpResponse
+	(*Subscription)(nil),                 // 108: weir.v1.Subscription
+	(*NameUse)(nil),                      // 109: weir.v1.NameUse
+	(*LogicalTime)(nil),                  // 110: weir.v1.LogicalTime
+	(*Content)(nil),                      // 111: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 112: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 113: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 114: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 115: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 116: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 117: weir.v1.DecideApprovalRequest
+	(*ListSegmentsRequest)(nil),          // 118: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 119: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 120: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 121: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 122: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 123: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 124: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 125: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 126: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 127: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 128: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 129: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 130: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 131: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 132: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 133: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 134: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 135: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 136: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 137: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 138: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 139: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 140: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 141: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 142: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 143: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 144: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 145: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 146: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 147: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 148: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 149: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 150: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 151: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 152: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 153: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 154: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 155: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 156: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 157: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 158: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 159: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 160: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 161: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 162: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 163: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 164: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 165: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 166: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 167: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 168: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 169: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 170: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 171: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 172: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 173: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 174: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 175: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 176: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 177: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 178: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 179: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 180: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 181: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 182: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 183: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 184: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 185: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 186: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 187: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 188: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 189: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 190: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 191: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 192: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 193: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 194: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 195: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 196: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 197: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 198: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 199: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 200: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),         // 201: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 202: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 203: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 204: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 205: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 206: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 207: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 208: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 209: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 210: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 211: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 212: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 213: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 214: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 215: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 216: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 217: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 218: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 219: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 220: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 221: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 222: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 223: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 224: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 225: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 226: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 227: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 228: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 229: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 230: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 231: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 232: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 233: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 234: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 235: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 236: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 237: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 238: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 239: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 240: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 241: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 242: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 243: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 244: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 245: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 246: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 247: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 248: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 249: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 250: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 251: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 252: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 253: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 254: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 255: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 256: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 257: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 258: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 259: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 260: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 261: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 262: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 263: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 264: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 265: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 266: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 267: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 268: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 269: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 270: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 271: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 272: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 273: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 274: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 275: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 276: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 277: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 278: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6070,250 +6096,261 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	105, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
 	106, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
 	107, // 57: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	108, // 58: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	94,  // 59: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	108, // 60: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	109, // 61: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	94,  // 62: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
-	3,   // 63: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 64: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 65: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 66: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 67: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 68: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	110, // 69: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 70: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 71: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	111, // 72: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	94,  // 73: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 74: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 75: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	112, // 76: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 77: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 78: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	113, // 79: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	114, // 80: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 81: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 82: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 83: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	115, // 84: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	116, // 85: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	15,  // 86: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	117, // 87: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	118, // 88: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	119, // 89: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 90: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	120, // 91: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	121, // 92: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	122, // 93: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	123, // 94: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	124, // 95: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	125, // 96: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	126, // 97: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	127, // 98: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	128, // 99: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	129, // 100: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 101: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	130, // 102: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	131, // 103: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	132, // 104: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 105: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	133, // 106: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	134, // 107: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	135, // 108: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	136, // 109: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	137, // 110: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	138, // 111: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	139, // 112: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 113: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 114: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	140, // 115: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 116: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 117: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 118: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 119: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 120: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	141, // 121: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	142, // 122: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	143, // 123: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	144, // 124: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	145, // 125: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	146, // 126: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	147, // 127: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	148, // 128: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	149, // 129: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 130: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	150, // 131: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	151, // 132: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	152, // 133: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	153, // 134: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	154, // 135: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	155, // 136: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 137: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	156, // 138: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 139: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 140: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	157, // 141: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	158, // 142: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	159, // 143: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	160, // 144: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 145: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 146: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 147: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 148: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	161, // 149: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 150: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 151: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 152: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	162, // 153: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	163, // 154: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	164, // 155: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	165, // 156: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	166, // 157: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	167, // 158: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 159: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 160: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 161: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 162: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 163: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	168, // 164: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	169, // 165: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	170, // 166: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	171, // 167: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	172, // 168: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	173, // 169: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	174, // 170: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	175, // 171: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	176, // 172: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	177, // 173: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	178, // 174: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	179, // 175: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	180, // 176: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	181, // 177: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	182, // 178: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	183, // 179: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	184, // 180: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	185, // 181: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	186, // 182: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	187, // 183: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	188, // 184: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	189, // 185: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 186: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	190, // 187: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 188: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 189: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	191, // 190: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	192, // 191: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 192: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 193: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 194: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	193, // 195: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	194, // 196: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 197: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	195, // 198: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	196, // 199: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	197, // 200: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 201: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	198, // 202: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	199, // 203: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	200, // 204: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	201, // 205: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	202, // 206: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	203, // 207: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	204, // 208: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	205, // 209: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	206, // 210: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	207, // 211: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 212: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	208, // 213: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	209, // 214: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	210, // 215: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 216: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	211, // 217: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	212, // 218: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	213, // 219: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	214, // 220: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	215, // 221: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	216, // 222: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	217, // 223: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 224: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 225: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	218, // 226: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 227: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 228: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 229: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 230: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 231: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	219, // 232: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	220, // 233: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	221, // 234: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	222, // 235: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	223, // 236: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	224, // 237: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	225, // 238: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	226, // 239: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	227, // 240: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 241: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	228, // 242: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	229, // 243: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	230, // 244: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	231, // 245: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	232, // 246: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	233, // 247: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 248: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	234, // 249: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 250: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 251: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	235, // 252: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	236, // 253: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	237, // 254: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	238, // 255: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 256: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 257: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 258: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 259: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	239, // 260: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 261: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 262: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 263: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	240, // 264: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	241, // 265: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	242, // 266: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	243, // 267: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	244, // 268: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	245, // 269: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 270: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 271: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 272: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 273: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 274: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	246, // 275: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	247, // 276: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	248, // 277: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	249, // 278: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	250, // 279: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	251, // 280: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	252, // 281: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	253, // 282: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	254, // 283: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	255, // 284: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	256, // 285: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	257, // 286: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	258, // 287: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	259, // 288: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	260, // 289: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	261, // 290: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	262, // 291: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	263, // 292: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	264, // 293: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	265, // 294: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	266, // 295: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	267, // 296: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	186, // [186:297] is the sub-list for method output_type
-	75,  // [75:186] is the sub-list for method input_type
-	75,  // [75:75] is the sub-list for extension type_name
-	75,  // [75:75] is the sub-list for extension extendee
-	0,   // [0:75] is the sub-list for field type_name
+	108, // 58: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	109, // 59: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	94,  // 60: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	109, // 61: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	110, // 62: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	94,  // 63: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 64: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 65: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	56,  // 66: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 67: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	85,  // 68: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	68,  // 69: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	111, // 70: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	74,  // 71: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	75,  // 72: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	112, // 73: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	94,  // 74: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	75,  // 75: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 76: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	113, // 77: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 78: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 79: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	114, // 80: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	115, // 81: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 82: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 83: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 84: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	116, // 85: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	117, // 86: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	15,  // 87: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	118, // 88: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	119, // 89: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	120, // 90: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 91: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	121, // 92: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	122, // 93: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	123, // 94: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	124, // 95: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	125, // 96: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	126, // 97: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	127, // 98: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	128, // 99: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	129, // 100: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	130, // 101: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 102: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	131, // 103: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	132, // 104: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	133, // 105: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 106: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	134, // 107: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	135, // 108: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	136, // 109: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	137, // 110: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	138, // 111: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	139, // 112: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	140, // 113: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 114: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 115: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	141, // 116: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 117: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 118: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 119: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 120: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 121: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	142, // 122: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	143, // 123: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	144, // 124: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	145, // 125: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	146, // 126: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	147, // 127: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	148, // 128: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	149, // 129: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	150, // 130: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 131: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	151, // 132: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	152, // 133: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	153, // 134: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	154, // 135: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	155, // 136: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	156, // 137: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 138: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	157, // 139: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 140: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 141: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	158, // 142: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	159, // 143: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	160, // 144: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	161, // 145: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 146: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 147: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 148: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 149: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	162, // 150: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	59,  // 151: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	61,  // 152: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	63,  // 153: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	163, // 154: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	164, // 155: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	165, // 156: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	166, // 157: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	167, // 158: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	168, // 159: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	65,  // 160: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	67,  // 161: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	70,  // 162: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	72,  // 163: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	76,  // 164: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	169, // 165: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	170, // 166: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	171, // 167: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	172, // 168: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	173, // 169: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	174, // 170: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	175, // 171: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	176, // 172: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	177, // 173: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	178, // 174: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	179, // 175: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	180, // 176: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	181, // 177: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	182, // 178: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	183, // 179: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	184, // 180: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	185, // 181: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	186, // 182: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	187, // 183: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	188, // 184: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	189, // 185: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	190, // 186: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	191, // 187: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	192, // 188: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	193, // 189: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	194, // 190: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	195, // 191: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 192: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	196, // 193: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 194: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 195: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	197, // 196: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	198, // 197: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 198: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 199: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 200: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	199, // 201: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	200, // 202: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 203: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	201, // 204: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	202, // 205: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	203, // 206: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 207: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	204, // 208: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	205, // 209: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	206, // 210: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	207, // 211: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	208, // 212: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	209, // 213: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	210, // 214: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	211, // 215: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	212, // 216: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	213, // 217: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 218: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	214, // 219: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	215, // 220: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	216, // 221: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 222: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	217, // 223: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	218, // 224: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	219, // 225: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	220, // 226: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	221, // 227: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	222, // 228: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	223, // 229: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 230: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 231: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	224, // 232: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 233: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 234: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 235: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 236: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 237: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	225, // 238: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	226, // 239: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	227, // 240: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	228, // 241: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	229, // 242: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	230, // 243: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	231, // 244: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	232, // 245: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	233, // 246: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 247: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	234, // 248: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	235, // 249: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	236, // 250: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	237, // 251: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	238, // 252: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	239, // 253: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 254: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	240, // 255: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 256: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 257: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	241, // 258: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	242, // 259: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	243, // 260: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	244, // 261: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 262: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 263: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 264: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 265: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	245, // 266: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	60,  // 267: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	62,  // 268: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	64,  // 269: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	246, // 270: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	247, // 271: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	248, // 272: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	249, // 273: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	250, // 274: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	251, // 275: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	66,  // 276: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	69,  // 277: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	71,  // 278: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	73,  // 279: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	77,  // 280: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	252, // 281: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	253, // 282: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	254, // 283: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	255, // 284: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	256, // 285: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	257, // 286: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	258, // 287: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	259, // 288: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	260, // 289: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	261, // 290: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	262, // 291: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	263, // 292: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	264, // 293: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	265, // 294: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	266, // 295: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	267, // 296: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	268, // 297: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	269, // 298: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	270, // 299: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	271, // 300: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	272, // 301: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	273, // 302: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	274, // 303: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	275, // 304: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	276, // 305: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	277, // 306: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	278, // 307: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	192, // [192:308] is the sub-list for method output_type
+	76,  // [76:192] is the sub-list for method input_type
+	76,  // [76:76] is the sub-list for extension type_name
+	76,  // [76:76] is the sub-list for extension extendee
+	0,   // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6342,6 +6379,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_loops_proto_init()
 	file_weir_v1_needs_proto_init()
 	file_weir_v1_nodes_proto_init()
+	file_weir_v1_notify_proto_init()
 	file_weir_v1_overview_proto_init()
 	file_weir_v1_people_proto_init()
 	file_weir_v1_points_proto_init()

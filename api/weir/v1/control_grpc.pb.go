@@ -131,6 +131,11 @@ const (
 	Control_SetSecret_FullMethodName            = "/weir.v1.Control/SetSecret"
 	Control_ListSecrets_FullMethodName          = "/weir.v1.Control/ListSecrets"
 	Control_RemoveSecret_FullMethodName         = "/weir.v1.Control/RemoveSecret"
+	Control_PutDestination_FullMethodName       = "/weir.v1.Control/PutDestination"
+	Control_ListDestinations_FullMethodName     = "/weir.v1.Control/ListDestinations"
+	Control_RemoveDestination_FullMethodName    = "/weir.v1.Control/RemoveDestination"
+	Control_TestDestination_FullMethodName      = "/weir.v1.Control/TestDestination"
+	Control_ListNotifications_FullMethodName    = "/weir.v1.Control/ListNotifications"
 	Control_BackUp_FullMethodName               = "/weir.v1.Control/BackUp"
 )
 
@@ -345,6 +350,14 @@ type ControlClient interface {
 	SetSecret(ctx context.Context, in *SetSecretRequest, opts ...grpc.CallOption) (*SetSecretResponse, error)
 	ListSecrets(ctx context.Context, in *ListSecretsRequest, opts ...grpc.CallOption) (*ListSecretsResponse, error)
 	RemoveSecret(ctx context.Context, in *RemoveSecretRequest, opts ...grpc.CallOption) (*RemoveSecretResponse, error)
+	// Creates or replaces a webhook destination, which workflows and deployments reference by name.
+	PutDestination(ctx context.Context, in *PutDestinationRequest, opts ...grpc.CallOption) (*PutDestinationResponse, error)
+	ListDestinations(ctx context.Context, in *ListDestinationsRequest, opts ...grpc.CallOption) (*ListDestinationsResponse, error)
+	RemoveDestination(ctx context.Context, in *RemoveDestinationRequest, opts ...grpc.CallOption) (*RemoveDestinationResponse, error)
+	// Sends a test message to a destination, once and without queueing it.
+	TestDestination(ctx context.Context, in *TestDestinationRequest, opts ...grpc.CallOption) (*TestDestinationResponse, error)
+	// Lists pending and recent notifications.
+	ListNotifications(ctx context.Context, in *ListNotificationsRequest, opts ...grpc.CallOption) (*ListNotificationsResponse, error)
 	// Streams an online backup of the coordinators' state.
 	BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error)
 }
@@ -1520,6 +1533,56 @@ func (c *controlClient) RemoveSecret(ctx context.Context, in *RemoveSecretReques
 	return out, nil
 }
 
+func (c *controlClient) PutDestination(ctx context.Context, in *PutDestinationRequest, opts ...grpc.CallOption) (*PutDestinationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PutDestinationResponse)
+	err := c.cc.Invoke(ctx, Control_PutDestination_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListDestinations(ctx context.Context, in *ListDestinationsRequest, opts ...grpc.CallOption) (*ListDestinationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDestinationsResponse)
+	err := c.cc.Invoke(ctx, Control_ListDestinations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) RemoveDestination(ctx context.Context, in *RemoveDestinationRequest, opts ...grpc.CallOption) (*RemoveDestinationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveDestinationResponse)
+	err := c.cc.Invoke(ctx, Control_RemoveDestination_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) TestDestination(ctx context.Context, in *TestDestinationRequest, opts ...grpc.CallOption) (*TestDestinationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TestDestinationResponse)
+	err := c.cc.Invoke(ctx, Control_TestDestination_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) ListNotifications(ctx context.Context, in *ListNotificationsRequest, opts ...grpc.CallOption) (*ListNotificationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListNotificationsResponse)
+	err := c.cc.Invoke(ctx, Control_ListNotifications_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controlClient) BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Control_ServiceDesc.Streams[7], Control_BackUp_FullMethodName, cOpts...)
@@ -1750,6 +1813,14 @@ type ControlServer interface {
 	SetSecret(context.Context, *SetSecretRequest) (*SetSecretResponse, error)
 	ListSecrets(context.Context, *ListSecretsRequest) (*ListSecretsResponse, error)
 	RemoveSecret(context.Context, *RemoveSecretRequest) (*RemoveSecretResponse, error)
+	// Creates or replaces a webhook destination, which workflows and deployments reference by name.
+	PutDestination(context.Context, *PutDestinationRequest) (*PutDestinationResponse, error)
+	ListDestinations(context.Context, *ListDestinationsRequest) (*ListDestinationsResponse, error)
+	RemoveDestination(context.Context, *RemoveDestinationRequest) (*RemoveDestinationResponse, error)
+	// Sends a test message to a destination, once and without queueing it.
+	TestDestination(context.Context, *TestDestinationRequest) (*TestDestinationResponse, error)
+	// Lists pending and recent notifications.
+	ListNotifications(context.Context, *ListNotificationsRequest) (*ListNotificationsResponse, error)
 	// Streams an online backup of the coordinators' state.
 	BackUp(*BackUpRequest, grpc.ServerStreamingServer[BackUpResponse]) error
 	mustEmbedUnimplementedControlServer()
@@ -2091,6 +2162,21 @@ func (UnimplementedControlServer) ListSecrets(context.Context, *ListSecretsReque
 }
 func (UnimplementedControlServer) RemoveSecret(context.Context, *RemoveSecretRequest) (*RemoveSecretResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveSecret not implemented")
+}
+func (UnimplementedControlServer) PutDestination(context.Context, *PutDestinationRequest) (*PutDestinationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PutDestination not implemented")
+}
+func (UnimplementedControlServer) ListDestinations(context.Context, *ListDestinationsRequest) (*ListDestinationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDestinations not implemented")
+}
+func (UnimplementedControlServer) RemoveDestination(context.Context, *RemoveDestinationRequest) (*RemoveDestinationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveDestination not implemented")
+}
+func (UnimplementedControlServer) TestDestination(context.Context, *TestDestinationRequest) (*TestDestinationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TestDestination not implemented")
+}
+func (UnimplementedControlServer) ListNotifications(context.Context, *ListNotificationsRequest) (*ListNotificationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListNotifications not implemented")
 }
 func (UnimplementedControlServer) BackUp(*BackUpRequest, grpc.ServerStreamingServer[BackUpResponse]) error {
 	return status.Error(codes.Unimplemented, "method BackUp not implemented")
@@ -4047,6 +4133,96 @@ func _Control_RemoveSecret_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Control_PutDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PutDestinationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).PutDestination(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_PutDestination_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).PutDestination(ctx, req.(*PutDestinationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListDestinations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDestinationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListDestinations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListDestinations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListDestinations(ctx, req.(*ListDestinationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_RemoveDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveDestinationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).RemoveDestination(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_RemoveDestination_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).RemoveDestination(ctx, req.(*RemoveDestinationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_TestDestination_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TestDestinationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).TestDestination(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_TestDestination_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).TestDestination(ctx, req.(*TestDestinationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_ListNotifications_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListNotificationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).ListNotifications(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_ListNotifications_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).ListNotifications(ctx, req.(*ListNotificationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Control_BackUp_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackUpRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -4476,6 +4652,26 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveSecret",
 			Handler:    _Control_RemoveSecret_Handler,
+		},
+		{
+			MethodName: "PutDestination",
+			Handler:    _Control_PutDestination_Handler,
+		},
+		{
+			MethodName: "ListDestinations",
+			Handler:    _Control_ListDestinations_Handler,
+		},
+		{
+			MethodName: "RemoveDestination",
+			Handler:    _Control_RemoveDestination_Handler,
+		},
+		{
+			MethodName: "TestDestination",
+			Handler:    _Control_TestDestination_Handler,
+		},
+		{
+			MethodName: "ListNotifications",
+			Handler:    _Control_ListNotifications_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -104,6 +104,7 @@ type Entry struct {
 	//	*Entry_RunsPurged
 	//	*Entry_SetStoreQuota
 	//	*Entry_ChangeLoop
+	//	*Entry_Notify
 	//	*Entry_AppendSegments
 	//	*Entry_EndStream
 	//	*Entry_UpdateSearch
@@ -749,6 +750,15 @@ func (x *Entry) GetChangeLoop() *LoopChange {
 	return nil
 }
 
+func (x *Entry) GetNotify() *NotifyChange {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_Notify); ok {
+			return x.Notify
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetAppendSegments() *StreamAppend {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_AppendSegments); ok {
@@ -1053,6 +1063,10 @@ type Entry_ChangeLoop struct {
 	ChangeLoop *LoopChange `protobuf:"bytes,940,opt,name=change_loop,json=changeLoop,proto3,oneof"`
 }
 
+type Entry_Notify struct {
+	Notify *NotifyChange `protobuf:"bytes,915,opt,name=notify,proto3,oneof"`
+}
+
 type Entry_AppendSegments struct {
 	AppendSegments *StreamAppend `protobuf:"bytes,810,opt,name=append_segments,json=appendSegments,proto3,oneof"`
 }
@@ -1188,6 +1202,8 @@ func (*Entry_RunsPurged) isEntry_Command() {}
 func (*Entry_SetStoreQuota) isEntry_Command() {}
 
 func (*Entry_ChangeLoop) isEntry_Command() {}
+
+func (*Entry_Notify) isEntry_Command() {}
 
 func (*Entry_AppendSegments) isEntry_Command() {}
 
@@ -2996,7 +3012,8 @@ type ClusterState struct {
 	Usage         *Usage         `protobuf:"bytes,191,opt,name=usage,proto3" json:"usage,omitempty"`
 	Heads         *Heads         `protobuf:"bytes,192,opt,name=heads,proto3" json:"heads,omitempty"`
 	// Since log format 6.
-	Store *StoreState `protobuf:"bytes,380,opt,name=store,proto3" json:"store,omitempty"`
+	Store    *StoreState `protobuf:"bytes,380,opt,name=store,proto3" json:"store,omitempty"`
+	Outboxes *Outboxes   `protobuf:"bytes,915,opt,name=outboxes,proto3" json:"outboxes,omitempty"`
 	// The newest log format of the release that created the cluster; 0 if that was before format 6.
 	FoundedFormat uint32 `protobuf:"varint,193,opt,name=founded_format,json=foundedFormat,proto3" json:"founded_format,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3204,6 +3221,13 @@ func (x *ClusterState) GetHeads() *Heads {
 func (x *ClusterState) GetStore() *StoreState {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *ClusterState) GetOutboxes() *Outboxes {
+	if x != nil {
+		return x.Outboxes
 	}
 	return nil
 }
@@ -4009,7 +4033,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x93\x1e\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xc5\x1e\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4096,7 +4120,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"runsPurged\x12H\n" +
 	"\x0fset_store_quota\x18\xfe\x02 \x01(\v2\x1d.weir.v1.SetStoreQuotaRequestH\x00R\rsetStoreQuota\x127\n" +
 	"\vchange_loop\x18\xac\a \x01(\v2\x13.weir.v1.LoopChangeH\x00R\n" +
-	"changeLoop\x12A\n" +
+	"changeLoop\x120\n" +
+	"\x06notify\x18\x93\a \x01(\v2\x15.weir.v1.NotifyChangeH\x00R\x06notify\x12A\n" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x124\n" +
 	"\n" +
 	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStream\x12=\n" +
@@ -4239,7 +4264,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aserving\x18\x04 \x01(\v2\x16.weir.v1.ServingStatusH\x00R\aserving\x12\x1b\n" +
 	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayieldedB\n" +
 	"\n" +
-	"\bdelivery\"\xb9\t\n" +
+	"\bdelivery\"\xe9\t\n" +
 	"\fClusterState\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12 \n" +
@@ -4267,7 +4292,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x0equeue_settings\x18\xbe\x01 \x01(\v2\x16.weir.v1.QueueSettingsR\rqueueSettings\x12%\n" +
 	"\x05usage\x18\xbf\x01 \x01(\v2\x0e.weir.v1.UsageR\x05usage\x12%\n" +
 	"\x05heads\x18\xc0\x01 \x01(\v2\x0e.weir.v1.HeadsR\x05heads\x12*\n" +
-	"\x05store\x18\xfc\x02 \x01(\v2\x13.weir.v1.StoreStateR\x05store\x12&\n" +
+	"\x05store\x18\xfc\x02 \x01(\v2\x13.weir.v1.StoreStateR\x05store\x12.\n" +
+	"\boutboxes\x18\x93\a \x01(\v2\x11.weir.v1.OutboxesR\boutboxes\x12&\n" +
 	"\x0efounded_format\x18\xc1\x01 \x01(\rR\rfoundedFormat\"\xfa\x01\n" +
 	"\x04Base\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
@@ -4447,32 +4473,34 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunsPurged)(nil),              // 78: weir.v1.RunsPurged
 	(*SetStoreQuotaRequest)(nil),    // 79: weir.v1.SetStoreQuotaRequest
 	(*LoopChange)(nil),              // 80: weir.v1.LoopChange
-	(*StreamAppend)(nil),            // 81: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 82: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 83: weir.v1.SearchUpdate
-	(*Coordinator)(nil),             // 84: weir.v1.Coordinator
-	(*Layout)(nil),                  // 85: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 86: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 87: weir.v1.Step
-	(*InputFile)(nil),               // 88: weir.v1.InputFile
-	(*Content)(nil),                 // 89: weir.v1.Content
-	(*NameUse)(nil),                 // 90: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 91: weir.v1.StreamRewind
-	(*Resources)(nil),               // 92: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 93: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 94: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 95: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 96: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 97: weir.v1.ModelVersion
-	(*Access)(nil),                  // 98: weir.v1.Access
-	(*LogArchive)(nil),              // 99: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 100: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 101: weir.v1.StoreState
-	(RunState)(0),                   // 102: weir.v1.RunState
-	(*LoggedData)(nil),              // 103: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 104: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 105: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 106: weir.v1.LoggedMetric
+	(*NotifyChange)(nil),            // 81: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 82: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 83: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 84: weir.v1.SearchUpdate
+	(*Coordinator)(nil),             // 85: weir.v1.Coordinator
+	(*Layout)(nil),                  // 86: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 87: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 88: weir.v1.Step
+	(*InputFile)(nil),               // 89: weir.v1.InputFile
+	(*Content)(nil),                 // 90: weir.v1.Content
+	(*NameUse)(nil),                 // 91: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 92: weir.v1.StreamRewind
+	(*Resources)(nil),               // 93: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 94: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 95: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 96: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 97: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 98: weir.v1.ModelVersion
+	(*Access)(nil),                  // 99: weir.v1.Access
+	(*LogArchive)(nil),              // 100: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 101: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 102: weir.v1.StoreState
+	(*Outboxes)(nil),                // 103: weir.v1.Outboxes
+	(RunState)(0),                   // 104: weir.v1.RunState
+	(*LoggedData)(nil),              // 105: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 106: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 107: weir.v1.RunRecord
+	(*LoggedMetric)(nil),            // 108: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4536,79 +4564,81 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	78,  // 58: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
 	79,  // 59: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
 	80,  // 60: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	81,  // 61: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	82,  // 62: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	83,  // 63: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	84,  // 64: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 65: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	64,  // 66: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 67: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 68: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	85,  // 69: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	86,  // 70: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 71: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 72: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 73: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 74: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 75: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	84,  // 76: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	87,  // 77: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 78: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	88,  // 79: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	89,  // 80: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	90,  // 81: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	91,  // 82: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	92,  // 83: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 84: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 85: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 86: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	92,  // 87: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	92,  // 88: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 89: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	93,  // 90: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	94,  // 91: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	95,  // 92: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 93: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	96,  // 94: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	97,  // 95: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 96: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 97: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 98: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	96,  // 99: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	84,  // 100: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 101: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 102: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 103: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 104: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	96,  // 105: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	98,  // 106: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	99,  // 107: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	65,  // 108: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	100, // 109: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	68,  // 110: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	69,  // 111: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	70,  // 112: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	101, // 113: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	39,  // 114: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 115: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 116: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	102, // 117: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 118: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 119: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 120: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 121: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	103, // 122: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	104, // 123: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 124: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	105, // 125: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 126: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 127: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	106, // 128: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	129, // [129:129] is the sub-list for method output_type
-	129, // [129:129] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	81,  // 61: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	82,  // 62: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	83,  // 63: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	84,  // 64: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	85,  // 65: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	49,  // 66: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	64,  // 67: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	44,  // 68: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	3,   // 69: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	86,  // 70: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	87,  // 71: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 72: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	37,  // 73: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 74: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	45,  // 75: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 76: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	85,  // 77: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	88,  // 78: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	38,  // 79: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	89,  // 80: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	90,  // 81: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	91,  // 82: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	92,  // 83: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	93,  // 84: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 85: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 86: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 87: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	93,  // 88: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	93,  // 89: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 90: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	94,  // 91: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	95,  // 92: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	96,  // 93: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	45,  // 94: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	97,  // 95: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	98,  // 96: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	49,  // 97: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 98: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 99: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	97,  // 100: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	85,  // 101: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 102: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 103: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	53,  // 104: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	56,  // 105: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	97,  // 106: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	99,  // 107: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	100, // 108: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	65,  // 109: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	101, // 110: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	68,  // 111: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	69,  // 112: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	70,  // 113: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	102, // 114: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	103, // 115: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	39,  // 116: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 117: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	30,  // 118: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	104, // 119: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	44,  // 120: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	40,  // 121: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	41,  // 122: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	42,  // 123: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	105, // 124: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	106, // 125: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	44,  // 126: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	107, // 127: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	43,  // 128: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	44,  // 129: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	108, // 130: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	131, // [131:131] is the sub-list for method output_type
+	131, // [131:131] is the sub-list for method input_type
+	131, // [131:131] is the sub-list for extension type_name
+	131, // [131:131] is the sub-list for extension extendee
+	0,   // [0:131] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4628,6 +4658,7 @@ func file_weir_v1_log_proto_init() {
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_loops_proto_init()
 	file_weir_v1_nodes_proto_init()
+	file_weir_v1_notify_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_queue_proto_init()
 	file_weir_v1_run_proto_init()
@@ -4703,6 +4734,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_RunsPurged)(nil),
 		(*Entry_SetStoreQuota)(nil),
 		(*Entry_ChangeLoop)(nil),
+		(*Entry_Notify)(nil),
 		(*Entry_AppendSegments)(nil),
 		(*Entry_EndStream)(nil),
 		(*Entry_UpdateSearch)(nil),

@@ -2999,6 +2999,8 @@ type Run struct {
 	Fresh bool `protobuf:"varint,90,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// The users who have retried the run with other inputs or settings, if it needs approval. Since log format 6.
 	Editors []string `protobuf:"bytes,930,rep,name=editors,proto3" json:"editors,omitempty"`
+	// Where the run's events are sent. A child run has none. Since log format 6.
+	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
 	// Data that programs have logged to the run.
 	Logged   *Logged  `protobuf:"bytes,92,opt,name=logged,proto3" json:"logged,omitempty"`
 	Priority Priority `protobuf:"varint,190,opt,name=priority,proto3,enum=weir.v1.Priority" json:"priority,omitempty"`
@@ -3388,6 +3390,13 @@ func (x *Run) GetFresh() bool {
 func (x *Run) GetEditors() []string {
 	if x != nil {
 		return x.Editors
+	}
+	return nil
+}
+
+func (x *Run) GetNotify() []*Subscription {
+	if x != nil {
+		return x.Notify
 	}
 	return nil
 }
@@ -4381,7 +4390,11 @@ type DeploymentSettings struct {
 	// The labels that feedback supplies for logged requests, sorted by name. Since log format 6.
 	Labels []*LabelWindow `protobuf:"bytes,600,rep,name=labels,proto3" json:"labels,omitempty"`
 	// The deployment has labels, or had them. Since log format 6.
-	Labeled       bool `protobuf:"varint,601,opt,name=labeled,proto3" json:"labeled,omitempty"`
+	Labeled bool `protobuf:"varint,601,opt,name=labeled,proto3" json:"labeled,omitempty"`
+	// Where the deployment's events are sent. Since log format 6, as is the next field.
+	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
+	// The latest alert of each event, without its cause. It suppresses repetitions.
+	Alerts        []*DeploymentCondition `protobuf:"bytes,916,rep,name=alerts,proto3" json:"alerts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4491,6 +4504,20 @@ func (x *DeploymentSettings) GetLabeled() bool {
 		return x.Labeled
 	}
 	return false
+}
+
+func (x *DeploymentSettings) GetNotify() []*Subscription {
+	if x != nil {
+		return x.Notify
+	}
+	return nil
+}
+
+func (x *DeploymentSettings) GetAlerts() []*DeploymentCondition {
+	if x != nil {
+		return x.Alerts
+	}
+	return nil
 }
 
 // DeploymentNote is an entry in a deployment's history.
@@ -5635,7 +5662,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5907,7 +5934,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xd7\x12\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x87\x13\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -5967,7 +5994,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04code\x18* \x03(\v2\x13.weir.v1.CodeFolderR\x04code\x12\x14\n" +
 	"\x05packs\x18+ \x01(\bR\x05packs\x12\x14\n" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x19\n" +
-	"\aeditors\x18\xa2\a \x03(\tR\aeditors\x12'\n" +
+	"\aeditors\x18\xa2\a \x03(\tR\aeditors\x12.\n" +
+	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x12'\n" +
 	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12&\n" +
@@ -6091,7 +6119,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xd6\x02\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xbd\x03\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -6103,7 +6131,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bmeasures\x18\f \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\x12!\n" +
 	"\fkeep_columns\x18\r \x03(\tR\vkeepColumns\x12-\n" +
 	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x19\n" +
-	"\alabeled\x18\xd9\x04 \x01(\bR\alabeled\"\xed\x01\n" +
+	"\alabeled\x18\xd9\x04 \x01(\bR\alabeled\x12.\n" +
+	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x125\n" +
+	"\x06alerts\x18\x94\a \x03(\v2\x1c.weir.v1.DeploymentConditionR\x06alerts\"\xed\x01\n" +
 	"\x0eDeploymentNote\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +
@@ -6375,14 +6405,16 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*FailureLimit)(nil),          // 73: weir.v1.FailureLimit
 	(*Search)(nil),                // 74: weir.v1.Search
 	(*LogicalTime)(nil),           // 75: weir.v1.LogicalTime
-	(*Logged)(nil),                // 76: weir.v1.Logged
-	(*JobControl)(nil),            // 77: weir.v1.JobControl
-	(*Trial)(nil),                 // 78: weir.v1.Trial
-	(*ServedVersion)(nil),         // 79: weir.v1.ServedVersion
-	(*Layout)(nil),                // 80: weir.v1.Layout
-	(*Measures)(nil),              // 81: weir.v1.Measures
-	(*LabelWindow)(nil),           // 82: weir.v1.LabelWindow
-	(*RemovedRun)(nil),            // 83: weir.v1.RemovedRun
+	(*Subscription)(nil),          // 76: weir.v1.Subscription
+	(*Logged)(nil),                // 77: weir.v1.Logged
+	(*JobControl)(nil),            // 78: weir.v1.JobControl
+	(*Trial)(nil),                 // 79: weir.v1.Trial
+	(*ServedVersion)(nil),         // 80: weir.v1.ServedVersion
+	(*Layout)(nil),                // 81: weir.v1.Layout
+	(*Measures)(nil),              // 82: weir.v1.Measures
+	(*LabelWindow)(nil),           // 83: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 84: weir.v1.DeploymentCondition
+	(*RemovedRun)(nil),            // 85: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6466,65 +6498,68 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	58,  // 78: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
 	23,  // 79: weir.v1.Run.file_list:type_name -> weir.v1.Content
 	24,  // 80: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	76,  // 81: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 82: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	77,  // 83: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 84: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 85: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 86: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 87: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 88: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 89: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 90: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 91: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 92: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 93: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 94: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 95: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 96: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	78,  // 97: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	79,  // 98: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 99: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 100: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	80,  // 101: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 102: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	81,  // 103: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	82,  // 104: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	58,  // 105: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	79,  // 106: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 107: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 108: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 109: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 110: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 111: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 112: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 113: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 114: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 115: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 116: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 117: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 118: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 119: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 120: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 121: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 122: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 123: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 124: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	83,  // 125: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 126: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 127: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 128: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 129: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 130: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 131: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 132: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	75,  // 133: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 134: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	135, // [135:135] is the sub-list for method output_type
-	135, // [135:135] is the sub-list for method input_type
-	135, // [135:135] is the sub-list for extension type_name
-	135, // [135:135] is the sub-list for extension extendee
-	0,   // [0:135] is the sub-list for field type_name
+	76,  // 81: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	77,  // 82: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 83: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	78,  // 84: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 85: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 86: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 87: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 88: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 89: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 90: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 91: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 92: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 93: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 94: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 95: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 96: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 97: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	79,  // 98: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	80,  // 99: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 100: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 101: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	81,  // 102: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 103: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	82,  // 104: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	83,  // 105: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	76,  // 106: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	84,  // 107: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	58,  // 108: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	80,  // 109: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 110: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 111: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 112: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 113: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 114: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 115: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 116: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 117: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 118: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 119: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 120: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 121: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 122: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 123: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 124: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 125: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 126: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 127: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	85,  // 128: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 129: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 130: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 131: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 132: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 133: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 134: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 135: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	75,  // 136: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 137: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	138, // [138:138] is the sub-list for method output_type
+	138, // [138:138] is the sub-list for method input_type
+	138, // [138:138] is the sub-list for extension type_name
+	138, // [138:138] is the sub-list for extension extendee
+	0,   // [0:138] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6540,6 +6575,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_looppages_proto_init()
 	file_weir_v1_logicaltime_proto_init()
+	file_weir_v1_notify_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_search_proto_init()
 	file_weir_v1_secrets_proto_init()
