@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/relay"
@@ -136,6 +137,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	loops = append(loops,
 		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,
 		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
+		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.NotifyOfDrift(ctx, t) },
 		func(ctx context.Context) { c.feed.Run(ctx, l) },
 	)
 	if shipper := t.LogArchive(); shipper != nil {

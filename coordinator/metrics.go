@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
@@ -41,6 +42,7 @@ func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc, logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc} {
 		descriptions <- d
 	}
+	notifier.Describe(descriptions)
 }
 
 func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
@@ -72,6 +74,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Connected, "connected")
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
+	notifier.Collect(ch, t.Term)
 	gauge(blockedTasksDesc, len(t.blockedReasons.Current().Tasks))
 	for name, s := range t.rollout.LabelStatuses() {
 		collectLabels(ch, name, s)

@@ -178,6 +178,7 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 
 // listRequests holds requests that list or search resources.
 var listRequests = map[string][]proto.Message{
+	"ListDestinations": {&weirv1.ListDestinationsRequest{}}, "ListNotifications": {&weirv1.ListNotificationsRequest{}},
 	"ListRuns": {
 		&weirv1.ListRunsRequest{}, &weirv1.ListRunsRequest{Summaries: true, Whole: true, Children: true, Telling: 9}, &weirv1.ListRunsRequest{Summaries: true, Filter: "params.colour = 'vista'"},
 	},
@@ -213,6 +214,7 @@ var conflictingRequests = map[string]proto.Message{
 
 // exemptMethods gives the reason for each method that this test does not call.
 var exemptMethods = map[string]string{
+	"PutDestination": noTeam, "RemoveDestination": noTeam, "TestDestination": noTeam,
 	"FindNeeds": "it reads the request alone", "LocateFiles": noTeam, "StoreObjects": "it takes content", "FindObjects": "it knows content by its digest",
 	"DrainNode": noTeam, "UndrainNode": noTeam, "RemoveNode": noTeam, "GetCluster": noTeam, "JoinCluster": noTeam, "RemoveCoordinator": noTeam,
 	"LabelNode": noTeam, "SetQueueSettings": noTeam, "RequireTLS": noTeam, "RotateSecret": noTeam,

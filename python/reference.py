@@ -27,6 +27,7 @@ SECTIONS = {
     "Workflows": "workflow operator step when failure each steps Table File Folder Model "
     "workflows.Workflow workflows.Each workflows.Best local.Results",
     "Schedules": "logical_time LogicalTime add_schedule schedule Schedule schedules.Backfill schedules.Interval",
+    "Notifications": "notifications.Notifications",
     "PyTorch models": "model Embedding records load features",
     "Custom training loops": "DistributedOptimizer device kv keys.KeyValue",
     "Scripts in workflow steps": "report output should_stop checkpoint saving.Checkpoint ordered callbacks",

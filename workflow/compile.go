@@ -33,7 +33,7 @@ var specType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the workflow."},
 	Setting{Name: "seed", Default: defaultSeed, Type: Type{Kind: Integer, Range: operator.AtLeast(0)}, Doc: "Random seed of the run. With the same seed, data and settings, built-in operators are deterministic (bit-for-bit reproducible), except for training in mode ssp or async. Commands are only as deterministic as the programs that they run."},
 	Setting{Name: "inputs", Type: Type{Kind: Any}, Doc: "Parameters of the workflow, referenced as ${inputs.NAME}."},
-	startSetting, overlapSetting, catchUpSetting, deadlineSetting, defaultPythonSetting,
+	startSetting, overlapSetting, catchUpSetting, deadlineSetting, notifySetting, defaultPythonSetting,
 	Setting{Name: "steps", Required: true, Type: Type{Kind: Any}, Doc: "Steps of the workflow, by name. A step starts when the steps that it references have succeeded."},
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "Values that the workflow returns when another workflow uses it as an operator, such as {model: \"${steps.train.model}\"}."},
 	Setting{Name: "priority", Type: operator.OneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
@@ -53,6 +53,8 @@ type Workflow struct {
 	Deadline time.Duration
 	// Priority is unspecified if the spec does not set it.
 	Priority weirv1.Priority
+	// Notify lists where the run's events are sent.
+	Notify []*weirv1.Subscription
 
 	inputs            []Input
 	steps             []*weirv1.Step
@@ -105,7 +107,7 @@ func (w *Workflow) Fill(run *weirv1.Run) {
 	run.Inputs, run.Workflows, run.Results, run.GoesOn = w.Values(), w.sources, w.results, w.continueOnFailure
 	run.Code, run.DeadlineMs = w.code, uint64(w.Deadline.Milliseconds())
 	if run.Parent == "" {
-		run.Priority = w.Priority
+		run.Priority, run.Notify = w.Priority, w.Notify
 	}
 }
 
@@ -269,6 +271,7 @@ func (c *compiler) compileWorkflow() *Workflow {
 		w.Name = settings["name"].(string)
 		w.Seed = syntax.ToUint64(settings["seed"])
 		w.continueOnFailure = settings["on_failure"] == "continue"
+		w.Notify = c.compileNotify(settings["notify"])
 		if name, given := settings["priority"].(string); given {
 			w.Priority, _ = ParsePriority(name) // The type allows only valid names.
 		}
@@ -416,6 +419,8 @@ type Options struct {
 	// Secrets returns an error for a secret that the team does not have. If it is nil, every secret is assumed to
 	// exist.
 	Secrets func(name string) error
+	// Destinations is like Secrets, for the destinations of notifications.
+	Destinations func(name string) error
 	// Operator compiles a workflow for use as an operator: inputs without a default need no value yet.
 	Operator bool
 }

@@ -130,6 +130,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
 	c.checkCachedTime(step, f, config)
 	c.compileSecrets(step, f)
+	c.checkDeployDestinations(step, f.Value.Get("with"))
 	c.compileImage(step, f, settings["image"])
 	for _, place := range op.Gang {
 		requested := resourcesOf(resources)

@@ -46,6 +46,7 @@ var resources = []struct {
 	{"Cluster and storage", []string{"cluster", "events", "store", "backup"}},
 	{"Users, teams and tokens", []string{"me", "people", "teams", "tokens", "logins", "audit"}},
 	{"Secrets", []string{"secrets"}},
+	{"Notifications", []string{"destinations", "notifications"}},
 }
 
 type apiDocument struct {

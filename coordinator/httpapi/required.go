@@ -14,6 +14,7 @@ var requiredFields = map[string][]string{
 	"ListCurves":      {"runs"},
 	"Predict":         {"records"},
 	"ProposeWorkflow": {"data"},
+	"PutDestination":  {"url"},
 	"PutSchedule":     {"run"},
 	"SearchLog":       {"text"},
 	"SetPriority":     {"priority"},

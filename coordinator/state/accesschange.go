@@ -131,6 +131,7 @@ func (c change) changeTeam(request *weirv1.ChangeTeamRequest) error {
 		return fmt.Errorf("%w: team %s", ErrNotFound, name)
 	case request.Removed:
 		c.access().Teams = slices.Delete(teams, i, i+1)
+		c.withdrawDestinations(name)
 		c.dropBucketGrants(name)
 		c.access().Tokens = slices.DeleteFunc(c.access().Tokens, func(t *weirv1.PersonToken) bool { return t.Team == name })
 	case !found:

@@ -45,6 +45,7 @@ func (c change) requestApproval(run *weirv1.Run, step *weirv1.Step) error {
 	if err := workflow.RequestApproval(run, step, authors, c.now); err != nil {
 		return err
 	}
+	c.notifyApproval(run, step)
 	c.touchAncestors(run)
 	return nil
 }

@@ -274,10 +274,12 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 		}
 		note.What, note.Text, note.Change = noteDeploying, "promoted"+reasonSuffix(request.Reason), 0
 		c.addNote(d, note)
+		c.notifyDecision(d, outcomePromoted, request.Reason, user)
 		c.concludeFollowedTest(d, true)
 		return c.switchVersion(d, trial.Version, false)
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
 		if trial != nil {
+			c.notifyDecision(d, outcomeRolledBack, request.Reason, user)
 			return c.abortRollout(d, request.Reason, nil)
 		}
 		if len(d.Earlier) == 0 {

@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -39,6 +40,11 @@ func (m *Machine) KeepSettings(config *workflow.DeployConfig) {
 			config.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
 		case name == "labels":
 			config.Labels = labelsOf(d)
+		case name == "notify":
+			config.Notify = nil
+			for _, s := range d.Settings.GetNotify() {
+				config.Notify = append(config.Notify, workflow.Subscription{To: s.To, Events: slices.Clone(s.Events)})
+			}
 		case name == "metrics":
 			config.Metrics = maps.Clone(d.Settings.GetMeasures().GetMetrics())
 		case name == "slices":
@@ -102,6 +108,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	d.Settings.Log, d.Settings.Measures = req.config.Log, req.config.Measures()
 	if c.Has(RuleLayouts) {
 		d.Settings.KeepColumns = req.config.KeepColumns
+	}
+	if c.Has(RuleNotify) {
+		d.Settings.Notify = req.config.Subscriptions()
 	}
 	if c.Has(RuleLabels) {
 		d.Settings.Labels, d.Settings.Labeled = req.config.LabelWindows(), d.Settings.Labeled || len(req.config.Labels) > 0
@@ -198,6 +207,7 @@ func settingsOf(d *weirv1.Deployment) []setting {
 		{"labels", labelsSetting(d)},
 		{"metrics", "{" + strings.Join(metrics, ", ") + "}"},
 		{"slices", "[" + strings.Join(d.Settings.GetMeasures().GetSlices(), ", ") + "]"},
+		{"notify", notify.Describe(d.Settings.GetNotify())},
 		{"follow", follow},
 		{"resources", resources},
 		{"where", cmp.Or(schedule.DescribeWhere(d.Where), "any node")},

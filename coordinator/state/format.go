@@ -194,6 +194,9 @@ const (
 	// RuleCommandProgress: only progress resets the restart count of a command, and a shared checkpoint that may be
 	// incomplete is skipped once. It added Step.command_progress, Checkpoint.shared and committed_step.
 	RuleCommandProgress Rule = 6
+	// RuleNotify: the events of runs, schedules and deployments are written to the outboxes of webhook destinations. It
+	// added everything in notify.proto. See outbox.go.
+	RuleNotify Rule = 6
 	// RuleStreams: a training job can read a growing list of files. It added everything in stream.proto.
 	RuleStreams Rule = 6
 	// RuleLabels: a deployment can have labels, and keeps following a training job during an A/B test. It added

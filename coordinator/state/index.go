@@ -45,6 +45,8 @@ type index struct {
 	added []*weirv1.Deployment
 	// scheduleFired is set if a schedule has fired in the current entry.
 	scheduleFired bool
+	// outboxesChanged is set if the current entry has changed a destination or its notifications.
+	outboxesChanged bool
 	// changedModels lists the models whose versions or aliases the current entry has changed.
 	changedModels []string
 	// accessChanged is set if the current entry has changed access control.
@@ -340,6 +342,8 @@ type Changes struct {
 	DeployChecks bool
 	// Access is set if users, machines, tokens or roles may have changed.
 	Access bool
+	// Outboxes is set if a notification may have become due.
+	Outboxes bool
 }
 
 // finishEntry reindexes the owners that entry has touched, and returns its changes.
@@ -347,6 +351,7 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 	c := Changes{Runs: make(map[string]bool), Deployments: make(map[string]bool), Pools: make(map[string]bool), Nodes: make(map[string]bool)}
 	c.Models, x.changedModels = x.changedModels, nil
 	c.Access, x.accessChanged = x.accessChanged, false
+	c.Outboxes, x.outboxesChanged = x.outboxesChanged, false
 	for o, oldView := range x.touched {
 		x.reindex(o)
 		if o.run != nil {

@@ -245,6 +245,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleSecrets) {
 			return "", c.changeSecrets(command.ChangeSecrets)
 		}
+	case *weirv1.Entry_Notify:
+		if c.Has(RuleNotify) {
+			return "", c.changeNotify(command.Notify)
+		}
 	case *weirv1.Entry_Recovery:
 		if c.Has(RuleRecovery) {
 			return "", c.recover(command.Recovery)

@@ -223,6 +223,9 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if workflow.RunEnded(run.State) {
 		emitRunEvent()
 	}
+	if run.State != runBefore {
+		c.notifyOutcome(run)
+	}
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
 		c.fire(trigger{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}

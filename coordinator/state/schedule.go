@@ -219,6 +219,7 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	if err != nil {
 		return err
 	}
+	c.notifyStartFailure(s, s.Waiting[0], failure.Problem)
 	c.dropFirings(s, 1)
 	s.Problem = failure.Problem
 	return nil

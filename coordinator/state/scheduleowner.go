@@ -54,6 +54,7 @@ func (c change) checkScheduleOwner(s *weirv1.Schedule) {
 	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
 		c.clearFirings(s)
 		c.stopBackfill(s.Backfill, "the schedule was suspended")
+		c.notifyStartFailure(s, nil, Suspension(s))
 		c.lookup.scheduleFired = true
 	}
 }

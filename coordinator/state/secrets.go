@@ -40,7 +40,7 @@ func (m *Machine) Secret(team, name string) *weirv1.Secret {
 
 // Secrets returns the encrypted secrets of a team, sorted by name, or those of all teams if team is empty.
 func (m *Machine) Secrets(team string) []*weirv1.Secret {
-	return cloneMatching(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && s.Name != JobsKey })
+	return cloneMatching(m.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && workflow.IsSecretName(s.Name) })
 }
 
 // changeSecrets atomically sets and removes secrets. When it reencrypts, Resealed holds the expected old ciphertexts,
@@ -51,12 +51,13 @@ func (c change) changeSecrets(request *weirv1.SecretsChange) error {
 		return fmt.Errorf("%w: %d secrets cannot replace %d", ErrInvalid, len(request.Set), len(request.Resealed))
 	}
 	for _, s := range request.Set {
-		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !(s.GetName() == JobsKey && c.Has(RuleJobs)) || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
+		isInternal := s.GetName() == JobsKey && c.Has(RuleJobs) || isDestinationSecret(s.GetName()) && c.Has(RuleNotify)
+		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !isInternal || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes", ErrInvalid, maxSealed)
 		}
 	}
 	for _, s := range request.Removed {
-		if _, found := c.secretIndex(s.GetTeam(), s.GetName()); !found || s.Name == JobsKey {
+		if _, found := c.secretIndex(s.GetTeam(), s.GetName()); !found || !workflow.IsSecretName(s.Name) {
 			return fmt.Errorf("%w: there is no secret %s", ErrNotFound, s.GetName())
 		}
 	}

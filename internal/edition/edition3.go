@@ -141,6 +141,9 @@ const (
 	// FeedbackLabels adds the setting labels of deploy, and data of the form deployment:NAME.
 	FeedbackLabels Edition = 3
 
+	// Notifications adds the setting notify of workflows and of deploy.
+	Notifications Edition = 3
+
 	// ReferenceTables adds the setting reference of export.
 	ReferenceTables Edition = 3
 

@@ -22,6 +22,7 @@ from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
 from weir.errors import Unreachable
 from weir.logical import format_time
+from weir.notifications import Notifications
 from weir.run import PREFIX, Run, Runs, fetch
 from weir.schedules import Schedule
 from weir.spec import Spec, Workflow
@@ -499,6 +500,11 @@ class Cluster:
         deployments = self.call("GET", "/deployments")["deployments"]
         deployments.sort(key=lambda deployment: deployment["name"] != model)
         return next((d["addresses"] for d in deployments if d["addresses"]), [])
+
+    @property
+    def notifications(self) -> Notifications:
+        """The webhook destinations, and their notifications."""
+        return Notifications(self)
 
     def call(self, method: str, path: str, body: Mapping[str, Any] | None = None, **query: Any) -> dict[str, Any]:
         """Call the HTTP API. Write requests carry an idempotency key, so a retry takes effect only once.

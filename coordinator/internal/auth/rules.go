@@ -181,6 +181,13 @@ var rules = map[string]Rule{
 	weirv1.Control_ListSecrets_FullMethodName:     userRule(rbac.Viewer, scopeCallerTeam, false),
 	weirv1.Control_RemoveSecret_FullMethodName:    createRule(rbac.Admin),
 	weirv1.Control_BackUp_FullMethodName:          clusterRule(rbac.Admin),
+
+	weirv1.Control_PutDestination_FullMethodName:    clusterRule(rbac.Admin),
+	weirv1.Control_RemoveDestination_FullMethodName: clusterRule(rbac.Admin),
+	weirv1.Control_TestDestination_FullMethodName:   clusterRule(rbac.Admin),
+	weirv1.Control_ListDestinations_FullMethodName:  readRule,
+	weirv1.Control_ListNotifications_FullMethodName: readRule,
+
 	// The handlers check these further: managing another user's access requires the admin role in its whole scope. See
 	// service/admin/users.go.
 	weirv1.Control_CreateToken_FullMethodName:   userRule(rbac.None, scopeNone, true),

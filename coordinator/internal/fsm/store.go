@@ -58,7 +58,8 @@ var (
 	TopicChildren    = Topic{kind: "children"}
 	TopicTimeouts    = Topic{kind: "times"}
 	TopicDeploySteps = Topic{kind: "deploy steps"} // deploy steps that wait for the leader
-	TopicAccess      = Topic{kind: "access"}       // users, tokens and trust
+	TopicOutboxes    = Topic{kind: "outboxes"}
+	TopicAccess      = Topic{kind: "access"} // users, tokens and trust
 )
 
 // RunTopic returns the topic of one run.
@@ -138,7 +139,7 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Capacity,
 		TopicServing:  changes.Access || len(changes.Deployments)+len(changes.Pools)+len(changes.Models) > 0,
 		TopicChildren: changes.Children, TopicTimeouts: changes.Deadlines, TopicDeploySteps: changes.DeployChecks || len(changes.Models) > 0, TopicMembers: added || removed,
-		TopicAccess: changes.Access,
+		TopicAccess: changes.Access, TopicOutboxes: changes.Outboxes,
 	} {
 		if changed {
 			s.wake(topic)

@@ -16,7 +16,7 @@ import (
 
 // IsRevocation reports whether an API method can take access away.
 func IsRevocation(action string) bool {
-	return slices.Contains([]string{"RemoveToken", "RemovePerson", "ChangeTeam", "RemoveNode", "RemoveSecret", "RequireTLS"}, action)
+	return slices.Contains([]string{"RemoveToken", "RemovePerson", "ChangeTeam", "RemoveNode", "RemoveSecret", "RemoveDestination", "RequireTLS"}, action)
 }
 
 // Revoke applies the revocations that m lacks and describes them. The audit log overlaps the state, so a record does
@@ -42,6 +42,8 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 			r.removeNode(name)
 		case "RemoveSecret":
 			r.removeSecret(cmp.Or(record.Team, rbac.DefaultTeam), name)
+		case "RemoveDestination":
+			r.removeDestination(name)
 		case "RequireTLS":
 			if !m.OnlyTLS() {
 				r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}, "unencrypted calls")
@@ -166,5 +168,12 @@ func (r *revoker) removeSecret(team, name string) {
 	if secret := r.m.Secret(team, name); secret != nil && !r.isNewer(secret.ChangedAt) {
 		removal := &weirv1.SecretsChange{Removed: []*weirv1.Secret{{Team: team, Name: name}}}
 		r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: removal}}, "secret "+team+"/"+name)
+	}
+}
+
+func (r *revoker) removeDestination(name string) {
+	if d, err := r.m.Destination(name); err == nil && !r.isNewer(d.ChangedAt) {
+		removal := &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Remove{Remove: &weirv1.RemoveDestinationRequest{Name: name, Force: true}}}
+		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Notify{Notify: removal}}, "destination "+name)
 	}
 }

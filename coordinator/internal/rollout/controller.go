@@ -79,6 +79,7 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 		case traffic.Rollback:
 			change.Action = weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK
 		default:
+			ctl.notifyOfVerdict(ctx, d, verdict, change.Reason, now)
 			continue
 		}
 		ctl.term.Logger().Info("rollout decided", "deployment", d.Name, "version", d.Trial.Version.Version, "action", change.Action, "reason", decision.Why)

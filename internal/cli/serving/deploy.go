@@ -97,6 +97,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
 	flags.StringSliceVar(&opts.keep, "keep", nil, "request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
 	flags.StringVar(&opts.labels, "labels", "", "labels that feedback supplies for logged requests, such as '{click: {window: 1h, otherwise: 0}}'; requires --log (default: unchanged)")
+	flags.StringVar(&opts.notify, "notify", "", "`destinations` to notify of drift and decided rollouts, such as oncall,chat or '[{to: oncall, events: [drift]}]'; '' removes all (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
 	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
 	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
@@ -110,7 +111,7 @@ type deployOptions struct {
 	noWait                         bool
 	shards                         int
 	name, replicas, by, followRun  string
-	memory                         string
+	memory, notify                 string
 	isolated, changeInputs, follow bool
 	traffic, log                   fractionFlag
 	canary, test, shadow, labels   string
@@ -139,6 +140,13 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	if cmd.Flags().Changed("keep") {
 		settings["keep"] = append([]string{}, opts.keep...) // never null
 	}
+	if cmd.Flags().Changed("notify") {
+		subscriptions, err := parseSubscriptions(opts.notify)
+		if err != nil {
+			return exitcode.Usagef("--notify: %w", err)
+		}
+		settings["notify"] = subscriptions
+	}
 	specs, err := deploymentSpecs(args, opts.file, settings)
 	if err != nil {
 		return err
@@ -149,6 +157,18 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		return deploy(ctx, client, specs, !opts.noWait, cmd.OutOrStdout())
 	})
+}
+
+// parseSubscriptions parses a list in YAML, or names separated by commas, into the setting "notify".
+func parseSubscriptions(text string) ([]any, error) {
+	if strings.HasPrefix(text, "[") {
+		return readList([]byte(text))
+	}
+	subscriptions := []any{} // never null
+	for name := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' }) {
+		subscriptions = append(subscriptions, map[string]any{"to": strings.TrimSpace(name)})
+	}
+	return subscriptions, nil
 }
 
 // deploymentSpecs returns the JSON spec of each deployment. The settings from flags are defaults for the entries of

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/notify"
 )
 
 // NewDeploymentCommand returns the command 'weir deployment'.
@@ -168,6 +169,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	}
 	if columns := d.GetSettings().GetKeepColumns(); len(columns) > 0 {
 		fmt.Fprintf(w, "keep      %s\n", output.OneLine(strings.Join(columns, ", ")))
+	}
+	if subscriptions := d.GetSettings().GetNotify(); len(subscriptions) > 0 {
+		fmt.Fprintf(w, "notify    %s\n", notify.Describe(subscriptions))
 	}
 	if alias := d.GetSettings().GetFollow(); alias != "" {
 		fmt.Fprintf(w, "follows   %s@%s (redeployed whenever the alias moves)\n", d.GetModel(), alias)

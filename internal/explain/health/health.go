@@ -28,9 +28,11 @@ const (
 	topicWork         = "work"
 )
 
-// Check returns one finding for each part of a cluster, worst first. nodes must list all nodes.
-func Check(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time) []*weirv1.Finding {
+// Check returns one finding for each part of a cluster, and the others that are passed, worst first. nodes must list all
+// nodes.
+func Check(cluster *weirv1.ShowClusterResponse, nodes []*weirv1.Node, now time.Time, others ...*weirv1.Finding) []*weirv1.Finding {
 	findings := []*weirv1.Finding{checkCoordinators(cluster), checkNodes(nodes, now), checkStore(cluster.GetStore()), checkQueue(cluster)}
+	findings = append(findings, others...)
 	rank := func(f *weirv1.Finding) int { return slices.Index([]string{Error, Warning, OK}, f.State) }
 	slices.SortStableFunc(findings, func(a, b *weirv1.Finding) int { return cmp.Compare(rank(a), rank(b)) })
 	return findings

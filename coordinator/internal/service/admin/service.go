@@ -145,7 +145,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
-	response.Findings = health.Check(response, nodes, now)
+	response.Findings = health.Check(response, nodes, now, c.notificationFindings(now)...)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
 }

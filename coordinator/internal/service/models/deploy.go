@@ -99,6 +99,9 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil && len(check.Config.Labels) > 0 && !(m.Has(state.RuleLabels) && m.Edition().Has(edition.FeedbackLabels)) {
 				err = errors.New("labels: not all coordinators and nodes support this setting; finish upgrading the cluster")
 			}
+			if err == nil {
+				err = c.checkSubscriptions(m, check.Config.Notify)
+			}
 			if err != nil {
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
 				continue

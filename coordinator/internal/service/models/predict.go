@@ -447,6 +447,10 @@ func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsReq
 	if err != nil {
 		return nil, leader.UserError(err)
 	}
+	return c.records(ctx, d)
+}
+
+func (c *call) records(ctx context.Context, d *weirv1.Deployment) (*weirv1.ShowRecordsResponse, error) {
 	response := &weirv1.ShowRecordsResponse{}
 	var current *weirv1.RecordFigures
 	var since time.Time

@@ -170,7 +170,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 			return nil, err
 		}
 	}
-	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx)}
+	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx)}
 	compiled, err := workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	if err == nil {
 		options.Names = (&nameResolver{call: c.forTeam(c.Team()), triggers: compiled.Starts}).find
@@ -201,6 +201,9 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	c.View(func(m *state.Machine) { response.Replaced = len(m.Schedules(compiled.Name)) > 0 })
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
+	if c.Has(state.RuleNotify) { // Otherwise no destination exists.
+		schedule.Notify = compiled.Notify
+	}
 	if c.Has(state.RuleScopes) {
 		schedule.Names = inherited
 	}

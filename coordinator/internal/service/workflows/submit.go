@@ -157,7 +157,7 @@ func checkSize(request interface {
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
 	names := &nameResolver{call: c.forTeam(c.Team()), known: known}
 	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), workflow.Options{
-		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find, Secrets: c.secretChecker(ctx),
+		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find, Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
 	})
 	if err != nil {
 		return nil, err
@@ -341,7 +341,7 @@ func pruneForDrill(run *weirv1.Run, name string) error {
 		}
 	}
 	run.Steps = slices.DeleteFunc(run.Steps, func(step *weirv1.Step) bool { return !needed[step.Name] })
-	run.Workflow, run.Results = run.Workflow+"-drill", nil
+	run.Workflow, run.Results, run.Notify = run.Workflow+"-drill", nil, nil
 	return nil
 }
 

@@ -1,0 +1,23 @@
+package rollout
+
+import (
+	"context"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/notifier"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/serve/traffic"
+)
+
+// notifyOfVerdict raises an alert if an A/B test has a verdict on which its plan does not act, so that a user must.
+func (ctl *Controller) notifyOfVerdict(ctx context.Context, d *weirv1.Deployment, v *traffic.Verdict, cause string, now time.Time) {
+	if v == nil {
+		return
+	}
+	alert := &weirv1.DeploymentCondition{Deployment: d.Name, Event: notify.Rollout, Subject: d.Trial.Id, Outcome: string(v.Outcome), Cause: cause}
+	if state.IsNewAlert(d, alert, now) {
+		notifier.Alert(ctx, ctl.term, alert)
+	}
+}

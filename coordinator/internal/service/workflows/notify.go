@@ -1,0 +1,25 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/weir-ml/weir/coordinator/internal/auth"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// destinationChecker returns the function for workflow.Options.Destinations. It is nil for the run of a schedule: a
+// removed destination must not stop a pipeline, least of all one that can no longer report it.
+func (c *call) destinationChecker(ctx context.Context) func(name string) error {
+	if c.Caller() == nil {
+		return nil
+	}
+	team := cmp.Or(c.Team(), auth.CallerTeam(ctx))
+	return func(name string) (err error) {
+		if err = c.Caller().Require(rbac.Viewer, team); err == nil {
+			c.View(func(m *state.Machine) { err = m.CheckDestination(team, name) })
+		}
+		return err
+	}
+}

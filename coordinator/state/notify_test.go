@@ -1,0 +1,220 @@
+package state_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+func notifyEntry(change *weirv1.NotifyChange) *weirv1.Entry {
+	return &weirv1.Entry{Command: &weirv1.Entry_Notify{Notify: change}}
+}
+
+func putDestination(name string, teams ...string) *weirv1.Entry {
+	d := &weirv1.Destination{Name: name, Restricted: len(teams) > 0, Teams: teams, Origin: "http://receiver"}
+	return notifyEntry(&weirv1.NotifyChange{Change: &weirv1.NotifyChange_Put{Put: &weirv1.SealedDestination{Destination: d, Sealed: []byte("x")}}})
+}
+
+func removeDestination(name string, force bool) *weirv1.Entry {
+	return notifyEntry(&weirv1.NotifyChange{Change: &weirv1.NotifyChange_Remove{Remove: &weirv1.RemoveDestinationRequest{Name: name, Force: force}}})
+}
+
+func onFailure(destinations ...string) (subscriptions []*weirv1.Subscription) {
+	for _, name := range destinations {
+		subscriptions = append(subscriptions, &weirv1.Subscription{To: name, Events: []string{notify.Failure}})
+	}
+	return subscriptions
+}
+
+// failRun submits a run that fails at once.
+func (l *log) failRun(t *testing.T, team string, destinations ...string) {
+	t.Helper()
+	entry := forTeam(team, submit(fmt.Sprint("R", l.index)))
+	run := entry.GetSubmit()
+	run.Workflow, run.StartError, run.LogFormat, run.Notify = "w", "no data", state.Format, onFailure(destinations...)
+	l.mustApply(t, entry)
+}
+
+// attempt returns the entry for the next delivery, ignoring the backoff. result has its outcome.
+func (l *log) attempt(t *testing.T, result *weirv1.NotificationAttempt) *weirv1.Entry {
+	t.Helper()
+	due, _ := l.DueDeliveries(l.now.Add(time.Hour), nil)
+	if len(due) == 0 {
+		t.Fatal("nothing is pending")
+	}
+	d, n := due[0].Destination, due[0].Notification
+	result.Destination, result.Id, result.Attempt, result.ChangedAt = d.Name, n.Id, n.Attempts+1, d.ChangedAt
+	return notifyEntry(&weirv1.NotifyChange{Change: &weirv1.NotifyChange_Attempt{Attempt: result}})
+}
+
+// wantNotifications checks all notifications, oldest first. describe selects what is compared.
+func wantNotifications(t *testing.T, m *state.Machine, describe func(*weirv1.Notification) string, want ...string) {
+	t.Helper()
+	all, _ := m.Notifications("", "", 1000)
+	var got []string
+	for _, n := range slices.Backward(all) {
+		got = append(got, describe(n))
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("notifications %q, want %q", got, want)
+	}
+}
+
+func deliveryState(n *weirv1.Notification) string { return fmt.Sprint(n.Run, " ", n.State) }
+
+func TestFailingNotificationBacksOffYieldsAndExpires(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, putDestination("pager"))
+	for range 3 {
+		l.failRun(t, "", "pager")
+	}
+	first := l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 503", RetryAfterMs: 60_000})
+	l.mustApply(t, first)
+	snapshot, _ := l.Snapshot()
+	restored := state.New()
+	if err := restored.Restore(bytes.NewReader(snapshot)); err != nil {
+		t.Fatal(err)
+	}
+	if due, next := restored.DueDeliveries(l.now, nil); len(due) > 0 || !next.Equal(l.now.Add(time.Minute)) {
+		t.Fatalf("after Retry-After and a snapshot, %v is due, and the next at %v", due, next)
+	}
+	if err := l.apply(first).Err; !errors.Is(err, state.ErrStale) {
+		t.Errorf("a repeated result: %v", err)
+	}
+	for range 4 {
+		l.mustApply(t, l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 500"}))
+	}
+	l.mustApply(t, l.attempt(t, new(weirv1.NotificationAttempt)))
+	l.mustApply(t, l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 400", Rejected: true}))
+	wantNotifications(t, l.Machine, deliveryState, "1 pending", "2 delivered", "3 failed")
+	l.now = l.now.Add(notify.Lifetime)
+	l.mustApply(t, l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 500"}))
+	wantNotifications(t, l.Machine, deliveryState, "1 failed", "2 delivered", "3 failed")
+}
+
+func TestReplacedDestinationKeepsItsOutbox(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, putDestination("pager"))
+	l.failRun(t, "", "pager")
+	l.mustApply(t, l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 404", RetryAfterMs: 60_000}))
+	inFlight := l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 400", Rejected: true})
+	l.mustApply(t, putDestination("pager"))
+	l.apply(inFlight)
+	if due, _ := l.DueDeliveries(l.now, nil); len(due) != 1 {
+		t.Fatalf("due at the new URL: %v", due)
+	}
+	if err := l.apply(removeDestination("pager", false)).Err; err == nil || !strings.Contains(err.Error(), "1 notification is pending") {
+		t.Errorf("removal without force: %v", err)
+	}
+	l.mustApply(t, removeDestination("pager", true))
+	l.failRun(t, "", "pager")
+	wantNotifications(t, l.Machine, deliveryState, "1 dropped", "2 dropped")
+	if len(l.Secrets("")) > 0 || l.NumUnroutable() != 2 {
+		t.Errorf("secrets %v, %d unroutable", l.Secrets(""), l.NumUnroutable())
+	}
+}
+
+func TestFullOutboxDisplacesOnlyItself(t *testing.T) {
+	l := newLog()
+	var down []string
+	for i := range 11 {
+		down = append(down, fmt.Sprint("down-", i))
+		l.mustApply(t, putDestination(down[i]))
+	}
+	l.mustApply(t, putDestination("quiet"))
+	l.failRun(t, "", "quiet")
+	for range 1002 {
+		l.failRun(t, "", down...)
+	}
+	var pending, dropped uint64
+	for _, d := range l.Destinations() {
+		pending, dropped = pending+uint64(d.Pending), dropped+d.Dropped
+		if d.Name == "quiet" && d.Pending != 1 {
+			t.Errorf("the quiet destination: %v", d)
+		}
+	}
+	if pending != 10_000 || pending+dropped != 1+11*1002 {
+		t.Errorf("%d pending and %d dropped", pending, dropped)
+	}
+}
+
+func TestTeamsSeeOnlyTheirDestinationsAndNotifications(t *testing.T) {
+	l := visionTeam(t, state.Format)
+	l.mustApply(t, putDestination("shared"))
+	l.mustApply(t, putDestination("private", "vision"))
+	l.failRun(t, "vision", "shared")
+	l.failRun(t, "vision", "private")
+	l.failRun(t, "", "private")
+	other := l.For(rbac.Teams{rbac.DefaultTeam})
+	wantNotifications(t, other, deliveryState, "3 dropped")
+	if got := other.Destinations(); len(got) != 1 || got[0].Name != "shared" || got[0].Pending > 0 || got[0].Origin != "" {
+		t.Errorf("another team sees %v", got)
+	}
+	if got := other.OutboxStatuses(); len(got) != 1 || got[0].Lost.GetRun() != 3 {
+		t.Errorf("another team's health: %v", got)
+	}
+	if len(l.Secrets(rbac.Cluster)) > 0 {
+		t.Error("URLs are listed as secrets")
+	}
+	l.mustApply(t, memberRemoved("vision", ""))
+	l.mustApply(t, teamChanged("vision", "", 0))
+	if l.CheckDestination("vision", "private") == nil || l.CheckDestination("", "private") == nil {
+		t.Error("a destination is usable after its only team was removed")
+	}
+}
+
+func TestSuspendedScheduleNotifiesOnce(t *testing.T) {
+	l := visionTeam(t, state.Format)
+	l.mustApply(t, putDestination("pager"))
+	entry := ownedSchedule("lea", needsRole(rbac.Submitter))
+	entry.GetPutSchedule().Notify = onFailure("pager")
+	l.mustApply(t, entry)
+	l.mustApply(t, userRemoved("lea"))
+	l.mustApply(t, teamChanged("speech", "", 0))
+	wantNotifications(t, l.Machine, func(n *weirv1.Notification) string { return n.Event + ": " + n.Cause },
+		"start_failure: its owner lea was removed from the cluster; take it over with 'weir schedule take-over nightly'")
+}
+
+func TestDeploymentAlertsAreNotRepeated(t *testing.T) {
+	l := priceCluster(t)
+	l.mustApply(t, putDestination("pager"))
+	l.mustApply(t, isDeploy("", deployVersion(2, `,"test":{"share":0.5},"notify":[{"to":"pager"}]`)))
+	l.serve(t, 2)
+	alert := func(event, subject, outcome string) {
+		condition := &weirv1.DeploymentCondition{Deployment: "price", Event: event, Subject: subject, Outcome: outcome}
+		l.apply(notifyEntry(&weirv1.NotifyChange{Change: &weirv1.NotifyChange_Alert{Alert: condition}}))
+	}
+	trial := l.want(t, "1 and 50 % of 2").Trial.Id
+	for range 2 {
+		alert(notify.Rollout, trial, "not yet")
+		alert(notify.Rollout, trial, "better")
+		alert(notify.Drift, "d1", "")
+		alert(notify.Drift, "d1", "")
+		alert(notify.Drift, "d3", "")
+		l.now = l.now.Add(24 * time.Hour)
+	}
+	l.mustApply(t, deploymentAction(promote, nil))
+	l.serve(t, 2)
+	l.mustApply(t, isDeploy("d2", deployVersion(3, `,"traffic":0.1,"keep":["notify"]`)))
+	l.serve(t, 3)
+	l.mustApply(t, deploymentAction(rollback, nil))
+	wantNotifications(t, l.Machine, func(n *weirv1.Notification) string { return strings.TrimPrefix(n.Title, "Deployment price: version ") },
+		"2 of price won its A/B test", "1 of price shows drift", "1 of price shows drift", "2 of price was promoted", "3 of price was rolled back")
+}
+
+func TestDestinationsNeedFormat6(t *testing.T) {
+	l := newLog()
+	l.format = 5
+	if err := l.apply(putDestination("pager")).Err; !errors.Is(err, state.ErrInvalid) {
+		t.Errorf("under format 5: %v", err)
+	}
+}
