@@ -269,7 +269,7 @@ func (s *Supervisor) upgrade() {
 	if err != nil {
 		s.cfg.Logger.Warn("cannot pass the new binary to the gateway; it reloads from its original path", "error", err)
 	}
-	s.cfg.Logger.Info("upgrading the gateway to the new binary", "from", found.Version, "to", s.cfg.Version)
+	s.cfg.Logger.Info("upgrading the gateway to the agent's binary and settings", "from", found.Version, "to", s.cfg.Version)
 	_ = syscall.Kill(found.PID, syscall.SIGHUP) // only the parent, not its process group; fails only if it has just exited
 }
 

@@ -469,6 +469,7 @@ with 'weir predict --file' or use them as data in a workflow.
 
 To join outcomes, use weir_id and weir_record: the request's ID and the record's position
 in it. In an A/B test, weir_answer holds the ID of the prediction, not its value.
+weir_request_id is the X-Request-Id header, which also appears in logs and traces.
 
 Each replica writes its requests once a minute, so the most recent ones may be missing.
 If DIR exists, new files are added to it. Nothing is overwritten.`,

@@ -3,7 +3,7 @@ package mux
 import "github.com/weir-ml/weir/serve/protocol"
 
 // metadata holds the fields that differ between requests, and so cannot be in a template. They precede the body in this
-// order.
+// order (X8).
 type metadata struct {
 	requestID string
 	trace     protocol.TraceContext
