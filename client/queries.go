@@ -17,7 +17,7 @@ import (
 // checkQueries compiles the workflow's SQL queries. What cannot be read now is left for the step to check.
 func checkQueries(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
 	return w.CheckQueries(func(config workflow.SQLConfig) (problem string, start, end int) {
-		query := sqlquery.Query{Text: config.Query, Parameters: config.Parameters}
+		query := sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types}
 		if config.File != "" {
 			var err error
 			if len(source.Select(config.File, files)) == 0 {
@@ -30,7 +30,6 @@ func checkQueries(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 			columns := declaredColumns(ctx, config.Tables[name], config.Read[name], files)
 			query.Tables = append(query.Tables, sqlquery.Table{Name: name, Columns: columns, Indexes: config.IndexesOf(name), Types: config.Read[name].Types})
 		}
-		query.Types = config.Types
 		err := sqlquery.Check(query)
 		if e, ok := errors.AsType[*sqlquery.Error](err); ok && config.File == "" {
 			return e.Problem, e.Start, e.End

@@ -35,10 +35,10 @@ func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, st
 			settings = syntax.EncodeJSON(with.Value)
 		}
 		var config SQLConfig
-		if json.Unmarshal([]byte(settings), &config) != nil {
+		if json.Unmarshal([]byte(settings), &config) != nil || config.Query == "" && config.File == "" {
 			continue // Some settings come from another step.
 		}
-		if found, _ := expression.References(config.Query); len(found) > 0 {
+		if found, _ := expression.References(syntax.EncodeJSON([]any{config.Query, config.Types, config.Indexes, config.Read})); len(found) > 0 {
 			continue
 		}
 		config.Query = expression.Unescape(config.Query)

@@ -142,6 +142,7 @@ func TestResults(t *testing.T) {
 		{"through subqueries and windows", "WITH w AS (SELECT paid, day, row_number() OVER (ORDER BY at) n FROM orders) SELECT * FROM w WHERE n = 2", "boolean,date,integer", "true,2026-03-29,2"},
 		{"without records", "SELECT paid, at, id + 1 FROM orders WHERE 0", "boolean,timestamptz,text", ""},
 		{"computed columns", "SELECT max(at), max(day), sum(amount), count(*), min(zip) FROM orders", "timestamptz,date,double,integer,text", "2026-03-30T00:00:00Z,2026-03-30,25.5,4,007"},
+		{"an empty string", "SELECT '' || '', hash('') > 0", "text,integer", ",1"},
 		{"a union widens", "SELECT paid FROM orders WHERE id = 2 UNION ALL SELECT 2.5", "double", "0.0;2.5"},
 		{"JSON strings stay strings", "SELECT code FROM customers", "text", "7;8"},
 		{"a count needs no column", "SELECT count(*) FROM customers", "integer", "2"},
