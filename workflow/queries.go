@@ -32,7 +32,7 @@ func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, st
 		with := step.Value.Get("with")
 		settings, ok := compiled[step.Value]
 		if !ok && with != nil { // The steps of a loop are compiled for each item.
-			settings = syntax.EncodeJSON(with.Value)
+			settings = syntax.EncodeJSON(with.JSONValue())
 		}
 		var config SQLConfig
 		if json.Unmarshal([]byte(settings), &config) != nil || config.Query == "" && config.File == "" {

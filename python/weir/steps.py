@@ -372,6 +372,26 @@ if TYPE_CHECKING:
         otherwise: Literal["keep", "drop", "fail"]
         """Action for a record without a match: 'keep' leaves the added columns empty (left join), 'drop' removes the record (inner join), and 'fail' fails the step. Default: "keep"."""
 
+    class SqlRead(TypedDict, total=False):
+        decimal: Literal[".", ","]
+        """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
+        thousands: Literal[".", ","]
+        """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
+        separator: Literal[",", ";", "|", "tab"]
+        """Character between the fields of a CSV file."""
+        skip_rows: int
+        """Number of lines above the header, including empty ones."""
+        sheet: str
+        """Sheet of an .xlsx file. The default is the first visible one with content."""
+        header: Sequence[str]
+        """Column names, for CSV files without a header row."""
+        types: Mapping[str, Literal["text", "integer", "double", "float", "boolean", "date", "timestamp", "timestamptz"]]
+        """Types of columns, such as {zip: text}. Default: the type that a Parquet file declares, or else the one that fits all values."""
+        date_order: Literal["DMY", "MDY", "YMD"]
+        """Order of day, month and year in values such as 1/5/2026, for columns that 'types' declares as dates or times."""
+        missing_values: Sequence[str]
+        """Strings that are read as NULL in all columns. Default: the usual markers, such as NA, in all but text columns. An empty field is always NULL."""
+
 
 _OPTIONS = {"after", "at_most", "best", "cache", "description", "each", "grace", "image", "nodes", "operator", "preemptible", "python", "resources", "restarts", "retries", "search", "secrets", "step", "steps", "timeout", "when", "where", "with"}
 
@@ -1126,3 +1146,39 @@ def approve(
     self_approval: Whether the user who submitted the run, or who owns its schedule, may approve it. Default: true.
     """
     return _add(Approve, "approve", locals())
+
+
+class Sql(graph.Outputs):
+    """Outputs of sql."""
+
+    _kinds = {"table": "table", "records": "integer"}
+    table: Table
+    """Result of the query."""
+    records: int
+    """Number of records in the result."""
+
+
+def sql(
+    *,
+    tables: Mapping[str, File] | None = None,
+    query: str | None = None,
+    file: File | None = None,
+    parameters: Mapping[str, Any] | None = None,
+    types: Mapping[str, Literal["text", "integer", "double", "float", "boolean", "date", "timestamp", "timestamptz"]] | None = None,
+    indexes: Mapping[str, Sequence[str]] | None = None,
+    read: Mapping[str, SqlRead] | None = None,
+    to: str | None = None,
+    **options: Unpack[Options],
+) -> Sql:
+    """Create a table by running a SQL query over other tables, on an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.
+
+    tables: Input tables, by the names that the query uses, such as {orders: "${inputs.orders}"}. Each is a file, directory, glob or set of a split step, in any format that the split operator reads.
+    query: A single SELECT statement in SQLite's dialect. Set either this or 'file'.
+    file: File that contains the query, such as ${inputs.query}.
+    parameters: Values that the query uses as :NAME, such as {day: "${run.date}"}. They are bound, so they cannot change the statement. A list is passed as JSON, for json_each(:NAME).
+    types: Types of result columns, such as {is_large: boolean}. Default: the type of the input column that a column copies, or else the one that fits all values.
+    indexes: Indexes to build on each table, such as {prices: ["product, at"]}. As-of joins and other correlated subqueries need one.
+    read: Parsing options for each table, such as {orders: {types: {zip: text}}}.
+    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "table.parquet".
+    """
+    return _add(Sql, "sql", locals())

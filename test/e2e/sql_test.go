@@ -99,7 +99,7 @@ func TestPythonSQLGuide(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```(?:yaml|python)\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
 	saveFiles(t, root, map[string]string{
 		"orders.csv": ordersTable(), "features.yaml": blocks[0][1],
-		"duckdb.yaml": strings.Replace(blocks[2][1], "requirements: [duckdb]", "preinstalled: [duckdb]", 1),
+		"duckdb.yaml": strings.Replace(blocks[2][1], "python: {requirements: [duckdb]}", "", 1),
 		"totals.py": "import pandas\nimport weir\n" + blocks[1][1] + `
 @weir.operator
 def describe(frame: pandas.DataFrame) -> int:
@@ -113,7 +113,7 @@ def frames(orders: weir.Table):
 if __name__ == "__main__":
     pandas.read_csv("orders.csv").to_parquet("orders.parquet")
     for workflow in totals, frames:
-        run = weir.connect().submit(workflow, inputs={"orders": "orders.csv"}).wait()
+        run = workflow.submit("orders.csv").wait()
         assert run.state == "succeeded", run
 `,
 	})
