@@ -14,6 +14,7 @@ import (
 func TestQueueHistorySurvivesALeaderChange(t *testing.T) {
 	t.Parallel()
 	withCluster(t, 3, []uint32{2}, func(c *cluster, client *control.Client, _ []*launcher) {
+		t := c.t
 		run := c.submitAs(client, "ann", sleepSpec(2, 1.5, 25*time.Second))
 		c.queueTime(client, run)
 		time.Sleep(20 * time.Second)

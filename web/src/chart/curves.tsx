@@ -110,7 +110,11 @@ export function Curves(props: CurvesProps) {
               values: (_, at, _axis, _space, step) => at.map((v) => (v === null ? '' : formatTick(v, step))),
             }),
             ...(x === 'step' && { incrs: stepIncrements, values: (_, at) => at.map((v) => v?.toLocaleString('en-US') ?? '') }),
-            ...(x === 'time' && { values: (_, at) => at.map((v) => (v === null ? '' : formatTime(new Date(v).toISOString()))) }),
+            ...(x === 'time' && {
+              space: 90,
+              values: (_, at, _axis, _space, step) =>
+                at.map((v) => (v === null ? '' : step < 60_000 ? formatX(xAxis, v) : formatTime(new Date(v).toISOString()))),
+            }),
           },
           {
             ...axis,

@@ -9,6 +9,11 @@ import { hasEnded, type Run } from './types'
 type Process = Schemas['ProcessUsage']
 
 const notMeasured = <span className="faint">not measured</span>
+const share = (used: string, reserved: string) => (
+  <>
+    {used} <span className="faint">of {reserved}</span>
+  </>
+)
 const formatCores = (cores: number) => cores.toLocaleString('en-US', { maximumFractionDigits: 2 })
 const reservedCores = (p: Process) => (p.reserved?.cpu_millis ?? 0) / 1000
 const reservedBytes = (p: Process) => p.reserved?.memory_bytes ?? 0
@@ -26,22 +31,15 @@ const columns: DataColumn<Process>[] = [
   {
     head: 'Mean cores',
     align: 'right',
-    cell: (p) => (
-      <>
-        {p.cpu_seconds === undefined || Number(p.seconds ?? 0) < 1 ? notMeasured : formatCores(Number(p.cpu_seconds) / Number(p.seconds))}{' '}
-        <span className="faint">of {formatCores(reservedCores(p))}</span>
-      </>
-    ),
+    cell: (p) =>
+      p.cpu_seconds === undefined || Number(p.seconds ?? 0) < 1
+        ? notMeasured
+        : share(formatCores(Number(p.cpu_seconds) / Number(p.seconds)), formatCores(reservedCores(p))),
   },
   {
     head: 'Peak memory',
     align: 'right',
-    cell: (p) => (
-      <>
-        {p.peak_memory_bytes === undefined ? notMeasured : formatBytes(p.peak_memory_bytes)}{' '}
-        <span className="faint">of {formatBytes(reservedBytes(p))}</span>
-      </>
-    ),
+    cell: (p) => (p.peak_memory_bytes === undefined ? notMeasured : share(formatBytes(p.peak_memory_bytes), formatBytes(reservedBytes(p)))),
   },
 ]
 
@@ -86,12 +84,12 @@ export default function Resources({ run, step, active }: { run: Run; step: strin
           <>
             {steps.map(({ name, charts }) => (
               <section key={name} aria-label={`Usage of ${name}`}>
-                <h3>{name}</h3>
+                <h2>{name}</h2>
                 <UsageCharts group={name} charts={charts} />
               </section>
             ))}
             <DataTable name="Processes" rows={processes} columns={columns} />
-            <p className="faint">
+            <p className="faint usage-note">
               {total > processes.length &&
                 `Showing ${processes.length} of ${total} processes${step ? '' : '; select a step to see more'}. `}
               Usage is shown beside the reservation. A process has a chart once it has run for five seconds.
