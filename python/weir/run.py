@@ -212,6 +212,32 @@ class Run(Mapping[str, Any]):
                 process[curve] = [float(value) for value in process[curve]]  # JSON has NaN as a string.
         return processes
 
+    def trials(self, step: str = "") -> frames.Rows:
+        """Return the trials of a hyperparameter search, as in `run.trials().frame()`.
+
+        Each has `run`, `state` (such as `"succeeded"` or `"pruned"`), `reason`, its loop values under keys such as
+        `"each.lr"`, and the outputs that the workflow references.
+
+        Args:
+            step: The loop step. Defaults to the first loop that selects a best trial.
+
+        Raises:
+            ValueError: The run has no such loop.
+        """
+        loops = {each["name"]: each["children"] for each in self.content["steps"] if (each["children"] or {}).get("best")}
+        loop = loops.get(step or next(iter(loops), ""))
+        if loop is None:
+            raise ValueError(f"run {self.number}: there is no such search; its loops with 'best' are {list(loops)}")
+        if loop.get("pages"):
+            raise ValueError(f"run {self.number}: the loop has over 1,000 items; list them with 'weir run items'")
+        rows = frames.Rows()
+        for child in loop["list"]:
+            value = json.loads(child["each"] or "{}")
+            values = {f"each.{name}": v for name, v in value.items()} if isinstance(value, dict) else {"each": value}
+            state = "pruned" if child.get("pruned") else child["state"]
+            rows.append({"run": child["number"] or None, "state": state, **values, **child["outputs"], "reason": child["reason"]})
+        return rows
+
     def evaluation(self, step: str = "") -> dict[str, Any]:
         """Return the report of an `evaluate` step. docs/guides/evaluation.md describes its fields.
 

@@ -63,7 +63,7 @@ steps:
 func describeTrials(loop *weirv1.Children) string {
 	var text strings.Builder
 	for _, trial := range loop.List {
-		fmt.Fprintln(&text, trial.Each, trial.State, trial.Pruned, trial.Outputs)
+		fmt.Fprintln(&text, trial.Each, trial.State, trial.Pruned, trial.Outputs[loop.Score], trial.Reason)
 	}
 	return text.String()
 }
@@ -160,12 +160,12 @@ func TestPruningOfBuiltInTraining(t *testing.T) {
 	t.Parallel()
 	spec := strings.NewReplacer(
 		"[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.01, 0.0001, 0.1]", "[8, 16, 32, 64]", "[64]",
-		"    at_most: 4\n", "    at_most: 1\n    search: {prune: {metric: lowest train.validation_loss}}\n",
+		"    at_most: 4\n", "    at_most: 1\n    search: {prune: {metric: lowest train.validation_log_loss}}\n",
 		"checkpoint_every: 5", `validation: "${steps.split.validation}", validate_every: 5`,
 	).Replace(sweepSpec)
 	run, _ := runSweep(t, spec, false)
 	loop := run.Steps[1].Children
-	if loop.List[0].Pruned || !strings.HasPrefix(loop.List[1].Reason, "at step 5, validation_loss") || workflow.BestChild(loop) != 2 {
-		t.Errorf("only the trial with the lowest rate must be pruned: %v", loop.List)
+	if loop.List[0].Pruned || !strings.HasPrefix(loop.List[1].Reason, "at step 5, validation_log_loss") || workflow.BestChild(loop) != 2 {
+		t.Errorf("only the trial with the lowest rate must be pruned:\n%s", describeTrials(loop))
 	}
 }

@@ -5,14 +5,16 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"slices"
 	"testing"
 
 	"github.com/weir-ml/weir/test/python"
 )
 
 // TestPythonSearchMatchesOptuna compares the sampler and the pruner with Optuna's TPESampler and
-// SuccessiveHalvingPruner, on the same problems with the same number of trials and the same rungs. The mean of the best
-// loss must not exceed Optuna's by more than the standard error of the difference.
+// SuccessiveHalvingPruner, on the same problems with the same rungs. For each seed, Weir gets at most as many trials and
+// as many training steps as Optuna used. The mean of its best loss must not exceed Optuna's by more than the standard
+// error of the difference.
 //
 // Keep these seeds for evaluation: tune the sampler on seeds from 1000.
 func TestPythonSearchMatchesOptuna(t *testing.T) {
@@ -34,20 +36,28 @@ func TestPythonSearchMatchesOptuna(t *testing.T) {
 			var losses, costs [2][]float64 // Weir's, then Optuna's
 			for seed := range uint64(numSeeds) {
 				s := newStudy(problem.Each, seed, problem.Trials, 1)
-				cost := simulate(t, s, func(each string, step uint64) (value float64, ok bool) {
+				curves := simulate(t, s, func(each string, step uint64) (value float64, ok bool) {
 					ask(map[string]any{"values": json.RawMessage(each), "step": step}, &value)
 					return value, true
 				}, problem.Steps, 0)
 				var optuna struct{ Loss, Cost float64 }
 				ask(map[string]any{"seed": seed}, &optuna)
-				losses[0], costs[0] = append(losses[0], bestLoss(s)), append(costs[0], float64(cost))
+				numTrials, cost := 0, 0.0
+				for ; numTrials < problem.Trials; numTrials++ {
+					total := cost + float64(slices.Max(curves[numTrials].Steps))
+					if total > optuna.Cost {
+						break
+					}
+					cost = total
+				}
+				losses[0], costs[0] = append(losses[0], bestLoss(s, numTrials)), append(costs[0], cost)
 				losses[1], costs[1] = append(losses[1], optuna.Loss), append(costs[1], optuna.Cost)
 			}
 			var means, errs [2]float64
 			for i, tool := range []string{"Weir", "Optuna"} {
 				means[i], errs[i] = meanAndError(losses[i])
 				cost, _ := meanAndError(costs[i])
-				t.Logf("%-6s best loss %.4f ± %.4f after %d trials and %.0f training steps", tool, means[i], errs[i], problem.Trials, cost)
+				t.Logf("%-6s best loss %.4f ± %.4f after at most %d trials and %.0f training steps", tool, means[i], errs[i], problem.Trials, cost)
 			}
 			if means[0] > means[1]+math.Hypot(errs[0], errs[1]) {
 				t.Error("Weir is worse by more than the standard error")

@@ -93,7 +93,7 @@ func (s Study) pruningWarning(index int, curve Curve) string {
 	case len(curve.Steps) > 0:
 		return fmt.Sprintf("cannot prune: %s ends at step %d, before the first rung; lower min_steps", p.Metric, curve.Steps[len(curve.Steps)-1])
 	case len(curve.Logged) > 0:
-		const maxNames = 5
+		const maxNames = 12
 		names := strings.Join(curve.Logged[:min(len(curve.Logged), maxNames)], ", ")
 		return fmt.Sprintf("cannot prune: step %s logged no %s; its metrics include %.200s", p.Step, p.Metric, names)
 	}

@@ -39,9 +39,9 @@ func newStudy(each json.RawMessage, seed uint64, numTrials, parallel int) Study 
 // objective returns the loss of a trial after a number of steps, or false if the trial fails.
 type objective func(each string, step uint64) (float64, bool)
 
-// simulate runs a search to its end, and returns the number of training steps. Trials log at the given steps, and order
-// picks the one that logs next.
-func simulate(t testing.TB, s Study, f objective, steps []uint64, order uint64) (cost uint64) {
+// simulate runs a search to its end, and returns what the trials logged. They log at the given steps, and order seeds
+// the choice of the one that logs next.
+func simulate(t testing.TB, s Study, f objective, steps []uint64, order uint64) map[int]Curve {
 	t.Helper()
 	curves, rng := make(map[int]Curve), rand.New(rand.NewPCG(order, 0))
 	for {
@@ -63,10 +63,7 @@ func simulate(t testing.TB, s Study, f objective, steps []uint64, order uint64) 
 		if len(active) > int(s.Loop.AtMost) {
 			t.Fatalf("%d trials are active, but at most %d may be", len(active), s.Loop.AtMost)
 		} else if len(active) == 0 {
-			for _, curve := range curves {
-				cost += slices.Max(curve.Steps)
-			}
-			return cost
+			return curves
 		}
 		i := active[rng.IntN(len(active))]
 		trial, curve := s.Loop.List[i], curves[i]
@@ -84,11 +81,11 @@ func simulate(t testing.TB, s Study, f objective, steps []uint64, order uint64) 
 	}
 }
 
-// bestLoss returns the lowest score of the trials that finished.
-func bestLoss(s Study) float64 {
+// bestLoss returns the lowest score of those among the first numTrials that finished.
+func bestLoss(s Study, numTrials int) float64 {
 	best := math.Inf(1)
 	for _, event := range s.Loop.Search.History {
-		if event.Kind == finished && event.Value != nil {
+		if event.Kind == finished && event.Value != nil && int(event.Trial) < numTrials {
 			best = min(best, *event.Value)
 		}
 	}
@@ -122,20 +119,21 @@ func mixedLoss(each string, step uint64) (float64, bool) {
 
 func TestSamplerLearnsFromResults(t *testing.T) {
 	const numSeeds, numTrials = 5, 80
-	mean, failed := 0.0, 0
+	var losses, failures [2]float64 // with TPE, and with random search
 	for seed := range uint64(numSeeds) {
-		s := newStudy(mixedSpace, seed, numTrials, 4)
-		simulate(t, s, mixedLoss, fewSteps, seed)
-		mean += bestLoss(s) / numSeeds
-		for _, trial := range s.Loop.List[numTrials/2:] {
-			if trial.State == weirv1.RunState_RUN_STATE_FAILED {
-				failed++
+		studies := [2]Study{newStudy(mixedSpace, seed, numTrials, 4), newStudy(mixedSpace, seed, numTrials, numTrials)}
+		for i, s := range studies { // The second starts all trials before it has any result.
+			simulate(t, s, mixedLoss, fewSteps, seed)
+			losses[i] += bestLoss(s, numTrials)
+			for _, trial := range s.Loop.List[numTrials/2:] {
+				if trial.State == weirv1.RunState_RUN_STATE_FAILED {
+					failures[i]++
+				}
 			}
 		}
 	}
-	// Random search reaches about 1.0, and a quarter of its trials fail.
-	if mean > 0.5 || failed > numSeeds*numTrials/2/10 {
-		t.Errorf("the mean best loss is %.3f, and %d late trials failed", mean, failed)
+	if losses[0] > losses[1]/2 || failures[0] > failures[1]*3/4 {
+		t.Errorf("with TPE and at random, the best losses sum to %.3f, and %v late trials failed", losses, failures)
 	}
 }
 

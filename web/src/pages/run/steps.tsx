@@ -173,7 +173,9 @@ function Detail({ step }: { step: Step }) {
               <StateMark state={child.pruned ? 'pruned' : child.state} />
               {child.number ? <Link href={`/runs/${child.number}`}>run {child.number}</Link> : <span className="faint">not started</span>}
               <MiddleEllipsis text={formatLoopValue(child.each)} />
-              <span className="run-length" title={child.reason}>{child.pruned ? 'pruned' : step.children?.score && score(child.outputs?.[step.children.score])}</span>
+              <span className="run-length" title={child.reason}>
+                {child.pruned ? 'pruned' : step.children?.score && score(child.outputs?.[step.children.score])}
+              </span>
             </li>
           ))}
         </ul>
