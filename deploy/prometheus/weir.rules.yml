@@ -86,6 +86,20 @@ groups:
           summary: "A run failed"
           description: "Run 'weir run ls' to find the run and 'weir run show' to see the cause."
 
+      - alert: WeirNotificationsDelayed
+        expr: max by (destination) (weir_notification_lag_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications to {{ $labels.destination }} are delayed"
+          description: "'weir notify ls' shows the last error. Repair the receiver, or set another URL with 'weir notify add'."
+
+      - alert: WeirNotificationsLost
+        expr: sum by (destination) (increase(weir_notifications_total{state!="delivered"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications to {{ $labels.destination }} were not delivered"
+          description: "'weir notify log' shows which ones, and why."
+
       - alert: WeirReplicasMissing
         expr: weir_deployment_replicas_ready < weir_deployment_replicas_wanted
         for: 5m
