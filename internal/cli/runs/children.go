@@ -32,9 +32,7 @@ func describeChildren(children *weirv1.Children) string {
 	if failed > 0 {
 		text += fmt.Sprintf(", %d failed", failed)
 	}
-	if pruned := countPruned(children); pruned > 0 {
-		text += fmt.Sprintf(", %d pruned", pruned)
-	}
+	text += describePruning(children)
 	if numStoppedEarly := workflow.EndedEarly(children); numStoppedEarly > 0 {
 		text += fmt.Sprintf(", %d stopped early", numStoppedEarly)
 	}

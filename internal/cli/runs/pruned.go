@@ -1,6 +1,8 @@
 package runs
 
 import (
+	"fmt"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/cli/output"
 )
@@ -13,11 +15,24 @@ func stateOf(state weirv1.RunState, pruned bool) string {
 	return output.Enum(state)
 }
 
-func countPruned(children *weirv1.Children) (n int) {
+// describePruning counts the pruned trials of a loop, and warns of those that finished without reaching a rung.
+func describePruning(children *weirv1.Children) (text string) {
+	if children.GetSearch().GetPruning() == nil {
+		return ""
+	}
+	pruned, unchecked := 0, 0
 	for _, child := range children.GetList() {
 		if child.GetPruned() {
-			n++
+			pruned++
+		} else if child.GetState() == weirv1.RunState_RUN_STATE_SUCCEEDED && child.GetReason() != "" {
+			unchecked++
 		}
 	}
-	return n
+	if pruned > 0 {
+		text = fmt.Sprintf(", %d pruned", pruned)
+	}
+	if unchecked > 0 {
+		text += fmt.Sprintf(", cannot prune %d (see 'weir run show')", unchecked)
+	}
+	return text
 }
