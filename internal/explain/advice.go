@@ -30,7 +30,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		return f.adviseJob(c, step, retry)
 	}
 	if f.Run.GetStartError() != "" {
-		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: "weir schedule trigger " + f.Run.GetSchedule()}}
+		return []*weirv1.Advice{{Kind: "command", Text: "Fix the cause, then trigger the schedule", Command: TriggerCommand(f.Run)}}
 	}
 	if step.GetApproval() != nil {
 		retry.Text = "Request the approval again"
@@ -274,4 +274,13 @@ func (f Facts) leakWarning() string {
 		}
 	}
 	return ""
+}
+
+// TriggerCommand returns the command that starts the schedule of a run again, for the same logical time.
+func TriggerCommand(run *weirv1.Run) string {
+	command := "weir schedule trigger " + run.GetSchedule()
+	if at := run.GetLogicalTime().GetTime(); at != "" {
+		command += " --time " + at
+	}
+	return command
 }

@@ -53,9 +53,9 @@ func TestScheduleThatCannotStartRecordsAFailedRun(t *testing.T) {
 		if explainErr != nil || len(explanation.Advice) != 1 || !strings.Contains(err.Error(), "'"+explanation.Advice[0].Command+"'") {
 			t.Fatalf("%v, %v; retry: %v", explanation, explainErr, err)
 		}
-		advice := regexp.MustCompile(`^weir schedule trigger (\S+)$`).FindStringSubmatch(explanation.Advice[0].Command)
-		if repeated := lastRun(advice[1]); repeated.Number != 2 {
-			t.Errorf("the suggested command started run %d, want 2", repeated.Number)
+		advice := regexp.MustCompile(`^weir schedule trigger (\S+) --time (\S+)$`).FindStringSubmatch(explanation.Advice[0].Command)
+		if repeated := lastRun(advice[1]); repeated.Number != 2 || advice[2] != run.LogicalTime.Time {
+			t.Errorf("the suggested command started run %d for %s, want run 2 for %s", repeated.Number, advice[2], run.LogicalTime.Time)
 		}
 	})
 }

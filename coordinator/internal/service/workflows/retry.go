@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -211,5 +212,5 @@ func (c *call) isCheckpointGone(ctx context.Context, key string) (gone bool, err
 
 // errNeverStarted rejects the retry of a run with a start error, whose steps were compiled with placeholders.
 func errNeverStarted(run *weirv1.Run) error {
-	return fmt.Errorf("run %d: it never started, so it cannot be retried; fix the cause, then run 'weir schedule trigger %s'", run.Number, run.Schedule)
+	return fmt.Errorf("run %d: it never started, so it cannot be retried; fix the cause, then run '%s'", run.Number, explain.TriggerCommand(run))
 }
