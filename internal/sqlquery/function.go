@@ -15,8 +15,8 @@ import (
 	"github.com/weir-ml/weir/internal/sqlquery/sqlite"
 )
 
-// builtInFunctions are the functions of SQLite whose results depend only on their arguments. It is an allowlist, so that
-// a function that a new version adds stays unavailable until it has been reviewed (SQ2).
+// builtInFunctions are the functions of SQLite whose results depend only on their arguments. It is an allowlist, so
+// that a function that a new version adds stays unavailable until it has been reviewed (SQ2).
 const builtInFunctions = `
 	abs ceil ceiling degrees floor max min mod pi radians round sign sqrt trunc
 	coalesce if ifnull iif likelihood likely nullif typeof unlikely

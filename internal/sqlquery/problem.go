@@ -102,7 +102,7 @@ func (d *database) explain(err error, offsets bool) error {
 		return d.errorAt(token{}, "integer overflow: a result exceeds 64 bits; use total() instead of sum() for a floating-point sum")
 	case e.Message == "string or blob too big":
 		return d.errorAt(token{}, "a value or a row exceeds %s; shorten it, or aggregate smaller groups", humanize.Bytes(sqlite.MaxValueBytes))
-	case subject == "syntax error" || problem == "unrecognized token":
+	case index >= 0 && (subject == "syntax error" || problem == "unrecognized token"):
 		return d.errorAt(at, "syntax error at %.40q; %s", d.query.Text[at.start:at.end], d.syntaxAdvice(index))
 	}
 	return d.errorAt(at, "%s", e.Message)

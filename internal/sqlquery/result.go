@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/internal/sqlquery/sqlite"
 )
 
-// Result holds the rows of a query in a file. SQLite types values and not columns, so the type of a column is known only
-// after the last row, whereas an output file needs it before the first.
+// Result holds the rows of a query in a file. SQLite types values and not columns, so the type of a column is known
+// only after the last row, whereas an output file needs it before the first.
 type Result struct {
 	Fields  []dataloader.Field
 	Records int

@@ -1,6 +1,6 @@
-// Package sqlquery runs one read-only SQL query over tables, on an embedded SQLite. It copies the columns that the query
-// uses into a private database, and converts the result back to typed columns. DESIGN.md has the rules that keep the
-// query confined and its result deterministic. Start with Run and Check.
+// Package sqlquery runs one read-only SQL query over tables, on an embedded SQLite. It copies the columns that the
+// query uses into a private database, and converts the result back to typed columns. DESIGN.md has the rules that keep
+// the query confined and its result deterministic. Start with Run and Check.
 package sqlquery
 
 import (
@@ -27,6 +27,9 @@ import (
 
 // MaxQueryBytes limits the text of a query.
 const MaxQueryBytes = 1 << 20
+
+// BufferBytes estimates the memory that Run uses outside the Go heap: SQLite's page cache and two sorts.
+const BufferBytes = 48 << 20
 
 // Query is a SELECT statement with its inputs.
 type Query struct {
@@ -61,7 +64,8 @@ type Host struct {
 	Warnf func(format string, args ...any)
 }
 
-// IsSystemError reports whether an error comes from the machine, such as a full disk, and not from the query or its data.
+// IsSystemError reports whether an error comes from the machine, such as a full disk, and not from the query or its
+// data.
 func IsSystemError(err error) bool {
 	e, ok := errors.AsType[*sqlite.Error](err)
 	return ok && e.System

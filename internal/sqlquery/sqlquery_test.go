@@ -156,7 +156,7 @@ func TestResults(t *testing.T) {
 		{"a literal and a function", "SELECT max(at) = '2026-03-30T02:00+02:00', max(at) <= '2026-03-30', min(at) > '2026-03-28T22:59:59Z' FROM orders", "integer,integer,integer", "1,1,1"},
 		{"a literal in a list", "SELECT id FROM orders WHERE coalesce(at, 0) IN ('2026-03-29T03:00:00+02:00', '2026-03-30')", "integer", "2;4"},
 		{"a shifted parameter", "SELECT id FROM orders WHERE at >= datetime(:end, '-30 minutes') AND date(at) = :day ORDER BY at DESC", "integer", "2;9007199254740993"},
-		{"a time as an alias", "SELECT 1 AS '2026-01-01', count(*) '2026-01-02'", "integer,integer", "1,1"},
+		{"a time as an alias", "SELECT 1 AS '2026-01-01', count(*) '2026-01-02', 2 '2026-01-03'", "integer,integer,integer", "1,1,2"},
 		{
 			"zones", "SELECT time(to_local(:end, 'Europe/Berlin')), time(to_utc('2026-10-25 02:30', 'Europe/Berlin')), time(to_utc('2026-03-29 02:30', 'Europe/Berlin')), time(to_utc('2026-03-29 12:00', 'Europe/Berlin'))",
 			"text,text,text,text", "03:00:00,00:30:00,01:30:00,10:00:00",

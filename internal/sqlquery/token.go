@@ -36,6 +36,11 @@ func (t token) is(words ...string) bool {
 	return (t.kind == wordToken || t.kind == symbolToken) && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, t.text) })
 }
 
+// precedesName reports whether a string after the token is a name, such as an alias, which SQLite allows.
+func (t token) precedesName() bool {
+	return t.is("AS", ")", ".", "END") || t.kind != wordToken && t.kind != symbolToken
+}
+
 type tokens []token
 
 // at returns a token, or the zero token if there is none.
@@ -137,7 +142,7 @@ func markTimes(query string, list tokens, isTime func(parameter string) bool) st
 	end := 0
 	for i, t := range list {
 		m, isLiteral := parseMoment(t.text)
-		isLiteral = isLiteral && t.kind == stringToken && !list.at(i-1).is("AS", ")", ".", "END") // It can be an alias.
+		isLiteral = isLiteral && t.kind == stringToken && !list.at(i-1).precedesName()
 		if !isLiteral && (t.kind != parameterToken || !isTime(t.text)) {
 			continue
 		}

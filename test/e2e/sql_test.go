@@ -99,7 +99,7 @@ func TestPythonSQLGuide(t *testing.T) {
 	blocks := regexp.MustCompile("(?s)```(?:yaml|python)\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
 	saveFiles(t, root, map[string]string{
 		"orders.csv": ordersTable(), "features.yaml": blocks[0][1],
-		"duckdb.yaml": strings.Replace(blocks[2][1], "python: {requirements: [duckdb]}", "", 1),
+		"duckdb.yaml": strings.NewReplacer("python: {requirements: [duckdb]}", "", "- python", "- "+interpreter).Replace(blocks[2][1]),
 		"totals.py": "import pandas\nimport weir\n" + blocks[1][1] + `
 @weir.operator
 def describe(frame: pandas.DataFrame) -> int:

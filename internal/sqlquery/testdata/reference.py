@@ -66,7 +66,7 @@ TYPES = {"parameter": {"same": "boolean", "earlier": "boolean"}}
 
 def tables() -> dict[str, pa.Table]:
     r = random.Random(7)
-    start = dt.datetime(2026, 3, 1, tzinfo=dt.timezone.utc)
+    start = dt.datetime(2026, 3, 1, tzinfo=dt.UTC)
 
     def maybe(value: Any) -> Any:
         return None if r.random() < 0.1 else value
@@ -74,7 +74,15 @@ def tables() -> dict[str, pa.Table]:
     def order(i: int) -> dict[str, Any]:
         at = start + dt.timedelta(hours=r.randrange(40 * 24))  # Whole hours cause ties, and equal dates and prices.
         amount, day = maybe(r.uniform(0.01, 200)), (start + dt.timedelta(days=r.randrange(400))).date()
-        return {"id": 2**53 + i, "customer": f"{r.randrange(40):03}", "product": r.randrange(6), "amount": amount, "at": at, "day": day, "paid": maybe(i % 3 == 0)}
+        return {
+            "id": 2**53 + i,
+            "customer": f"{r.randrange(40):03}",
+            "product": r.randrange(6),
+            "amount": amount,
+            "at": at,
+            "day": day,
+            "paid": maybe(i % 3 == 0),
+        }
 
     def typed(i: int) -> dict[str, Any]:
         local = dt.datetime(2026, 3, 1) + dt.timedelta(microseconds=r.randrange(10**12))
@@ -82,7 +90,14 @@ def tables() -> dict[str, pa.Table]:
         return {"id": i, "single": maybe(r.random()), "money": maybe(money), "local": maybe(local), "note": maybe(note), "unsigned": i}
 
     hours = r.sample(range(24, 40 * 24), 300)
-    schema = {"id": pa.int64(), "single": pa.float32(), "money": pa.decimal128(18, 2), "local": pa.timestamp("us"), "note": pa.string(), "unsigned": pa.uint64()}
+    schema = {
+        "id": pa.int64(),
+        "single": pa.float32(),
+        "money": pa.decimal128(18, 2),
+        "local": pa.timestamp("us"),
+        "note": pa.string(),
+        "unsigned": pa.uint64(),
+    }
     return {
         "orders": pa.Table.from_pylist([order(i) for i in range(1500)]),
         "prices": pa.Table.from_pylist([{"product": h % 5, "at": start + dt.timedelta(hours=h), "price": h + 0.5} for h in hours]),

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"os"
+	"runtime/debug"
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -28,7 +30,9 @@ func runSQL(ctx context.Context, step Step, config workflow.SQLConfig) (map[stri
 		return nil, err
 	}
 	defer os.RemoveAll(dir) // On failure, the agent removes it.
+	release := reserveOutsideHeap(sqlquery.BufferBytes)
 	result, err := sqlquery.Run(ctx, query, sqlquery.Host{Dir: dir, Open: step.files().Open, Logger: step.Logger, Warnf: step.Notes.Notef})
+	release()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return nil, context.Cause(ctx)
@@ -55,6 +59,17 @@ func runSQL(ctx context.Context, step Step, config workflow.SQLConfig) (map[stri
 	}
 	step.Logger.Info("query finished", "records", result.Records, "bytes", table.Bytes)
 	return map[string]any{"table": table, "records": result.Records}, nil
+}
+
+// reserveOutsideHeap lowers the memory limit of the Go runtime, if it has one, until release is called. The garbage
+// collector would otherwise let the heap grow into memory that it does not know to be in use.
+func reserveOutsideHeap(bytes int64) (release func()) {
+	limit := debug.SetMemoryLimit(-1) // A negative argument only queries the limit.
+	if limit == math.MaxInt64 {
+		return func() {}
+	}
+	debug.SetMemoryLimit(max(limit-bytes, limit/2))
+	return func() { debug.SetMemoryLimit(limit) }
 }
 
 // queryOf reads the text of the query, and the column names of its tables.
