@@ -27,8 +27,41 @@ func TestDeployedModelServesPredictions(t *testing.T) {
 		t.Errorf("infer with 63 pixels = %d, %v, want 400 and an error:\n%s", code, err, body)
 	}
 
+	c.checkPlainEndpoint(t, "digits")
+
 	c.kill(t, "serve")
 	c.awaitPrediction(t, "digits")
+}
+
+// checkPlainEndpoint sends the example of a classifier's OpenAPI document to its endpoint, both through the HTTP API.
+func (c *cluster) checkPlainEndpoint(t *testing.T, name string) {
+	t.Helper()
+	var document struct {
+		Paths map[string]struct {
+			Post struct {
+				RequestBody struct {
+					Content map[string]struct{ Example json.RawMessage }
+				}
+			}
+		}
+	}
+	r := c.weir(t, "api", "/endpoints/"+name+"/openapi.json")
+	if err := json.Unmarshal([]byte(r.stdout), &document); err != nil {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	example := document.Paths["/predict"].Post.RequestBody.Content["application/json"].Example
+	var response struct {
+		RequestID string `json:"request_id"`
+		Results   []struct {
+			Label         string
+			Probabilities map[string]float64
+		}
+	}
+	r = c.weir(t, "api", "/endpoints/"+name+"/predict", "--data", string(example))
+	err := json.Unmarshal([]byte(r.stdout), &response)
+	if err != nil || response.RequestID == "" || len(response.Results) != 1 || response.Results[0].Probabilities[response.Results[0].Label] == 0 {
+		t.Errorf("got %+v, %v, want a request id, and a label with its probability", r, err)
+	}
 }
 
 // awaitPrediction waits until a deployed digits model serves a prediction.
