@@ -70,6 +70,9 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"SearchLog": func(of resources) []proto.Message {
 		return []proto.Message{&weirv1.SearchLogRequest{Run: of.run, Text: "a"}}
 	},
+	"ListLoopItems": func(of resources) []proto.Message {
+		return []proto.Message{&weirv1.ListLoopItemsRequest{Run: of.run}}
+	},
 	"ListPoints": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListPointsRequest{Run: of.run}} },
 	"ReadEvents": func(of resources) []proto.Message { return []proto.Message{&weirv1.ReadEventsRequest{Run: of.run}} },
 	"ListCurves": func(of resources) []proto.Message {

@@ -43,7 +43,9 @@ type Action struct {
 	// Config holds the step's settings as JSON, with every reference resolved.
 	Config   string
 	Children []*weirv1.Child
-	State    weirv1.RunState
+	// Pages is set when a large loop is queued. Children is then its window.
+	Pages *weirv1.LoopPages
+	State weirv1.RunState
 	// Outputs are the run's outputs by name, as JSON.
 	Outputs map[string]string
 	Until   time.Time
@@ -117,6 +119,7 @@ func Apply(run *weirv1.Run, actions []Action, now time.Time) {
 					search.History = nil // It belongs to the trials of other settings.
 				}
 				step.Children.List, step.Children.Config = a.Children, cachekey.Digest(a.Config)
+				step.Children.Pages = a.Pages
 			}
 		case StepSkipped:
 			must(transitionStep(step, weirv1.StepState_STEP_STATE_SKIPPED, now))
@@ -267,6 +270,12 @@ func runTimeoutReason(run *weirv1.Run) string {
 // settleChildren ends step i, or starts its next round of halving, once all its child runs have ended.
 func (p *planner) settleChildren(i int) bool {
 	step := p.run.Steps[i]
+	if problem := loopProblem(step.Children); problem != "" {
+		return p.fail(i, problem)
+	}
+	if step.Children.Pages != nil {
+		return false // It succeeds when the leader has joined its outputs.
+	}
 	ended, problem := childrenOutcome(step.Children)
 	if !ended || slices.ContainsFunc(p.actions, func(a Action) bool { return a.Verb == NextRound && a.Step == step.Name }) {
 		return false
@@ -357,6 +366,9 @@ func (p *planner) queue(i int, failed bool) bool {
 	config, err := resolveConfig(p.run, step, p.lookup)
 	if errors.As(err, &missing) {
 		return p.skip(i, missing.Error())
+	}
+	if err == nil && isLargeLoop(p.run, step.Children, config) {
+		return p.transition(i, weirv1.StepState_STEP_STATE_QUEUED, openLargeLoop(step.Children, config))
 	}
 	action := Action{Verb: StepQueued, Config: config}
 	if err == nil && step.Children != nil && hasFlowRule(p.run) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -113,7 +114,7 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 			return true, fmt.Sprintf("no run has a number as its %s", children.Score)
 		}
 	}
-	if len(failed) == 0 {
+	if len(failed) == 0 || children.MaxFailures != nil && children.Best == "" { // loopProblem enforces the limit.
 		return true, ""
 	}
 	// A failure explains more than a pruned trial does.
@@ -179,11 +180,7 @@ func childOutput(step *weirv1.Step, output string) (string, error) {
 	}
 	rest, ofBest := strings.CutPrefix(output, "best.")
 	if !ofBest {
-		values := make([]string, len(children.List))
-		for i, child := range children.List {
-			values[i] = cmp.Or(child.Outputs[output], "null")
-		}
-		return "[" + strings.Join(values, ",") + "]", nil
+		return joinedOutput(step, output)
 	}
 	best := BestChild(children)
 	if best < 0 {
@@ -226,7 +223,7 @@ func addUsedOutput(children *weirv1.Children, output string) {
 
 // NewChild returns the child run for slot index of a step of parent. The run has no steps yet; see CompileRun.
 func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, error) {
-	slot := step.Children.List[index]
+	slot := loops.Row(step.Children, index)
 	var settings childSettings
 	if err := json.Unmarshal([]byte(step.Config), &settings); err != nil {
 		return nil, fmt.Errorf("settings of step %s: %w", step.Name, err)
@@ -247,7 +244,7 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 				child.Around["each."+name] = string(value)
 			}
 		}
-		if sweep.DimensionsOf(syntax.DecodeOrNil(string(settings.Each))) == nil {
+		if !isGrid(step.Children, settings) {
 			child.Around["each"] = slot.Each
 		}
 	}
@@ -258,7 +255,7 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 	child.Results = make(map[string]string)
 	for _, output := range step.Children.Wanted {
 		switch {
-		case output == "each", strings.HasPrefix(output, "each."):
+		case output == "each", strings.HasPrefix(output, "each."), loops.FailureField(step.Children, output) != "":
 		case strings.Contains(output, "."):
 			child.Results[output] = "${steps." + output + "}"
 		default: // The loop is over a single step, which has the same name in the child run.

@@ -13,7 +13,7 @@ import (
 )
 
 // controlFields are the fields of a step that determine when and how often it runs. The other fields are its body.
-var controlFields = []string{"description", "when", "after", "each", "at_most", "best", "search"}
+var controlFields = []string{"description", "when", "after", "each", "at_most", "best", "search", "max_failures"}
 
 // splitStep separates the control fields of a step from its body.
 func splitStep(step *syntax.Node) (control, body *syntax.Node) {
@@ -40,11 +40,14 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 	loop := c.compileEach(f.Value.Get("each"), numSamples > 0)
 	children := &weirv1.Children{Loop: sig.isLoop, Body: c.bodyOf(f.Name), Halving: usesHalving(value)}
 	sig.children = children
+	children.MaxFailures = c.compileMaxFailures(f)
 	config := make(map[string]any)
 	if sig.isLoop {
 		config["each"] = loop.config
 		if numSamples > 0 {
 			config["draws"] = numSamples
+		} else {
+			c.checkLoopSize(f, loop.config)
 		}
 	}
 	if c.depth >= maxNested {

@@ -61,7 +61,6 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 		return l
 	}
 	var dimensions []any
-	runs := 1
 	for _, f := range n.Fields {
 		if !operator.CompiledPattern(inputPattern).MatchString(f.Name) {
 			c.Report(f.At, "a loop variable name must start with a letter and contain only letters, digits and '_', got %q", f.Name)
@@ -72,10 +71,6 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 			}
 		}
 		values, known := c.compileValues(f.Name, f.Value, isSearch)
-		if runs *= max(len(known), 1); runs > sweep.MaxRuns && !isSearch {
-			c.Report(n.At, "at least %d combinations; the limit for a loop is %d", runs, sweep.MaxRuns)
-			runs = 1
-		}
 		dimensions = append(dimensions, map[string]any{"name": f.Name, "values": values})
 		l.names, l.values = append(l.names, "each."+f.Name), append(l.values, known)
 	}
@@ -115,7 +110,7 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 	}
 	if n.Form == syntax.FormList {
 		if len(n.Items) == 0 || len(n.Items) > sweep.MaxRuns {
-			c.Report(n.At, "%s has %d values; it must have 1 to %d", name, len(n.Items), sweep.MaxRuns)
+			c.Report(n.At, "%s has %d values; a list in the workflow file must have 1 to %d, and longer ones can come from an input or a step", name, len(n.Items), sweep.MaxRuns)
 			return nil, unknown
 		}
 		values := make([]any, len(n.Items))
@@ -143,6 +138,9 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 	} else if searches && ok {
 		c.Report(n.At, "%v", err)
 		return nil, unknown
+	}
+	if sweep.Len(value) > sweep.MaxRuns && !searches {
+		return value, sampleReferents(value, n.At)
 	}
 	values, err := sweep.EnumerateValues(value)
 	if err != nil {

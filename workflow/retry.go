@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 )
@@ -31,10 +32,14 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 	}
 	names = withApprovals(run.Steps, names)
+	var tolerant []string // All that a successful run has left to retry are the items whose failure was tolerated.
+	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && len(names) == 0 {
+		tolerant = toleratedFailures(run)
+	}
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
-		failed := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
+		failed := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED || slices.Contains(tolerant, step.Name)
 		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] }) {
 			continue
 		}
@@ -56,6 +61,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		if failed && !slices.Contains(names, step.Name) && next.Children != nil {
 			next.Children.List, next.Children.Config = step.Children.GetList(), step.Children.GetConfig()
+			next.Children.Pages = step.Children.GetPages()
 			if next.Children.Search != nil {
 				next.Children.Search.History = step.Children.GetSearch().GetHistory()
 			}
@@ -185,7 +191,7 @@ func OnlyMissing(parent *weirv1.Run, step, child string) bool {
 		return false
 	}
 	for _, s := range parent.Steps {
-		if s.State == weirv1.StepState_STEP_STATE_FAILED && s.Name != step {
+		if s.State == weirv1.StepState_STEP_STATE_FAILED && s.Name != step || s.Name == step && loops.IsLarge(s.Children) {
 			return false
 		}
 		for _, row := range s.GetChildren().GetList() {

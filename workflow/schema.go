@@ -49,6 +49,7 @@ func Schema() ([]byte, error) {
 	property(step, "when")["type"] = "string"
 	property(step, "with")["type"] = []string{"object", "null"}
 	property(step, "each")["type"] = []string{"object", "array", "string"}
+	property(step, "max_failures")["type"] = []string{"integer", "string"}
 	property(step, "secrets")["type"] = []string{"array", "object", "null"}
 	addSteps(property(step, "steps"))
 	step["allOf"] = choices

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -24,6 +25,8 @@ type signature struct {
 	file     *document
 	// isLoop is set if the step has "each", and hasBest if it has "best".
 	isLoop, hasBest bool
+	// isTolerant is set if the step has "max_failures".
+	isTolerant bool
 	// names are the variables of a grid.
 	names []string
 	// parts are the keys that all values of a list have, if they are mappings.
@@ -50,7 +53,7 @@ func (c *compiler) signaturesOf(section *syntax.Node) map[string]*signature {
 }
 
 func (c *compiler) signatureOf(f syntax.Field) *signature {
-	sig := &signature{name: f.Name, hasBest: f.Value.Get("best") != nil}
+	sig := &signature{name: f.Name, hasBest: f.Value.Get("best") != nil, isTolerant: f.Value.Get("max_failures") != nil}
 	if each := f.Value.Get("each"); each != nil {
 		sig.isLoop = true
 		for _, variable := range each.Fields {
@@ -207,6 +210,9 @@ func (c *compiler) kindOf(n *syntax.Node) Kind {
 func (sig *signature) output(names []string) (kind Kind, consumed int, problem string) {
 	if !sig.isLoop {
 		return sig.outputOfOne(names)
+	}
+	if names[0] == loops.Failures && sig.isTolerant {
+		return failureOutput(sig.name, names[1:])
 	}
 	if names[0] != "best" {
 		if kind, consumed, problem = sig.outputOfOne(names); kind != "" {

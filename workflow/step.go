@@ -24,7 +24,8 @@ var stepType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "when", Type: Type{Kind: Any}, Doc: "Condition, such as steps.evaluate.accuracy >= 0.95. If it is false, the step and its dependents are skipped. To run the step after a failure, use the keyword 'always' or 'failed', alone or in a condition. These keywords refer to the steps listed in 'after', or to all other steps if 'after' is not set."},
 	Setting{Name: "after", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Additional dependencies: steps that must succeed first, even though this step does not read their outputs. Skipped dependencies are ignored, but if all of them are skipped, this step is skipped too."},
 	Setting{Name: "each", Type: Type{Kind: Any}, Doc: "Run the step once per value (a loop or hyperparameter sweep). Accepts a grid such as {lr: [0.01, 0.1], units: [16, 64]}, a list, a range such as 1..10, or a list output of another step. The current value is ${each.lr} for a grid and ${each} otherwise. The step's outputs become lists in the same order."},
-	Setting{Name: "at_most", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "For a loop ('each'): maximum number of concurrent runs. Default: 4 with 'sampler: tpe', otherwise no limit."},
+	Setting{Name: "at_most", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "For a loop ('each'): maximum number of concurrent runs. Default: 4 with 'sampler: tpe', otherwise 1000."},
+	maxFailuresSetting,
 	Setting{Name: "best", Type: Type{Kind: Text, Pattern: bestPattern, Form: "'highest' or 'lowest' followed by an output, such as highest evaluate.accuracy"}, Doc: "For a loop ('each'): select the best run by one of its outputs. The best run's outputs are ${steps.STEP.best.OUTPUT}, and its loop values are ${steps.STEP.best.each.NAME}. Failed runs are excluded."},
 	Setting{Name: "search", Type: searchType, Doc: "For a loop ('each'): use random search, TPE, pruning or successive halving instead of a full grid search. With 'samples', a loop value can also be an interval such as 0.001..0.3, or log(0.001..0.3) for log-uniform sampling."},
 	Setting{Name: "resources", Type: resourcesType, Doc: "Resources for each process of the step."},
@@ -74,7 +75,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	if ok && f.Value.Get("operator") == nil {
 		c.Report(f.At, "the field \"operator\" is missing; set it to the operator that the step runs")
 	}
-	for _, name := range []string{"at_most", "best", "search"} {
+	for _, name := range []string{"at_most", "best", "search", "max_failures"} {
 		if n := f.Value.Get(name); n != nil {
 			c.Report(n.At, "'%s' applies only to a loop, but this step has no 'each'", name)
 		}

@@ -30,7 +30,7 @@ func TestPythonIsCurrent(t *testing.T) {
 var pythonReserved = []string{"and", "as", "class", "def", "for", "from", "global", "if", "import", "in", "is", "lambda", "not", "or", "pass", "with", "while", "yield"}
 
 // notInPython are the fields of a step that the Python API expresses differently.
-var notInPython = []string{"operator", "steps", "with", "each", "at_most", "best", "search"}
+var notInPython = []string{"operator", "steps", "with", "each", "at_most", "best", "search", "max_failures"}
 
 // pythonOptions renames the step fields that would clash with an operator's setting in Python, such as the "where" of
 // transform.

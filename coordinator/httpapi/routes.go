@@ -37,6 +37,7 @@ var routes = []route{
 	{"GET", "/runs/{run}/cause", "ExplainRun", "Explains why a run failed or is waiting, reports its progress or result, and suggests next steps."},
 	{"GET", "/runs/{run}/log", "ReadLogLines", "Reads the log of a run by line number."},
 	{"GET", "/runs/{run}/log/search", "SearchLog", "Searches the log of a run for a string."},
+	{"GET", "/runs/{run}/items", "ListLoopItems", "Lists the items of a loop with their values, states and outputs."},
 	{"GET", "/runs/{run}/points", "ListPoints", "Lists the metrics of a step, such as loss and scores, by training step."},
 	{"GET", "/runs/{run}/tensorboard", "ReadEvents", "Returns the metrics of a run as TensorBoard event files."},
 	{"GET", "/curves", "ListCurves", "Returns metric curves of several runs, downsampled for plotting."},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -44,7 +45,7 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 			limit -= len(slots)
 			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.rootRun(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
 			for _, i := range slots {
-				if previous := m.run(step.Children.List[i].RunId); previous != nil {
+				if previous := m.run(loops.Row(step.Children, i).RunId); previous != nil {
 					o.Previous[i] = withoutEvents(previous)
 				}
 			}
@@ -73,6 +74,9 @@ func withoutEvents(run *weirv1.Run) *weirv1.Run {
 func openSlots(step *weirv1.Step) []int {
 	if step.Children == nil || !isActive(step) {
 		return nil
+	}
+	if loops.IsLarge(step.Children) {
+		return loops.Open(step.Children)
 	}
 	var open []int
 	running := 0
@@ -110,10 +114,11 @@ func (m *Machine) childSlot(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.C
 	run := m.run(names[0])
 	step := findStep(run, names[1])
 	index, err := strconv.Atoi(names[2])
-	if err != nil || index < 0 || index >= len(step.GetChildren().GetList()) {
+	row := loops.Row(step.GetChildren(), index)
+	if err != nil || row == nil {
 		return nil, nil, nil
 	}
-	return run, step, step.Children.List[index]
+	return run, step, row
 }
 
 // startChildren starts child runs in open slots and skips stale proposals. It fails only if no run was started.
@@ -135,7 +140,7 @@ func (c change) startChildren(list []*weirv1.ChildRun) error {
 
 func (c change) startChild(child *weirv1.ChildRun) error {
 	parent, step, slot := c.childSlot(child.GetParent())
-	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || len(openSlots(step)) == 0 || workflow.AwaitsValues(step.Children, slot) {
+	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || !mayStartChild(step) || workflow.AwaitsValues(step.Children, slot) {
 		return fmt.Errorf("%w: %s is not waiting for a child run", ErrStale, child.GetParent())
 	}
 	switch begin := child.Begin.(type) {
@@ -189,6 +194,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil
 	}
 	parent, step, slot := c.childSlot(run.Parent)
+	c.trackQueued(parent, step, slot, run)
 	if slot == nil || slot.RunId != run.Id || slot.State == run.State || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return nil // A succeeded step keeps its summaries, because later steps have used its choice.
 	}
@@ -207,7 +213,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		if step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
-		if workflow.RunEnded(run.State) && len(step.Children.List) > 1 {
+		if workflow.RunEnded(run.State) && isNotable(step.Children, slot) {
 			c.emit(parent, &weirv1.Event{
 				Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " " + describeChild(step, slot),
 			})
@@ -259,7 +265,7 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 	if workflow.RunEnded(run.State) {
 		return
 	}
-	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return isSearching(s) || len(openSlots(s)) > 0 }) {
+	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return isSearching(s) || needsLoopChange(s) || len(openSlots(s)) > 0 }) {
 		m.awaitingChildren[run.Id] = true
 	}
 	if slices.ContainsFunc(run.Steps, isQueuedDeploy) || slices.ContainsFunc(run.Steps, isSwitching) {

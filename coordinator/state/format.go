@@ -174,6 +174,9 @@ const (
 	// A schedule that cannot start records a failed run. It added software.proto, Run.start_error and RunRetry.fresh.
 	// Step.python and Step.image require it too, as every setting of edition 3 does.
 	RuleFlow Rule = 6
+	// RuleLargeLoops: a loop with more than a thousand items keeps its rows in the blob store, and a loop can tolerate
+	// failures. It added Children.pages and max_failures, and the entry LoopChange. See loops.go.
+	RuleLargeLoops Rule = 6
 	// RuleStall: agents report idle commands, and a command whose processes are all idle is noted or restarted. It added
 	// stall.proto, Step.stall_ms and Step.notes. See stall.go.
 	RuleStall Rule = 6

@@ -278,6 +278,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleSearch) {
 			return "", c.updateSearch(command.UpdateSearch)
 		}
+	case *weirv1.Entry_ChangeLoop:
+		if c.Has(RuleLargeLoops) {
+			return "", c.changeLoop(command.ChangeLoop)
+		}
 	case *weirv1.Entry_Tick:
 		if c.Has(RuleChildren) {
 			return "", c.tick(command.Tick)

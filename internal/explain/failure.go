@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/loops"
 )
 
 // The values of weirv1.Cause.Kind.
@@ -133,12 +134,8 @@ func (f Facts) cause() *weirv1.Cause {
 		c.RunId, c.Run = run.GetId(), run.GetNumber()
 	}
 	if children := stepNamed(f.Run, f.Run.GetFailure().GetStep()).GetChildren(); children.GetLoop() {
-		for _, child := range children.GetList() {
-			c.AllRuns++
-			if child.GetState() == weirv1.RunState_RUN_STATE_FAILED {
-				c.FailedRuns++
-			}
-		}
+		counts := loops.Count(children)
+		c.AllRuns, c.FailedRuns = uint32(counts.Total), uint32(counts.Failed)
 	}
 	if step.GetTimeoutMs() > 0 && strings.Contains(c.Message, "longer than its timeout") {
 		c.Kind = kindTimeout

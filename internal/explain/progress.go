@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -44,11 +45,8 @@ func (f Facts) progress() []*weirv1.Headway {
 			continue
 		}
 		h := &weirv1.Headway{Step: step.GetName()}
-		for _, child := range step.GetChildren().GetList() {
-			h.Total, h.Unit = h.Total+1, "runs"
-			if workflow.RunEnded(child.GetState()) {
-				h.Done++
-			}
+		if counts := loops.Count(step.GetChildren()); counts.Total > 0 {
+			h.Done, h.Total, h.Unit = uint64(counts.Finished()), uint64(counts.Total), "runs"
 		}
 		for _, p := range f.Progress {
 			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {

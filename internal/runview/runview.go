@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -67,6 +68,9 @@ func Step(run *weirv1.Run, name string) *weirv1.Step {
 // ChildrenHint points a user who finds nothing in a run to its child runs. It returns "" if there are none.
 func ChildrenHint(run *weirv1.Run) string {
 	for _, step := range run.GetSteps() {
+		if loops.IsLarge(step.GetChildren()) {
+			return fmt.Sprintf("try a child run, which 'weir run items %d --step %s' lists", run.GetNumber(), step.GetName())
+		}
 		for _, child := range step.GetChildren().GetList() {
 			if child.GetNumber() != 0 {
 				return fmt.Sprintf("try a child run such as %d, which 'weir run ls --of %d' lists", child.GetNumber(), run.GetNumber())

@@ -11,6 +11,7 @@ import itertools
 import re
 import warnings
 from collections.abc import Iterable, Iterator, Mapping
+from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -212,11 +213,19 @@ class _LocalRun:
             raise Skipped
         parts, outer = list(_walk(inner)), self._loop_variables
         produced: list[dict[Step, dict[str, Any] | None]] = []
-        for iteration in iterations:
+        tolerated = _tolerated(self.resolve(step.options.get("max_failures", 0)), len(iterations))
+        errors: dict[int, str] = {}
+        for position, iteration in enumerate(iterations):
             named = {f"each.{name}": value for name, value in iteration.items()} if isinstance(iteration, Mapping) else {}
             self._loop_variables = outer | named | ({} if isinstance(each, Mapping) else {"each": iteration})
-            for part in inner.steps:
-                self.schedule(part)
+            try:
+                for part in inner.steps:
+                    self.schedule(part)
+            except Exception as error:
+                if len(errors) >= tolerated:
+                    raise
+                errors[position] = f"{type(error).__name__}: {error}"
+                self.outputs |= dict.fromkeys(parts)
             produced.append({part: self.outputs.get(part) for part in parts})
         self._loop_variables = outer
         for part in parts:
@@ -228,6 +237,8 @@ class _LocalRun:
             {f"{part.name}.{name}": value for part in inner.steps for name, value in (values[part] or {}).items()} for values in produced
         ]
         lists = {name: [values.get(name) for values in flat] for name in dict.fromkeys(itertools.chain(*flat))}
+        if "max_failures" in step.options:
+            lists |= _failure_outputs(errors, iterations)
         if "best" in step.options:
             direction, score = step.options["best"].split()
             candidates = [index for index, values in enumerate(flat) if isinstance(values.get(score), (int, float))]
@@ -365,6 +376,18 @@ def _walk(scope: Scope) -> Iterator[Step]:
         yield step
         if step.inner:
             yield from _walk(step.inner)
+
+
+def _tolerated(max_failures: int | str, total: int) -> int:
+    """Return how many of a loop's items may fail. A share is rounded down."""
+    text = str(max_failures)
+    return int(Fraction(text[:-1]) * total / 100) if text.endswith("%") else int(text)
+
+
+def _failure_outputs(errors: dict[int, str], iterations: list[Any]) -> dict[str, Any]:
+    """Return the outputs that describe a loop's failed items, given their errors by position."""
+    fields = {"count": len(errors), "indexes": list(errors), "each": [iterations[i] for i in errors], "reasons": list(errors.values())}
+    return {f"failures.{name}": value for name, value in fields.items()}
 
 
 def _iterations(each: Any) -> list[Any]:

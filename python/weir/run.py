@@ -349,6 +349,20 @@ class Run(Mapping[str, Any]):
         self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", request)["run"])
         return self
 
+    def loop_items(self, step: str = "", *, failed: bool = False) -> list[dict[str, Any]]:
+        """Return the items of a loop in order, or only those that failed.
+
+        Each has its `index`, its value as `each`, its `state`, the `number` of its child run, the `outputs` that later
+        steps read, and the `reason` why it failed.
+        """
+        found: list[dict[str, Any]] = []
+        start = 0
+        while True:
+            page = self.cluster.call("GET", f"/runs/{self.id}/items", step=step, failed=failed, start=start)
+            found += [{"index": 0, "outputs": {}, **item, "each": json.loads(item["each"])} for item in page.get("items", [])]
+            if not (start := page.get("next", 0)):
+                return found
+
     def segments(self, step: str = "") -> list[dict[str, Any]]:
         """Return the files that a streaming training job reads, in order. A broken file has a `problem`."""
         found: list[dict[str, Any]] = []

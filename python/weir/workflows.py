@@ -223,7 +223,8 @@ def step(name: str = "", /, **options: Any) -> contextlib.AbstractContextManager
 class Each:
     """The loop variable of `weir.each`: `trial.units` is the current value of `units`.
 
-    Outside the loop, the outputs of its steps are lists.
+    Outside the loop, the outputs of its steps are lists. With `max_failures`, `loop.failures("count")` is the number of
+    failed items, and `"indexes"`, `"each"` and `"reasons"` select lists of their positions, values and errors.
     """
 
     def __init__(self, step: graph.Step, names: Iterable[str]) -> None:
@@ -232,7 +233,15 @@ class Each:
     def __getattr__(self, name: str) -> Any:
         if name.startswith("_"):
             raise AttributeError(name)
-        return self[name]
+        # Not a method, because a loop variable of this name takes precedence.
+        return self._failures if name == "failures" and name not in self._names else self[name]
+
+    def _failures(self, field: str) -> Any:
+        if "max_failures" not in self._step.options:
+            raise TypeError(f"{self._step.name}: the loop does not tolerate failures; pass max_failures to weir.each")
+        if field not in ("count", "indexes", "each", "reasons"):
+            raise ValueError(f"failures: unknown field {field!r}; use 'count', 'indexes', 'each' or 'reasons'")
+        return Reference(self._step, ("failures", field), Kind("integer" if field == "count" else "list"))
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._names:
@@ -269,8 +278,20 @@ class Best:
         return Reference(self._step, ("best", *names[names[0] == "steps" :]), value.kind)
 
 
+def _compact(values: Any) -> Any:
+    """Write a range as a workflow does, so that its length is not limited like that of a list."""
+    if not isinstance(values, range):
+        return values
+    return f"{values.start}..{values[-1]}" if values.step == 1 and len(values) > _MAX_LISTED else list(values)
+
+
+_MAX_LISTED = 1000  # values of a list in a workflow file
+
+
 @contextlib.contextmanager
-def each(values: Any = None, /, *, step: str = "", at_most: int | None = None, search: Any = None, **named: Any) -> Iterator[Each]:
+def each(
+    values: Any = None, /, *, step: str = "", at_most: int | None = None, search: Any = None, max_failures: Any = None, **named: Any
+) -> Iterator[Each]:
     """Run the steps in a `with` block once per value, or once per combination of values (a grid search).
 
     Example:
@@ -280,19 +301,24 @@ def each(values: Any = None, /, *, step: str = "", at_most: int | None = None, s
         best = trial.lowest(scores.rmse)(trained.model)
 
     Args:
-        values: A list of values. The current one is `trial.item`.
+        values: A list or range of values. The current one is `trial.item`.
         step: The name of the loop step.
         at_most: The maximum number of concurrent iterations.
         search: The hyperparameter search settings, as in a YAML workflow, such as `{"sampler": "tpe", "samples": 40}`.
+        max_failures: How many iterations may fail without failing the loop: a number, or a share such as `"0.5%"`.
+            The outputs of a failed iteration are None.
         **named: Lists of values by name, instead of `values`.
 
     Yields:
         The loop variable, an `Each`.
     """
+    if isinstance(max_failures, (list, tuple)):  # a loop variable of this name
+        named, max_failures = {**named, "max_failures": max_failures}, None
+    values, named = _compact(values), {name: _compact(value) for name, value in named.items()}
     if (values is None) == (not named):
         raise TypeError("weir.each: pass either one list or named lists, as in weir.each(units=[16, 64])")
     flow = graph.current()
     options = {"step": step or None, "each": values if values is not None else named, "at_most": at_most, "search": search}
-    loop = flow.add("each", options)
+    loop = flow.add("each", options if max_failures is None else {**options, "max_failures": max_failures})
     with flow.nested_in(loop):
         yield Each(loop, named or ("item",))

@@ -110,6 +110,7 @@ var rules = map[string]Rule{
 	weirv1.Control_ReadFile_FullMethodName:         readRule,
 	weirv1.Control_ReadStep_FullMethodName:         userRule(rbac.Submitter, scopeOwnerTeam, false), // Viewers cannot read code and inputs.
 	weirv1.Control_ListSegments_FullMethodName:     readRule,
+	weirv1.Control_ListLoopItems_FullMethodName:    readRule,
 	weirv1.Control_ListPoints_FullMethodName:       readRule,
 	weirv1.Control_ListCurves_FullMethodName:       readRule,
 	weirv1.Control_CompareRuns_FullMethodName:      readRule,

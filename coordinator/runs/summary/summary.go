@@ -68,6 +68,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 		if step.GetEndedAt() != nil {
 			s.StepsEnded++
 		}
+		s.Children += step.GetChildren().GetPages().GetSucceeded() + step.GetChildren().GetPages().GetFailed()
 		for _, child := range step.GetChildren().GetList() {
 			if child.GetRunId() != "" {
 				s.Children++

@@ -11,15 +11,19 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // describeChildren summarizes the progress of a step's child runs.
 func describeChildren(children *weirv1.Children) string {
+	if loops.IsLarge(children) {
+		return describeLargeLoop(children)
+	}
 	if !children.GetLoop() {
 		return fmt.Sprintf("run %d", children.GetList()[0].GetNumber())
 	}
-	finished, failed := finishedChildren(children), 0
+	finished, failed := loops.Count(children).Finished(), 0
 	for _, child := range children.GetList() {
 		if child.GetState() == weirv1.RunState_RUN_STATE_FAILED {
 			failed++
@@ -44,16 +48,6 @@ func describeChildren(children *weirv1.Children) string {
 		}
 	}
 	return text
-}
-
-// finishedChildren counts the child runs that have finished.
-func finishedChildren(children *weirv1.Children) (n int) {
-	for _, child := range children.GetList() {
-		if workflow.RunEnded(child.GetState()) {
-			n++
-		}
-	}
-	return n
 }
 
 // describeEach formats the value of a loop iteration, as in "rate 0.1, units 16".

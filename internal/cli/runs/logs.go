@@ -54,6 +54,7 @@ type logsOptions struct {
 func (opts *logsOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
 	opts.request.Run = cmdline.RunOrLast(args)
 	out, limit := cmd.OutOrStdout(), uint64(opts.request.GetTail())
+	noteOmittedLogs(ctx, cmd.ErrOrStderr(), client, &opts.request)
 	switch {
 	case opts.search != "" && opts.line > 0, (opts.search != "" || opts.line > 0) && opts.request.GetFollow():
 		return exitcode.Usagef("--search, --from-line and --follow are mutually exclusive")

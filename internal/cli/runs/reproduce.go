@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/internal/runview"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -135,6 +136,9 @@ func comparableOutputs(step *weirv1.Step) map[string]string {
 			values[name] = value
 		}
 	}
+	if loops.IsLarge(step.GetChildren()) {
+		return values // See largeLoopResults.
+	}
 	for i, child := range step.GetChildren().GetList() {
 		for name, value := range child.GetOutputs() {
 			if isScalar(value) {
@@ -179,6 +183,14 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 				}
 			}
 			results = append(results, pairMetrics(name+".", reported, before.GetReusedFrom() != "")...)
+		}
+		if loops.IsLarge(step.GetChildren()) && before != nil {
+			items, err := largeLoopResults(ctx, client, name, step.GetName(), runs)
+			if err != nil {
+				return nil, err
+			}
+			results = append(results, items...)
+			continue
 		}
 		first, second := before.GetChildren().GetList(), step.GetChildren().GetList()
 		for i := range min(len(first), len(second)) {

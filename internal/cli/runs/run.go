@@ -37,7 +37,7 @@ func NewRunCommand() *cobra.Command {
 		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
-		newRunSegmentsCommand(), newRunEndCommand())
+		newRunItemsCommand(), newRunSegmentsCommand(), newRunEndCommand())
 }
 
 func newRunWatchCommand() *cobra.Command {
@@ -99,7 +99,8 @@ func newRunRetryCommand() *cobra.Command {
 		Aliases: []string{"resume"},
 		Short:   "Resume a failed or cancelled run",
 		Long: `Resume a failed or cancelled run. Steps that succeeded keep their outputs, and all other
-steps run again. A training job resumes from its last checkpoint.
+steps run again. A training job resumes from its last checkpoint, and a loop reruns only the
+items that did not succeed. In a successful run, the items that max_failures tolerated run again.
 
 Use -p to change an input of the run, or --set to change a setting in the workflow.
 Steps that use the changed value run again even if they succeeded. For larger changes, edit

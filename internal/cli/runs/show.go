@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/progress"
 	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -252,6 +253,10 @@ func watchToEnd(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 func printChildren(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
 		children := step.GetChildren()
+		if loops.IsStored(children) {
+			printLargeLoop(w, run, step)
+			continue
+		}
 		if !children.GetLoop() || len(children.GetList()) == 0 {
 			continue
 		}

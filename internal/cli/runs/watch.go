@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/internal/runview"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -306,7 +307,7 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 	if result := progress.Result(step); result != "" {
 		words = append(words, result)
 	}
-	if children := step.GetChildren(); len(children.GetList()) > 0 && step.GetState() != weirv1.StepState_STEP_STATE_WAITING {
+	if children := step.GetChildren(); loops.Count(children).Total > 0 && step.GetState() != weirv1.StepState_STEP_STATE_WAITING {
 		words = append(words, describeChildren(children))
 	}
 	if c := step.GetCheckpoint(); c.GetFile() != "" && step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED {

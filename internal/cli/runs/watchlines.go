@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/progress"
 	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -184,8 +185,8 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		text, share := "", 0.0
 		if p := reportOf(step, reports); p != nil {
 			text, share = progress.Training(p, w.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
-		} else if children := step.GetChildren(); children.GetLoop() && len(children.GetList()) > 0 {
-			text, share = describeChildren(children), float64(finishedChildren(children))/float64(len(children.GetList()))
+		} else if counts := loops.Count(step.GetChildren()); step.GetChildren().GetLoop() && counts.Total > 0 {
+			text, share = describeChildren(step.GetChildren()), float64(counts.Finished())/float64(counts.Total)
 		}
 		if w.pacers[step.GetName()] == nil {
 			w.pacers[step.GetName()] = new(progress.Pacer)
@@ -249,7 +250,7 @@ func describeEnd(step *weirv1.Step, now time.Time) string {
 	}
 	detail := step.GetReason()
 	if step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED {
-		if detail = progress.Result(step); len(step.GetChildren().GetList()) > 0 {
+		if detail = progress.Result(step); loops.Count(step.GetChildren()).Total > 0 {
 			detail = describeChildren(step.GetChildren())
 		}
 	}

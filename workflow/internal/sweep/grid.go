@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// MaxRuns bounds the child runs of one step, because the parent keeps a slot for each in the replicated state.
+// MaxRuns bounds the child runs of a step that keeps a slot for each in the replicated state. See Items for more.
 const MaxRuns = 1000
 
 // dimension is a variable of a grid with its values.

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -214,8 +215,12 @@ func (c *call) runsToCompare(ctx context.Context, names []string) ([]*weirv1.Run
 			return nil, err
 		}
 		for _, step := range run.GetSteps() {
+			if loops.IsLarge(step.Children) && len(named) == 1 {
+				return nil, status.Errorf(codes.InvalidArgument, "run %d: step %s is too large a loop to compare; "+
+					"name its child runs, or sort them in 'weir run ls --of %[1]d'", run.Number, step.Name)
+			}
 			for _, child := range step.GetChildren().GetList() {
-				if step.GetChildren().GetLoop() && child.GetRunId() != "" {
+				if !loops.IsLarge(step.Children) && step.GetChildren().GetLoop() && child.GetRunId() != "" {
 					children = append(children, child.GetRunId())
 				}
 			}

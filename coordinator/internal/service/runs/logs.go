@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -157,6 +158,9 @@ func (c *call) descendantRuns(ctx context.Context, runID, step string) map[strin
 				if child.RunId == "" || step != "" && s.Name != step {
 					continue
 				}
+				if loops.IsLarge(s.Children) && child.State != weirv1.RunState_RUN_STATE_FAILED {
+					continue // Only the first failures stay in the window.
+				}
 				numbers[child.RunId] = child.Number
 				if !deeper {
 					continue
@@ -181,13 +185,18 @@ func (c *call) logState(runID string) (complete, busy bool, changed <-chan struc
 	if runID == "" {
 		return false, true, nil
 	}
+	poll := false
 	changed = c.Watch(fsm.RunTopic(runID), func(m *state.Machine) {
 		if busy = m.Busy(runID); !busy {
 			run, err := m.FindRun(runID)
 			complete = err != nil || workflow.RunEnded(run.State)
 			busy = !complete && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })
+			poll = busy && hasActiveLargeLoop(run)
 		}
 	})
+	if poll {
+		changed = nil // The run changes with every item.
+	}
 	return complete, busy, changed
 }
 

@@ -133,6 +133,7 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 		if workflow.RunEnded(run.State) {
 			return nil
 		}
+		paceLargeLoops(ctx, run)
 		if err := awaitUpdate(ctx, changed, progressChanged); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/loops"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -59,7 +60,7 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 		compiled, err := workflow.CompileRun(previous, open.Origin, (&nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}).find)
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: c.dropMemoryGrowth(compiled.Steps())}
-			if previous.Fraction != workflow.Fraction(step.Children, step.Children.List[index]) {
+			if previous.Fraction != workflow.Fraction(step.Children, loops.Row(step.Children, index)) {
 				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
 			child.Begin = &weirv1.ChildRun_Retry{Retry: retry}

@@ -66,6 +66,9 @@ func (c *call) waitingParent(ctx context.Context, run *weirv1.Run) (*weirv1.Run,
 		return nil, err
 	}
 	step, _, _ := strings.Cut(slot, "/")
+	if err := checkLoopRetry(parent, step); err != nil {
+		return nil, err
+	}
 	if !workflow.OnlyMissing(parent, step, run.Id) {
 		return nil, nil
 	}

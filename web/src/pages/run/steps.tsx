@@ -3,6 +3,7 @@ import { useEffect, useState } from 'react'
 import { Link } from 'wouter'
 import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
+import { type Item, LoopItems } from './items'
 import { Segments } from './segments'
 import type { Run, Step, Times } from './types'
 
@@ -52,7 +53,7 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
                     formatDuration(activeTime(timing.spans ?? [], axis))}
                 </span>
               </button>
-              {open && <Detail step={step} />}
+              {open && <Detail run={run.id ?? ''} step={step} />}
               {open && <Segments step={step} run={run.number} />}
             </li>
           )
@@ -153,8 +154,9 @@ function Idle({ step }: { step: Step }) {
 }
 
 /** Detail shows the reason for a step's state, the run whose outputs it reused, and its child runs. */
-function Detail({ step }: { step: Step }) {
-  const children = step.children?.list ?? []
+function Detail({ run, step }: { run: string; step: Step }) {
+  const isLarge = Boolean(step.children?.pages)
+  const children = isLarge ? [] : (step.children?.list ?? [])
   const best = bestOf(step.children)
   const [number, name] = (step.reused_from ?? '').split('/')
   return (
@@ -165,6 +167,7 @@ function Detail({ step }: { step: Step }) {
           Cached: this step reused the outputs of <Link href={`/runs/${number}?step=${name}`}>run {number}</Link>.
         </p>
       )}
+      {isLarge && <LoopItems run={run} step={step} render={(item) => <LargeItem key={item.index ?? 0} step={step} item={item} best={best} />} />}
       {children.length > 0 && (
         <ul>
           {children.map((child, i) => (
@@ -181,6 +184,18 @@ function Detail({ step }: { step: Step }) {
         </ul>
       )}
     </div>
+  )
+}
+
+/** LargeItem is a row of a large loop. It shows why the item failed, because the run's events omit most failures. */
+function LargeItem({ step, item, best }: { step: Step; item: Item; best?: Item }) {
+  return (
+    <li className="run-child" data-large data-best={(best && best.run_id === item.run_id) || undefined}>
+      <StateMark state={item.state} />
+      {item.number ? <Link href={`/runs/${item.number}`}>run {item.number}</Link> : <span className="faint">not started</span>}
+      <MiddleEllipsis text={[formatLoopValue(item.each), item.reason].filter(Boolean).join(': ')} />
+      <span className="run-length">{step.children?.score && score(item.outputs?.[step.children.score])}</span>
+    </li>
   )
 }
 
