@@ -25,6 +25,7 @@ const (
 	batchRuns, maxBatchRuns   = 100, 1000
 	batchBytes, maxBatchBytes = 4 << 20, 32 << 20
 	// archiveDelay is the minimum time that a finished run stays in the state, so that its watchers see it finish.
+	// It covers only a batch of child runs, because a large loop can finish thousands per second.
 	archiveDelay = 5 * time.Second
 )
 
@@ -39,7 +40,7 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 		size := proto.Size(run)
 		if numKept++; numKept <= keepFinishedRuns && keptBytes+size <= keepFinishedBytes {
 			keptBytes += size
-		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay {
+		} else if now.Sub(run.EndedAt.AsTime()) >= archiveDelay || run.Parent != "" && run.Job == nil && numKept > maxBatchRuns {
 			archivable = append(archivable, run)
 		}
 	}

@@ -25,8 +25,8 @@ const (
 	// attemptTimeout is how long a coordinator has to complete a unary call or accept a stream before the next one is
 	// tried.
 	attemptTimeout = 5 * time.Second
-	// scanTimeout replaces attemptTimeout for calls that scan the blob store or wait for a webhook. monitor still detects
-	// a failed coordinator.
+	// scanTimeout replaces attemptTimeout for calls that scan the blob store, read all child runs of a loop or wait for a
+	// webhook. monitor still detects a failed coordinator.
 	scanTimeout = time.Hour
 	// minBytesPerSecond is the assumed bandwidth of the slowest client connection.
 	minBytesPerSecond = 64 << 10
@@ -50,7 +50,7 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 			timeout += TimeToSend(request)
 		}
 		if method == weirv1.Control_ShowStore_FullMethodName || method == weirv1.Control_PruneStore_FullMethodName ||
-			method == weirv1.Control_TestDestination_FullMethodName {
+			method == weirv1.Control_TestDestination_FullMethodName || method == weirv1.Control_RemoveRun_FullMethodName {
 			timeout = scanTimeout
 		}
 		attempt, cancel := context.WithTimeout(ctx, timeout)
