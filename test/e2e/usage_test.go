@@ -45,7 +45,7 @@ func TestUsageMatchesTheKernelAndSurvivesTheLeader(t *testing.T) {
 	}
 	time.Sleep(10 * time.Second) // The node's first interval has fewer samples, so its mean would count too much.
 	c.mustSucceed(t, spec)
-	if shown := c.weir(t, "run", "show").stdout; !strings.Contains(shown, " of 256 MiB") || !strings.Contains(shown, " of 1 cores") {
+	if shown := c.weir(t, "run", "show").stdout; !strings.Contains(shown, " of 256.0 MiB") || !strings.Contains(shown, " of 1 cores") {
 		t.Errorf("'weir run show' lacks the usage:\n%s", shown)
 	}
 	time.Sleep(16 * time.Second) // The leader stores the queue history every 15 seconds.
