@@ -163,7 +163,7 @@ func (h Handler) DismissAlerts(ctx context.Context, request *weirv1.DismissAlert
 		items = append(items, dismissal.AllRuns(c.Teams())...)
 	}
 	if len(items) == 0 {
-		return nil, status.Error(codes.InvalidArgument, "dismiss: nothing is selected; set runs, all_runs or alerts")
+		return new(weirv1.DismissAlertsResponse), nil
 	}
 	return new(weirv1.DismissAlertsResponse), c.dismissals.Add(ctx, auth.CallOf(ctx).User, items, time.Now())
 }
