@@ -33,7 +33,7 @@ func TestNotify(t *testing.T) {
 		t.Errorf("the run notifies %s, a child %v; edition %d", got, child.Notify, w.Edition())
 	}
 	for _, c := range []struct{ top, deploy, want string }{
-		{"notify: [{to: pager}]", "", "w.yaml:5:15: no destination pager"},
+		{"notify: [{to: pager}]", "", "w.yaml:5:11: no destination pager"},
 		{"", ", notify: [{to: pager}]", "no destination pager"},
 		{"notify: [{to: 'http://localhost/x'}]", "", "not a URL"},
 		{"notify: [{to: chat, on: [failure]}]", "", "write 'events'"},

@@ -312,6 +312,12 @@ if TYPE_CHECKING:
         otherwise: float
         """Label of a record that receives no feedback. Default: missing; a record without any label is left out."""
 
+    class DeployNotify(TypedDict, total=False):
+        to: str
+        """Name of a destination that an admin has created with 'weir notify add'."""
+        events: Sequence[Literal["drift", "rollout"]]
+        """Events to send: 'drift' if the served records differ from the training data, and 'rollout' if a candidate is promoted or rolled back, or an A/B test reaches a verdict. Default: both."""
+
     class PredictRead(TypedDict, total=False):
         decimal: Literal[".", ","]
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
@@ -763,6 +769,7 @@ def deploy(
     labels: Mapping[str, DeployLabels] | None = None,
     metrics: Mapping[str, str] | None = None,
     slices: Sequence[str] | None = None,
+    notify: Sequence[DeployNotify] | None = None,
     follow: bool | None = None,
     await_decision: bool | None = None,
     change_inputs: bool | None = None,
@@ -787,6 +794,7 @@ def deploy(
     labels: Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.
     metrics: Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged.
     slices: Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged.
+    notify: Webhooks to notify of the deployment's events, such as [{to: oncall}]. An empty list removes all. Default: unchanged.
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
     await_decision: Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts.
     change_inputs: Allow a version whose inputs or classes differ from those of the current version. By default the step fails in that case, because existing clients would get wrong predictions.

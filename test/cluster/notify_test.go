@@ -184,7 +184,7 @@ func TestEventsOfRunsAndSchedules(t *testing.T) {
 			}
 		}
 		const all = "notify: [{to: chat, events: [failure, success, approval]}]"
-		loop := notifyingSpec("loop", all, "a: {each: [1, 2], operator: command, with: {command: [echo]}}")
+		loop := notifyingSpec("loop", all, "a: {each: [1, 2], operator: command, with: {command: [sleep, 1s]}}")
 		if _, err := api.SubmitRun(t.Context(), &weirv1.SubmitRunRequest{Spec: loop}); err == nil || !strings.Contains(err.Error(), "weir notify add chat") {
 			t.Errorf("submit without the destination: %v", err)
 		}
