@@ -399,7 +399,7 @@ if TYPE_CHECKING:
         """Strings that are read as NULL in all columns. Default: the usual markers, such as NA, in all but text columns. An empty field is always NULL."""
 
 
-_OPTIONS = {"after", "at_most", "best", "cache", "description", "each", "grace", "image", "nodes", "operator", "preemptible", "python", "resources", "restarts", "retries", "search", "secrets", "step", "steps", "timeout", "when", "where", "with"}
+_OPTIONS = {"after", "at_most", "best", "cache", "description", "each", "grace", "image", "max_failures", "nodes", "operator", "preemptible", "python", "resources", "restarts", "retries", "search", "secrets", "step", "steps", "timeout", "when", "where", "with"}
 
 _O = TypeVar("_O", bound=graph.Outputs)
 

@@ -364,6 +364,58 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/destinations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the webhook destinations that the caller's teams may use, without their URLs. */
+        get: operations["listDestinations"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/destinations/{name}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /** Creates or replaces a webhook destination. */
+        put: operations["putDestinationNAME"];
+        post?: never;
+        /** Removes a webhook destination. */
+        delete: operations["removeDestinationNAME"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/destinations/{name}/test": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Sends a test message to a webhook destination. */
+        post: operations["testDestinationNAME"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/endpoints/{model}/docs": {
         parameters: {
             query?: never;
@@ -841,6 +893,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/notifications": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists pending and recent notifications. */
+        get: operations["listNotifications"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/overview": {
         parameters: {
             query?: never;
@@ -1107,6 +1176,23 @@ export interface paths {
         };
         /** Downloads a step output or a logged artifact. A directory is returned as a tar archive. */
         get: operations["readFile"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v1/runs/{run}/items": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the items of a loop with their values, states and outputs. */
+        get: operations["listLoopItemsRUN"];
         put?: never;
         post?: never;
         delete?: never;
@@ -2429,6 +2515,22 @@ export interface components {
             time?: string;
             version?: number;
         };
+        /** @description DeploymentCondition is an alert that only the leader can raise: drift, or the verdict of an A/B test. */
+        DeploymentCondition: {
+            cause?: string;
+            deployment?: string;
+            /** @description "drift" or "rollout". */
+            event?: string;
+            /** @description See Notification. */
+            outcome?: string;
+            /** @description The digest of the version that has drifted, or the id of the rollout. */
+            subject?: string;
+            /**
+             * Format: date-time
+             * @description Set in DeploymentSettings.alerts.
+             */
+            time?: string;
+        };
         /** @description DeploymentNote is an entry in a deployment's history. */
         DeploymentNote: {
             /** @description Index of the log entry that started the change. All notes about one change have the same index. */
@@ -2449,6 +2551,8 @@ export interface components {
         };
         /** @description DeploymentSettings holds the settings that apply regardless of the served version. */
         DeploymentSettings: {
+            /** @description The latest alert of each event, without its cause. It suppresses repetitions. */
+            alerts?: components["schemas"]["DeploymentCondition"][];
             /** @description The alias by which the version was specified, such as "champion". Promoting another version moves the alias. */
             alias?: string;
             /** @description The settings with which new versions are deployed, as JSON. */
@@ -2467,6 +2571,8 @@ export interface components {
             log?: number | string;
             /** @description Custom metrics and slices to report for the records; unset for only the defaults. */
             measures?: components["schemas"]["Measures"];
+            /** @description Where the deployment's events are sent. Since log format 6, as is the next field. */
+            notify?: components["schemas"]["Subscription"][];
             /** @description The most recently deployed checkpoint. See ServedVersion.point. */
             point?: string;
             /** @description "<run>/<step>" of a training job whose checkpoints are deployed as they are written; empty for none. */
@@ -2509,6 +2615,39 @@ export interface components {
             /** @description The example record's true label; empty if the example does not come from the dataset. */
             truth?: string;
             version?: number;
+        };
+        /** @description Destination is a webhook that an admin has allowed. Its URL and signing secret are stored encrypted, and are never returned. */
+        Destination: {
+            /** Format: date-time */
+            changed_at?: string;
+            /** @description The following fields concern all teams, so they are returned only to callers with a cluster-wide role. */
+            changed_by?: string;
+            /** @description Base URL of the links in messages; empty for the address of the leader. */
+            console_url?: string;
+            /** @description Total numbers of notifications that were delivered, that were rejected or expired, and that were dropped from a full outbox. */
+            delivered?: number;
+            dropped?: number;
+            error?: string;
+            failed?: number;
+            /** @description Number of consecutive failed attempts, the error of the last one, and the earliest time of the next one. */
+            failures?: number;
+            /** @description "json" or "slack". */
+            format?: string;
+            /** @description Output only. The URL was lost when the cluster was restored without its secret, and must be set again. */
+            lost?: boolean;
+            name?: string;
+            /** @description Scheme and host of the URL. */
+            origin?: string;
+            /** @description Output only. Number of notifications of the caller's teams that await delivery. */
+            pending?: number;
+            /** @description Only the listed teams may use the destination. Otherwise all teams may. */
+            restricted?: boolean;
+            /** Format: date-time */
+            retry_at?: string;
+            /** @description Requests are signed as Standard Webhooks specifies. */
+            signed?: boolean;
+            /** @description Sorted. A caller without a cluster-wide role sees only its own teams. */
+            teams?: string[];
         };
         /** @description DismissAlertsRequest hides items from the caller's home page. Other users still see them. */
         DismissAlertsRequest: {
@@ -3473,6 +3612,10 @@ export interface components {
             /** @description Total number of deployments, across all pages. */
             total?: number;
         };
+        ListDestinationsResponse: {
+            /** @description The destinations that the caller's teams may use, sorted by name. */
+            destinations?: components["schemas"]["Destination"][];
+        };
         ListIntervalsResponse: {
             /** @description Newest first. */
             intervals?: components["schemas"]["Interval"][];
@@ -3496,6 +3639,15 @@ export interface components {
             /** @description Versions that received requests in the window: the current version first, then the others from newest to oldest. */
             versions?: components["schemas"]["VersionLoads"][];
         };
+        ListLoopItemsResponse: {
+            /** @description In the order of the loop values, each with its index. */
+            items?: components["schemas"]["Child"][];
+            /** @description The value of start for the next request; 0 if there are no further items. */
+            next?: number;
+            step?: string;
+            /** @description Number of items in the loop. */
+            total?: number;
+        };
         ListModelsResponse: {
             summaries?: components["schemas"]["ModelSummary"][];
             /** @description Number of models that match the search, across all pages. */
@@ -3507,6 +3659,12 @@ export interface components {
             /** @description The nodes' gateways require TLS and a token for requests from other machines. */
             closed?: boolean;
             nodes?: components["schemas"]["Node"][];
+        };
+        ListNotificationsResponse: {
+            /** @description Pending and recent notifications of the caller's teams, newest first. */
+            notifications?: components["schemas"]["Notification"][];
+            /** @description Number of matching notifications, regardless of the limit. */
+            total?: number;
         };
         ListPointsResponse: {
             /** @description More points are available now. */
@@ -3964,6 +4122,47 @@ export interface components {
             /** @description Largest allocation first. */
             work?: components["schemas"]["WorkShare"][];
         };
+        /** @description Notification is one event on its way to one destination. */
+        Notification: {
+            attempts?: number;
+            /** @description Why it happened; may be empty. */
+            cause?: string;
+            deployment?: string;
+            destination?: string;
+            /**
+             * Format: date-time
+             * @description When the notification stopped being pending.
+             */
+            ended_at?: string;
+            /** @description Why the last attempt failed, or why the notification was dropped. */
+            error?: string;
+            /** @description See Subscription.events. */
+            event?: string;
+            /** @description Idempotency key. It is the same in every attempt. */
+            id?: string;
+            model?: string;
+            /** @description For a rollout: "promoted", "rolled_back", or the verdict of an A/B test that awaits a user's decision. */
+            outcome?: string;
+            run?: number;
+            run_id?: string;
+            schedule?: string;
+            /** Format: date-time */
+            scheduled_at?: string;
+            /** @description "pending", "delivered", "failed" or "dropped". */
+            state?: string;
+            step?: string;
+            team?: string;
+            /**
+             * Format: date-time
+             * @description When the event occurred.
+             */
+            time?: string;
+            /** @description One line that states what happened. */
+            title?: string;
+            version?: number;
+            /** @description The subject of the event. Fields that do not apply are unset. */
+            workflow?: string;
+        };
         /** @description NumberedLine is one line of a run's log. */
         NumberedLine: {
             number?: number;
@@ -4206,6 +4405,26 @@ export interface components {
             /** @description The step of a trial that logs the metric. */
             step?: string;
         };
+        PutDestinationRequest: {
+            /** @description See Destination. */
+            console_url?: string;
+            /** @description "json" (the default) or "slack". */
+            format?: string;
+            /** @description Destination name: lowercase letters, digits and "-". */
+            name?: string;
+            /** @description Idempotency key. */
+            request_id?: string;
+            /** @description "whsec_" followed by 24 to 64 bytes in base64; empty for unsigned requests. */
+            signing_secret?: string;
+            /** @description The teams that may use the destination; empty for all. */
+            teams?: string[];
+            /** @description The http or https URL to which notifications are posted. */
+            url?: string;
+        };
+        PutDestinationResponse: {
+            /** @description A destination with this name already existed. Its pending notifications go to the new URL. */
+            replaced?: boolean;
+        };
         PutScheduleRequest: {
             /** @description Idempotency key. */
             request_id?: string;
@@ -4403,6 +4622,7 @@ export interface components {
             requests?: number;
             status?: number;
         };
+        RemoveDestinationResponse: Record<string, never>;
         RemoveNodeResponse: Record<string, never>;
         RemovePersonResponse: {
             /** @description Names of the schedules that the removal suspended. */
@@ -4551,6 +4771,8 @@ export interface components {
             names?: components["schemas"]["NameUse"][];
             /** @description A user's note about the run. */
             note?: string;
+            /** @description Where the run's events are sent. A child run has none. Since log format 6. */
+            notify?: components["schemas"]["Subscription"][];
             /** @description Sequential run number, assigned by the cluster. */
             number?: number;
             /** @description Numerics class. Runs of the same class are bit-for-bit reproducible. */
@@ -4747,6 +4969,8 @@ export interface components {
              * @description Output only. The next scheduled time.
              */
             next?: string;
+            /** @description The workflow's subscriptions, for events that occur without a compiled run. Since log format 6. */
+            notify?: components["schemas"]["Subscription"][];
             /** @description What happens when the schedule fires while one of its runs is active: "queue" waits, "skip" drops the firing, and "replace" cancels the active run. */
             overlap?: string;
             paused?: boolean;
@@ -5383,6 +5607,13 @@ export interface components {
             /** @description Conditions that will keep the run waiting, such as a label that no node has. */
             warnings?: string[];
         };
+        /** @description Subscription sends some events of a workflow or deployment to a destination. */
+        Subscription: {
+            /** @description "failure", "success", "deadline", "start_failure" or "approval" for a workflow; "drift" or "rollout" for a deployment. */
+            events?: string[];
+            /** @description Name of the destination. */
+            to?: string;
+        };
         /** @description Task is one process of a gang. */
         Task: {
             /** @description host:port of the task's data plane or prediction endpoint; empty until the task has joined. */
@@ -5476,6 +5707,16 @@ export interface components {
             /** @description 0 if the team has no quota. */
             quota_bytes?: number;
             team?: string;
+        };
+        TestDestinationRequest: {
+            /** @description Destination name. */
+            name?: string;
+        };
+        TestDestinationResponse: {
+            /** @description Why the test message was not delivered; empty if it was. */
+            error?: string;
+            /** @description Duration of the request. */
+            seconds?: number | string;
         };
         /** @description Trial is a rollout: a candidate version serves some requests (canary, A/B test) or receives copies of them (shadow). */
         Trial: {
@@ -6565,6 +6806,144 @@ export interface operations {
             };
         };
     };
+    listDestinations: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListDestinationsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    putDestinationNAME: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Destination name: lowercase letters, digits and "-". */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["PutDestinationRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PutDestinationResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    removeDestinationNAME: {
+        parameters: {
+            query?: {
+                /** @description Removes the destination even if it has pending notifications, or if schedules or deployments use it. */
+                force?: boolean;
+                /** @description Idempotency key. */
+                request_id?: string;
+            };
+            header?: never;
+            path: {
+                /** @description Destination name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RemoveDestinationResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    testDestinationNAME: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description Destination name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["TestDestinationRequest"];
+            };
+        };
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["TestDestinationResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     endpointPage: {
         parameters: {
             query?: never;
@@ -7584,6 +7963,42 @@ export interface operations {
             };
         };
     };
+    listNotifications: {
+        parameters: {
+            query?: {
+                /** @description Only notifications for this destination; empty for all. */
+                destination?: string;
+                /** @description Maximum number of notifications; 0 means 100, and the limit is 1000. */
+                limit?: number;
+                /** @description Only notifications in this state; empty for all. See Notification.state. */
+                state?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListNotificationsResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     getOverview: {
         parameters: {
             query?: {
@@ -8204,6 +8619,46 @@ export interface operations {
                 };
                 content: {
                     "application/octet-stream": unknown;
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    listLoopItemsRUN: {
+        parameters: {
+            query?: {
+                /** @description List only the items that failed. */
+                failed?: boolean;
+                /** @description Maximum number of items. The default and the limit are 1000. */
+                limit?: number;
+                /** @description The lowest index to list. */
+                start?: number;
+                /** @description The loop; may be empty if the run has only one. */
+                step?: string;
+            };
+            header?: never;
+            path: {
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListLoopItemsResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
