@@ -34,7 +34,7 @@ var resources = []struct {
 	title    string
 	segments []string
 }{
-	{"Runs", []string{"runs", "overview", "filter", "curves", "compare"}},
+	{"Runs", []string{"runs", "overview", "filter", "curves", "compare", "approvals"}},
 	{"Workflows", []string{"workflows", "workflow.schema.json"}},
 	{"Schedules", []string{"schedules"}},
 	{"Datasets and files", []string{"data", "files"}},
@@ -43,7 +43,7 @@ var resources = []struct {
 	{"Slurm jobs", []string{"jobs"}},
 	{"Queue", []string{"queue"}},
 	{"Nodes", []string{"nodes", "join-tokens"}},
-	{"Cluster and storage", []string{"cluster", "events", "store", "backup"}},
+	{"Cluster and storage", []string{"cluster", "events", "store", "backup", "alerts"}},
 	{"Users, teams and tokens", []string{"me", "people", "teams", "tokens", "logins", "audit"}},
 	{"Secrets", []string{"secrets"}},
 	{"Notifications", []string{"destinations", "notifications"}},
