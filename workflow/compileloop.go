@@ -51,6 +51,10 @@ func (c *compiler) compileEach(n *syntax.Node, isSearch bool) *loop {
 	if n.Form != syntax.FormMapping {
 		values, known := c.compileValues("each", n, isSearch)
 		l.config, l.names, l.values = values, []string{"each"}, [][]operator.Referent{known}
+		if list, isList := values.([]any); isList && n.Form == syntax.FormString { // a list input
+			n = syntax.NodeOf(list, n.At)
+			known[0].Dynamic = len(list) == 0 // Without items, their fields are unknown.
+		}
 		for _, name := range commonNames(n) {
 			parts := make([]operator.Referent, len(known))
 			for i := range known {

@@ -80,8 +80,8 @@ func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 			[]string{"b|null"},
 		},
 		{
-			"a loop over a stored list is refused",
-			`  list: {operator: command, with: {command: [output, '{"$object":"aa","bytes":2000000}']}}` + "\n" + strings.Replace(loop, "output", "work", 1) + "}",
+			"a search over a stored list is refused",
+			`  list: {operator: command, with: {command: [output, '{"$object":"aa","bytes":2000000}']}}` + "\n" + strings.Replace(loop, "output", "work", 1) + ", search: {samples: 1}}",
 			[]string{"work|1"},
 			nil,
 		},

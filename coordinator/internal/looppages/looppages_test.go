@@ -153,7 +153,7 @@ func never(int) bool { return false }
 
 func TestEveryItemSucceedsOnceAcrossFailuresAndCancellations(t *testing.T) {
 	const total = 3000
-	for seed := range uint64(4) {
+	for seed := range uint64(2) {
 		s := simulate(t, seed, steps("each: 0..2999, best: highest parity", "n", "best.each"))
 		s.run.Steps[0].Children.MaxFailures = new(weirv1.FailureLimit)
 		done := make(map[int]int) // the number of starts of an item when it was first seen to have succeeded

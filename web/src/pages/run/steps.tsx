@@ -167,7 +167,9 @@ function Detail({ run, step }: { run: string; step: Step }) {
           Cached: this step reused the outputs of <Link href={`/runs/${number}?step=${name}`}>run {number}</Link>.
         </p>
       )}
-      {isLarge && <LoopItems run={run} step={step} render={(item) => <LargeItem key={item.index ?? 0} step={step} item={item} best={best} />} />}
+      {isLarge && (
+        <LoopItems run={run} step={step} render={(item) => <LargeItem key={item.index ?? 0} step={step} item={item} best={best} />} />
+      )}
       {children.length > 0 && (
         <ul>
           {children.map((child, i) => (
