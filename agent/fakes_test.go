@@ -178,7 +178,7 @@ func (s *stream) load(t *testing.T) *weirv1.ServingLoad {
 
 // fakeStore is an in-memory blob store that records task logs.
 type fakeStore struct {
-	blob.Store // nil: the agent calls only Put and Touch
+	blob.Store // nil: the agent calls only Put, PutUnsynced and Touch
 
 	mu        sync.Mutex // guards the fields below
 	objects   map[string][]byte
@@ -198,6 +198,10 @@ func (s *fakeStore) Put(_ context.Context, key string, content []byte) error {
 	wait.Notify(s.attempted)
 	s.objects[key] = append([]byte(nil), content...)
 	return nil
+}
+
+func (s *fakeStore) PutUnsynced(ctx context.Context, key string, content []byte) error {
+	return s.Put(ctx, key, content)
 }
 
 // awaitLogLine blocks until a task's log contains a line.

@@ -225,9 +225,9 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 			}
 			return nil, fmt.Errorf("-p %s: the workflow has no such input (available: %s)", name, strings.Join(names, ", "))
 		}
-		if path, isFile := strings.CutPrefix(text, "@"); isFile && declared[i].Kind == workflow.List {
+		if declared[i].Kind == workflow.List {
 			var err error
-			if text, err = readList(path); err != nil {
+			if text, err = readList(text); err != nil {
 				return nil, fmt.Errorf("-p %s: %w", name, err)
 			}
 		}
@@ -240,8 +240,15 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 	return values, nil
 }
 
-// readList returns the text of a file that holds the items of a list input.
-func readList(path string) (string, error) {
+// readList returns the items of a list input as text: the argument itself, or the content of the file for "@FILE".
+func readList(argument string) (string, error) {
+	path, isFile := strings.CutPrefix(argument, "@")
+	if !isFile {
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			return "", fmt.Errorf("%s is a file; write @%[1]s to read the items from it, or '[%[1]q]' for a list of that name", path)
+		}
+		return argument, nil
+	}
 	file, err := os.Open(path)
 	if err != nil {
 		return "", err

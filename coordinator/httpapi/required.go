@@ -8,6 +8,7 @@ var requiredFields = map[string][]string{
 	"AddVersion":      {"version"},
 	"ChangeJobs":      {"change"},
 	"CompareRuns":     {"runs"},
+	"DecideApproval":  {"decision"},
 	"Deploy":          {"deployments"},
 	"FindNeeds":       {"spec"},
 	"LabelNode":       {"labels"},

@@ -58,7 +58,7 @@ func findLoop(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	case i >= 0:
 		return steps[i], nil
 	case len(steps) == 0:
-		return nil, status.Errorf(codes.InvalidArgument, "run %d: it has no loop", run.Number)
+		return nil, status.Errorf(codes.NotFound, "run %d: it has no loop", run.Number)
 	case name == "" && len(steps) == 1:
 		return steps[0], nil
 	}
