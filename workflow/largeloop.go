@@ -90,10 +90,11 @@ func (c *compiler) checkLoopSize(f syntax.Field, each any) {
 	}
 }
 
-// isLargeLoop reports whether a step with these resolved settings keeps its rows in pages.
+// isLargeLoop reports whether a step with these resolved settings keeps its rows in pages. A run without a logical time
+// predates large loops, even in format 6. Its loop fails at the earlier limit, as it did when the log was written.
 func isLargeLoop(run *weirv1.Run, children *weirv1.Children, config string) bool {
 	var settings childSettings
-	return children.GetLoop() && hasFlowRule(run) && run.Packs && !children.Halving && children.Search == nil &&
+	return children.GetLoop() && hasFlowRule(run) && run.Packs && run.LogicalTime != nil && !children.Halving && children.Search == nil &&
 		json.Unmarshal([]byte(config), &settings) == nil && settings.Draws == 0 && sweep.IsLarge(syntax.DecodeOrNil(string(settings.Each)))
 }
 

@@ -129,3 +129,18 @@ func TestExportUnderItsOwnNameOnlyMovesTheAlias(t *testing.T) {
 		}
 	}
 }
+
+// The stored settings of a follower are text in the state, which a log from before notifications must reproduce.
+func TestFollowerStoresItsSettingsAsBefore(t *testing.T) {
+	l := priceCluster(t)
+	alias := &weirv1.SetAliasRequest{Kind: "model", Name: "price", Alias: "champion", Version: 2}
+	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
+	step := stepDeploying(2, `,"follow":true,"change_inputs":true`)
+	entry := submit("D", step)
+	entry.GetSubmit().Names = []*weirv1.NameUse{{Kind: "model", Name: "price", Version: 2, Written: "price@champion"}}
+	l.mustApply(t, entry)
+	l.serve(t, 2)
+	if got, want := l.want(t, "2").Settings.Config, `"keep":["replicas","log","metrics","slices","keep_columns","labels"]`; !strings.Contains(got, want) {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

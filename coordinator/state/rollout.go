@@ -210,7 +210,10 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	if req.config.Training == "" && (!req.config.Follow || req.alias == "") {
 		return nil
 	}
-	config, err := json.Marshal(req.config)
+	// This text is part of the state, and did not list notify when format 6 began. followerSettings keeps it anyway.
+	stored := req.config
+	stored.Keep = slices.DeleteFunc(slices.Clone(stored.Keep), func(name string) bool { return name == "notify" })
+	config, err := json.Marshal(stored)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}

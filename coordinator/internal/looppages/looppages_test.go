@@ -52,7 +52,7 @@ func simulate(t *testing.T, seed uint64, steps string) *simulation {
 	t.Cleanup(func() { blobs.Close() })
 	s := &simulation{
 		t: t, spec: "{apiVersion: weir/v1, kind: Workflow, name: w, steps: {" + steps + "}}", blobs: blobs,
-		run: &weirv1.Run{Id: "A", State: weirv1.RunState_RUN_STATE_PENDING, LogFormat: state.Format, Packs: true},
+		run: &weirv1.Run{Id: "A", State: weirv1.RunState_RUN_STATE_PENDING, LogFormat: state.Format, Packs: true, LogicalTime: new(weirv1.LogicalTime)},
 		rng: rand.New(rand.NewPCG(seed, 0)), starts: make(map[int]int),
 	}
 	s.compile().Fill(s.run)
@@ -276,5 +276,15 @@ func TestOnlyLostPagesFailTheStep(t *testing.T) {
 	}
 	if change, err := looppages.New(failingStore{s.blobs, blob.ErrNotFound}).Next(t.Context(), s.waiting()); err != nil || change.Problem == "" {
 		t.Errorf("with a lost page: %v, %v", change, err)
+	}
+}
+
+// Logs of format 6 from before large loops hold such runs, and must replay to the same state.
+func TestRunWithoutALogicalTimeKeepsTheEarlierLimit(t *testing.T) {
+	s := simulate(t, 0, steps("each: 0..1000", "n"))
+	s.run = &weirv1.Run{State: weirv1.RunState_RUN_STATE_PENDING, LogFormat: state.Format, Packs: true}
+	s.compile().Fill(s.run)
+	if workflow.Proceed(s.run, now); s.run.State != failed {
+		t.Errorf("the run is %v", s.run.State)
 	}
 }
