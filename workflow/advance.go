@@ -317,6 +317,9 @@ func (p *planner) advanceWaiting(i int) bool {
 	if skipped > 0 && skipped == len(step.After) {
 		return p.skip(i, "all steps before it were skipped")
 	}
+	if ready && skipped > 0 {
+		return p.queueIfApproved(i)
+	}
 	return ready && p.queue(i, false)
 }
 

@@ -133,6 +133,24 @@ func approvalsGuarding(steps []*weirv1.Step, names []string) (approvals []string
 	return approvals
 }
 
+// queueIfApproved queues step i, some of whose dependencies were skipped, once all approvals that guard it have been
+// granted (AP4). A skipped dependency would otherwise hide them, whether they are skipped, pending or rejected.
+func (p *planner) queueIfApproved(i int) bool {
+	granted := true
+	for _, name := range approvalsGuarding(p.run.Steps, []string{p.run.Steps[i].Name}) {
+		switch state := p.states[p.index(name)]; {
+		case state == weirv1.StepState_STEP_STATE_SKIPPED:
+			return p.skip(i, fmt.Sprintf("it needs the approval in step %s, which was skipped", name))
+		case state == weirv1.StepState_STEP_STATE_SUCCEEDED:
+		case StepEnded(state):
+			return p.cancel(i, fmt.Sprintf("it needs the approval in step %s, which was not granted", name))
+		default:
+			granted = false
+		}
+	}
+	return granted && p.queue(i, false)
+}
+
 // renewApprovals resets the approvals that a reproduction has taken over, if they guard a step that it executes (AP3).
 // submitted holds the steps before any was taken over.
 func renewApprovals(run *weirv1.Run, submitted []*weirv1.Step) {

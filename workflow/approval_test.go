@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -68,5 +69,67 @@ func TestReproductionKeepsAnApprovalThatGuardsOnlySideEffects(t *testing.T) {
 		if reused := run.Steps[0].ReusedFrom != ""; reused != wantReused {
 			t.Errorf("before %s: reused %t", operator, reused)
 		}
+	}
+}
+
+func TestStepsRunOnlyIfTheirApprovalsWereGranted(t *testing.T) {
+	const steps = `
+  check: {operator: command, with: {command: [check]}}
+  off: {operator: command, when: 1 > 2, with: {command: [off]}}
+  review: {operator: approve, when: %s}
+  direct: {operator: command, after: [review, check], with: {command: [direct]}}
+  optional: {operator: command, after: [review], with: {command: ["${steps.off.value}"]}}
+  indirect: {operator: command, after: [optional, check], with: {command: [indirect]}}
+  cleanup: {operator: command, after: [review, check], when: always, with: {command: [cleanup]}}`
+	for _, test := range []struct {
+		when     string
+		decision weirv1.Decision
+		want     []string
+	}{
+		{"1 > 2", 0, []string{"cleanup"}},
+		{"1 < 2", 0, nil}, // The step between review and indirect is skipped before the decision.
+		{"1 < 2", weirv1.Decision_DECISION_REJECT, []string{"cleanup"}},
+		{"1 < 2", weirv1.Decision_DECISION_APPROVE, []string{"cleanup", "direct", "indirect"}},
+	} {
+		w, err := Compile("a.yaml", specHead+fmt.Sprintf(steps, test.when)+"\non_failure: continue", Options{})
+		must(err)
+		run := &weirv1.Run{State: weirv1.RunState_RUN_STATE_PENDING, LogFormat: flowFormat}
+		w.Fill(run)
+		Proceed(run, epoch)
+		must(StartStep(run, "check", epoch))
+		must(SucceedStep(run, "check", nil, epoch))
+		Proceed(run, epoch)
+		if review, _ := findStep(run, "review"); test.decision != 0 {
+			must(RequestApproval(run, review, nil, epoch))
+			must(Decide(run, review, &weirv1.ApprovalDecision{Decision: test.decision}, epoch))
+			Proceed(run, epoch)
+		}
+		var queued []string
+		for _, step := range run.Steps {
+			if step.State == weirv1.StepState_STEP_STATE_QUEUED && !step.NeedsApproval {
+				queued = append(queued, step.Name)
+			} else if step.State == weirv1.StepState_STEP_STATE_WAITING && test.want != nil {
+				t.Errorf("when %s, %v: step %s still waits", test.when, test.decision, step.Name)
+			}
+		}
+		if slices.Sort(queued); !slices.Equal(queued, test.want) {
+			t.Errorf("when %s, %v: queued %v, want %v", test.when, test.decision, queued, test.want)
+		}
+	}
+}
+
+func TestRetryOfToleratedFailuresRenewsApprovals(t *testing.T) {
+	steps := func(state weirv1.StepState, rows ...*weirv1.Child) []*weirv1.Step {
+		return []*weirv1.Step{
+			{Name: "review", NeedsApproval: true, State: state},
+			{Name: "work", State: state, Children: &weirv1.Children{MaxFailures: &weirv1.FailureLimit{Count: 1}, List: rows}},
+			{Name: "deploy", Needs: []string{"review", "work"}, State: state},
+		}
+	}
+	failed := &weirv1.Child{State: weirv1.RunState_RUN_STATE_FAILED}
+	run := &weirv1.Run{State: weirv1.RunState_RUN_STATE_SUCCEEDED, Steps: steps(weirv1.StepState_STEP_STATE_SUCCEEDED, failed)}
+	must(Retry(run, steps(weirv1.StepState_STEP_STATE_WAITING)))
+	if run.Steps[0].State != weirv1.StepState_STEP_STATE_WAITING || len(run.Steps[1].Children.List) != 1 {
+		t.Errorf("the approval must be renewed, and the loop must keep its rows: %v", run.Steps)
 	}
 }

@@ -31,11 +31,12 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 			return err
 		}
 	}
-	names = withApprovals(run.Steps, names)
 	var tolerant []string // All that a successful run has left to retry are the items whose failure was tolerated.
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && len(names) == 0 {
 		tolerant = toleratedFailures(run)
 	}
+	// The steps after such a loop are repeated with other values, but the loop itself keeps its successful items.
+	names = withApprovals(run.Steps, slices.Concat(tolerant, names))[len(tolerant):]
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.

@@ -63,8 +63,12 @@ func (c *compiler) compilePruning(f syntax.Field, settings map[string]any, steps
 	}
 	var names []string
 	for _, step := range steps {
-		if names = append(names, step.Name); TraitsOf(step.Operator).SideEffects {
-			c.Report(at, "with 'prune', step %s could %s the result of a trial that is pruned; move the step after the loop and reference ${steps.%s.best…}", step.Name, step.Operator, f.Name)
+		names = append(names, step.Name)
+	}
+	for _, step := range nestedSteps(f.Name, c.signatures[f.Name], 1) {
+		if TraitsOf(step.Operator).SideEffects {
+			c.Report(at, "with 'prune', step %s could %s the result of a trial that is pruned; move the step after the loop and reference ${steps.%s.best…}",
+				strings.TrimPrefix(step.Name, f.Name+"/"), step.Operator, f.Name)
 		}
 	}
 	name, rest, _ := strings.Cut(p.Metric, ".")

@@ -28,6 +28,7 @@ func TestSearchSettingsAreChecked(t *testing.T) {
 		{best + "search: {prune: {metric: lowest split.loss}}", split, "logs no metrics"},
 		{best + "search: {prune: {metric: lowest train.validation_log_loss}}", train, "only with a validation set"},
 		{best + pruning, export, "move the step after the loop"},
+		{best + pruning, ", gate: {steps: {review: {operator: approve}}}", "step gate/review could approve"},
 	} {
 		spec := "apiVersion: weir/v1\nkind: Workflow\nname: w\ninputs: {data: {type: file, default: /d.csv}}\nsteps:\n  trial: {each: {x: [1, 2]}, " + c.fields + ", steps: {" + fit + c.steps + "}}\n"
 		w, err := Compile("w.yaml", spec, Options{})
