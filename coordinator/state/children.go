@@ -45,7 +45,9 @@ func (m *Machine) OpenSteps(limit int) []OpenStep {
 			limit -= len(slots)
 			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.rootRun(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
 			for _, i := range slots {
-				if previous := m.run(loops.Row(step.Children, i).RunId); previous != nil {
+				// The rows of a step that was reused from another run name the children of that run.
+				previous := m.run(loops.Row(step.Children, i).RunId)
+				if strings.HasPrefix(previous.GetParent(), id+"/") {
 					o.Previous[i] = withoutEvents(previous)
 				}
 			}

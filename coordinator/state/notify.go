@@ -28,7 +28,9 @@ func runNotification(run *weirv1.Run, event, predicate, cause string) *weirv1.No
 func (c change) notifyOutcome(run *weirv1.Run) {
 	subscriptions := run.Notify
 	if len(subscriptions) == 0 && (run.StartError != "" || run.DeadlineMissed) { // The workflow may not have been compiled.
-		subscriptions = c.schedule(run.Schedule).GetNotify()
+		if s := c.schedule(run.Schedule); teamName(s.GetTeam()) == teamName(run.Team) { // Another team may have taken the name.
+			subscriptions = s.GetNotify()
+		}
 	}
 	if len(subscriptions) == 0 || run.Parent != "" {
 		return

@@ -218,3 +218,26 @@ func TestDestinationsNeedFormat6(t *testing.T) {
 		t.Errorf("under format 5: %v", err)
 	}
 }
+
+// A removed schedule leaves its runs behind, and another team can take its name.
+func TestRunDoesNotNotifyThroughTheScheduleOfAnotherTeam(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, putDestination("pager"))
+	start := &weirv1.Start{Cron: "0 0 * * *"}
+	l.mustApply(t, putSchedule("nightly", "queue", start))
+	l.mustApply(t, changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER))
+	entry := submit("late", commandStep("x"))
+	run := entry.GetSubmit()
+	run.Schedule, run.Firing, run.DeadlineMs = "nightly", 1, 1000
+	l.mustApply(t, entry)
+	l.mustApply(t, changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE))
+	l.mustApply(t, accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Team{Team: &weirv1.ChangeTeamRequest{Team: "vision"}}}))
+	other := forTeam("vision", putSchedule("nightly", "queue", start))
+	other.GetPutSchedule().Notify = onFailure("pager")
+	l.mustApply(t, other)
+	l.now = l.now.Add(time.Hour)
+	if l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "late"}}); !l.run(t, "late").DeadlineMissed {
+		t.Fatal("the run has not missed its deadline")
+	}
+	wantNotifications(t, l.Machine, deliveryState)
+}

@@ -45,7 +45,8 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if action := operatorAction(s.Request, nil); action != "" {
+	names := &nameResolver{call: c.forTeam(cmp.Or(s.Team, rbac.DefaultTeam))}
+	if action := operatorAction(s.Request, names.find); action != "" {
 		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
 	}
 	b := &weirv1.Backfill{

@@ -208,7 +208,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		schedule.Names = inherited
 	}
 	if c.Has(state.RuleScheduleOwners) {
-		schedule.Authority = authorityFor(run, auth.CallOf(ctx).HasClusterSecret)
+		schedule.Authority = c.authorityFor(c.Team(), run, auth.CallOf(ctx).HasClusterSecret)
 	}
 	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
 		return nil, err
@@ -333,10 +333,11 @@ func (c *call) failedRun(ctx context.Context, due state.Due, problem error, hand
 // migrationRetryInterval is the time between attempts to migrate schedules, which may need the blob store.
 const migrationRetryInterval = 5 * time.Second
 
-// authorityFor returns the permission that a schedule of this workflow runs under.
-func authorityFor(request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
+// authorityFor returns the permission that a team's schedule of this workflow runs under.
+func (c *call) authorityFor(team string, request *weirv1.SubmitRunRequest, clusterSecret bool) *weirv1.ScheduleAuthority {
 	authority := &weirv1.ScheduleAuthority{Role: weirv1.Right_RIGHT_SUBMITTER, ClusterSecret: clusterSecret}
-	if operatorAction(request, nil) != "" {
+	names := &nameResolver{call: c.forTeam(team)} // for steps that run a registered workflow
+	if operatorAction(request, names.find) != "" {
 		authority.Role = weirv1.Right_RIGHT_OPERATOR
 	}
 	return authority
@@ -357,7 +358,7 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 	if s == nil {
 		return state.ErrNotFound
 	}
-	authority := authorityFor(s.Request, caller.HasClusterSecret)
+	authority := c.authorityFor(cmp.Or(s.Team, rbac.DefaultTeam), s.Request, caller.HasClusterSecret)
 	denyErr := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
 	if denyErr == nil && s.Suspended == "" {
 		denyErr = c.MayChange(state.Object{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
@@ -398,7 +399,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	}
 	var ambiguous []*weirv1.Schedule
 	for _, s := range schedules {
-		s.Authority = authorityFor(s.Request, s.User == "")
+		s.Authority = c.authorityFor(cmp.Or(s.Team, rbac.DefaultTeam), s.Request, s.User == "")
 		var missing string
 		c.View(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)) })
 		if missing != "" && s.User != "" {

@@ -15,7 +15,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/looppages"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -69,7 +72,7 @@ func (c *call) advanceSearch(ctx context.Context, open state.OpenSearch) error {
 		return err
 	}
 	switch original, err := c.originalLoop(ctx, open.Replays, open.RunID, step.Name); {
-	case isNotFound(err):
+	case isNotFound(err), errors.Is(err, blob.ErrNotFound):
 		update.Problem = "cannot replay the search: the original run was deleted; submit the workflow again to start a new search"
 	case err != nil:
 		return err
@@ -152,11 +155,13 @@ func (c *call) originalLoop(ctx context.Context, replays, runID, step string) (*
 	originalID := replays
 	if slot := strings.Split(run.Parent, "/"); len(slot) == 3 {
 		outer, err := c.originalLoop(ctx, replays, slot[0], slot[1])
-		index, _ := strconv.Atoi(slot[2]) // The state has checked the slot.
-		if err != nil || index >= len(outer.GetList()) || outer.List[index].RunId == "" {
+		if err != nil {
 			return nil, err
 		}
-		originalID = outer.List[index].RunId
+		index, _ := strconv.Atoi(slot[2]) // The state has checked the slot.
+		if originalID, err = c.childID(ctx, replays, outer, index); err != nil || originalID == "" {
+			return nil, err
+		}
 	}
 	original, err := c.runs().Load(ctx, originalID)
 	for _, s := range original.GetSteps() {
@@ -165,4 +170,18 @@ func (c *call) originalLoop(ctx context.Context, replays, runID, step string) (*
 		}
 	}
 	return nil, err
+}
+
+// childID returns the id of the child run in a slot of a loop, or "" if there is none. The loop may be nil, and belongs
+// to the run rootID or to one of its descendants.
+func (c *call) childID(ctx context.Context, rootID string, loop *weirv1.Children, index int) (id string, err error) {
+	root, err := c.runs().Load(ctx, rootID)
+	if err != nil {
+		return "", err
+	}
+	err = looppages.New(ownership.StoreOfRun(c.Term, root)).Rows(ctx, loop, index, false, func(row *weirv1.Child) bool {
+		id = row.RunId
+		return false
+	})
+	return id, err
 }

@@ -1,0 +1,128 @@
+package cluster_test
+
+import (
+	"crypto/rand"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/control"
+)
+
+// The tests in this file cover workflow features where they meet.
+
+// tolerantSpec has a loop whose only item fails if it is rejected.
+const tolerantSpec = `{apiVersion: weir/v1, kind: Workflow, name: tolerant, steps: {
+  work: {each: [1], max_failures: 1, operator: approve}}, outputs: {failed: "${steps.work.failures.count}"}}`
+
+// tolerateRejection runs tolerantSpec to its end, with a failed item.
+func (c *cluster) tolerateRejection(client *control.Client) *weirv1.Run {
+	c.t.Helper()
+	run := c.submit(client, tolerantSpec, nil)
+	c.awaitApprovals(client, run)
+	if err := c.decide(client, run, reject, ""); err != nil {
+		c.t.Fatal(err)
+	}
+	return c.wantEnd(client, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
+}
+
+// retryAndApprove retries a run, and approves the step that then waits in it or in a child run.
+func (c *cluster) retryAndApprove(client *control.Client, id string) {
+	c.t.Helper()
+	run := orFatal(client.Control().RetryRun(c.t.Context(), &weirv1.RetryRunRequest{Run: id}))(c.t).Run
+	time.Sleep(time.Second)
+	if err := c.decide(client, run, approve, ""); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) wantNoFailedItem(client *control.Client, id string) {
+	c.t.Helper()
+	time.Sleep(time.Second)
+	if run := orFatal(client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: id}))(c.t).Run; run.Outputs["failed"] != "0" {
+		c.t.Errorf("outputs %v: %s", run.Outputs, describe(run))
+	}
+}
+
+func TestRetryAdoptsAToleratedItemThatWasRetriedSeparately(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		client := c.client(secret)
+		run := c.tolerateRejection(client)
+		c.retryAndApprove(client, run.Steps[0].Children.List[0].RunId)
+		orFatal(client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: run.Id}))(t)
+		c.wantNoFailedItem(client, run.Id)
+	})
+}
+
+func TestRetryOfAReusedLoopLeavesTheItemsOfTheSourceRunAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.startNode("n1")
+		client := c.client(secret)
+		api, ctx := client.Control(), t.Context()
+		c.awaitSchedulable(client, 1)
+		spec := strings.Replace(tolerantSpec, "operator: approve", "operator: command, with: {command: [fail, no]}", 1)
+		source := c.wantEnd(client, c.submit(client, spec, nil).Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
+		run := orFatal(api.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: rand.Text(), Like: source.Id}))(t).Run
+		orFatal(api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: run.Id}))(t)
+		if item := source.Steps[0].Children.List[0]; run.Steps[0].ReusedFrom == "" || run.Steps[0].Children.List[0].RunId != item.RunId {
+			t.Fatalf("the loop was not reused: %s", describe(run))
+		}
+		time.Sleep(time.Second)
+		if item := fetchTrial(t, client, source.Steps[0].Children.List[0]); item.Steps[0].Attempt != 1 {
+			t.Fatalf("the item of the source run has made %d attempts", item.Steps[0].Attempt)
+		}
+		c.wantEnd(client, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
+	})
+}
+
+// The index of the item is not its position in the loop's window. The team is not the default one.
+func TestReproduceReplaysASearchInALargeLoop(t *testing.T) {
+	t.Parallel()
+	const spec = `{apiVersion: weir/v1, kind: Workflow, name: nested, steps: {outer: {each: 0..1000, steps: {trial: {
+  when: each == 500, each: {x: 0.0..1.0}, search: {sampler: tpe, samples: 20, prune: {metric: lowest loss}}, best: lowest loss,
+  operator: command, with: {command: [learn, "${each.x}"]}}}}}}`
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.startNode("n1")
+		admin, ctx := c.client(secret).Control(), t.Context()
+		orFatal(admin.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision"}))(t)
+		client := c.client(orFatal(admin.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "anna", Team: "vision", Right: weirv1.Right_RIGHT_SUBMITTER}))(t).Token)
+		trialsOf := func(id string) string {
+			c.wantEnd(client, id, weirv1.RunState_RUN_STATE_SUCCEEDED)
+			item := orFatal(client.Control().ListLoopItems(ctx, &weirv1.ListLoopItemsRequest{Run: id, Start: 500, Limit: 1}))(t).Items[0]
+			return describeTrials(fetchTrial(t, client, item).Steps[0].Children)
+		}
+		original := c.submit(client, spec, nil)
+		want := trialsOf(original.Id)
+		again := orFatal(client.Control().SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: rand.Text(), Like: original.Id, Anew: true}))(t).Run
+		if got := trialsOf(again.Id); got != want {
+			t.Errorf("reproduction:\n%s\noriginal:\n%s", got, want)
+		}
+	})
+}
+
+func TestScheduleNeedsTheRoleOfARegisteredWorkflow(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		anna, ben := c.clientWithRole("anna", weirv1.Right_RIGHT_OPERATOR), c.clientWithRole("ben", weirv1.Right_RIGHT_SUBMITTER)
+		api, ctx := anna.Control(), t.Context()
+		orFatal(api.AddVersion(ctx, &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "workflow", Name: "release", Value: `{"spec": "{apiVersion: weir/v1, kind: Workflow, name: release, steps: {` +
+			`pick: {operator: command, with: {command: [pick]}}, promote: {operator: alias, with: {data: \"orders@${steps.pick.version}\", alias: checked}}}}"}`}}))(t)
+		const spec = `{apiVersion: weir/v1, kind: Workflow, name: nightly, start: [{cron: "0 3 * * *"}], steps: {release: {operator: release@1}}}`
+		s := orFatal(api.PutSchedule(ctx, &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: spec, SpecName: "nightly.yaml"}}))(t).Schedule
+		if s.Authority.Role != weirv1.Right_RIGHT_OPERATOR {
+			t.Errorf("the schedule runs with the role %v", s.Authority.Role)
+		}
+		_, err := ben.Control().ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{Name: "nightly", Action: weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER})
+		wantRefused(t, err, codes.PermissionDenied, "operator")
+	})
+}
