@@ -112,6 +112,9 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 			return true, ""
 		case len(failed) == 0:
 			return true, fmt.Sprintf("no run has a number as its %s", children.Score)
+		case len(failed) < len(children.List) && !slices.ContainsFunc(failed, func(c *weirv1.Child) bool { return !c.Pruned }):
+			return true, fmt.Sprintf("no run has a number as its %s: it is NaN or missing in every trial that finished, "+
+				"and %d of %d were pruned", children.Score, len(failed), len(children.List))
 		}
 	}
 	if len(failed) == 0 || children.MaxFailures != nil && children.Best == "" { // loopProblem enforces the limit.
@@ -199,6 +202,29 @@ func childOutput(step *weirv1.Step, output string) (string, error) {
 		return "", fmt.Errorf("each of step %s has no %q", step.Name, name[1:])
 	}
 	return string(values[name[1:]]), nil
+}
+
+// StepOutputs returns the outputs of a step as JSON, by name. A loop or a sub-workflow has only the outputs that its
+// workflow references, and only after it has succeeded.
+func StepOutputs(step *weirv1.Step) map[string]string {
+	if step.Children == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+		return step.Outputs
+	}
+	outputs := make(map[string]string)
+	add := func(name string) {
+		if value, err := childOutput(step, name); err == nil {
+			outputs[name] = value
+		}
+	}
+	for _, name := range step.Children.Wanted {
+		if !step.Children.Loop || name != "each" && !strings.HasPrefix(name, "each.") { // Only the best run has these.
+			add(name)
+		}
+		if step.Children.Best != "" {
+			add("best." + name)
+		}
+	}
+	return outputs
 }
 
 func outputOf(step *weirv1.Step, child *weirv1.Child, output string) (string, error) {

@@ -33,6 +33,7 @@ func (w *Workflow) Warnings() []Problem {
 	}
 	for _, step := range allSteps(w.document.root) {
 		checkBest(step, p)
+		checkPruningOrder(step, p)
 		checkFolds(step, p)
 		w.checkImage(step, p)
 		operator.ReportWarnings(step, p)
@@ -49,8 +50,7 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	if best == nil {
 		return
 	}
-	order, output, _ := strings.Cut(best.Text, " ")
-	metric := output[strings.LastIndex(output, ".")+1:]
+	order, output, metric := splitRanking(best.Text)
 	if inner := step.Value.Get("steps").Get(strings.TrimSuffix(output, ".score")); metric == "score" && operator.OfStep(inner).BuiltInLoop() {
 		metric = scoreOf(inner.Get("with"))
 	}
@@ -60,6 +60,26 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	case order == bestLowest && slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric):
 		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
 	}
+}
+
+// checkPruningOrder warns if "prune" and "best" rank trials by the same metric in opposite directions.
+func checkPruningOrder(step syntax.Field, p *syntax.Reporter) {
+	best, prune := step.Value.Get("best"), step.Value.Get("search").Get("prune").Get("metric")
+	if best == nil || prune == nil {
+		return
+	}
+	bestOrder, _, score := splitRanking(best.Text)
+	order, logged, metric := splitRanking(prune.Text)
+	if order != bestOrder && strings.TrimPrefix(metric, "validation_") == strings.TrimPrefix(score, "validation_") {
+		p.Report(prune.At, "'prune' keeps the trials with the %s %s, but 'best' selects the %s, so the best trials would be pruned; "+
+			"use one direction for both, such as 'metric: %[3]s %[4]s'", order, metric, bestOrder, logged)
+	}
+}
+
+// splitRanking splits a setting such as "lowest train.loss" into "lowest", "train.loss" and "loss".
+func splitRanking(text string) (order, output, metric string) {
+	order, output, _ = strings.Cut(text, " ")
+	return order, output, output[strings.LastIndex(output, ".")+1:]
 }
 
 // scoreOf returns the metric behind the output "score" of a train step, as far as its settings determine it.

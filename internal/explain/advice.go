@@ -39,6 +39,13 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	if isStall(c.Task) {
 		return f.adviseStalled(c, retry)
 	}
+	if hasNoScore(step.GetChildren()) { // A retry would keep every trial, and fail in the same way.
+		list = append(list, &weirv1.Advice{Kind: "command", Text: "List the trials and their scores", Command: fmt.Sprintf("weir run items %d --step %s", f.Failed.GetNumber(), c.Step)})
+		if f.Run.GetParent() == "" {
+			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix the code or the search space and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
+		}
+		return list
+	}
 	switch c.Kind {
 	case kindMemory:
 		if size := nextMemoryLimit(c.LimitBytes); size > 0 {

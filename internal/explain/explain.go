@@ -32,7 +32,9 @@ type Facts struct {
 	Earlier    *weirv1.RunSummary
 	Comparable bool
 	Models     []*weirv1.MadeModel
-	Now        time.Time
+	// Warnings are clauses about the run's parent and child runs. See StaleParent and ChildWarnings.
+	Warnings []string
+	Now      time.Time
 }
 
 // Explain describes the state of a run and suggests next actions. For a failed run, it reports the root cause and not
@@ -63,6 +65,9 @@ func Explain(f Facts) *weirv1.ExplainRunResponse {
 		r.Advice = f.adviseActive(r.Waits)
 	}
 	r.Sentence += f.leakWarning()
+	for _, warning := range f.Warnings {
+		r.Sentence += ". " + capitalize(warning)
+	}
 	return r
 }
 

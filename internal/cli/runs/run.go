@@ -26,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/exitcode"
+	"github.com/weir-ml/weir/internal/explain"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/workflow"
@@ -103,8 +104,9 @@ steps run again. A training job resumes from its last checkpoint, and a loop rer
 items that did not succeed. In a successful run, the items that max_failures tolerated run again.
 
 Use -p to change an input of the run, or --set to change a setting in the workflow.
-Steps that use the changed value run again even if they succeeded. For larger changes, edit
-the workflow and use 'weir submit FILE --from-run RUN'.
+Steps that use the changed value run again even if they succeeded. A retry uses the code and
+workflow that were submitted with the run. After editing either, use
+'weir submit FILE --from-run RUN'.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run retry 12 --watch
@@ -152,10 +154,25 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 		return err
 	}
 	run := response.GetRun()
+	printRetryNotes(ctx, cmd.ErrOrStderr(), control, run)
 	if opts.watch {
 		return watchToEnd(ctx, cmd, control, run.GetId())
 	}
 	return output.Printf(cmd.OutOrStdout(), "run %d is %s again\n", run.GetNumber(), output.Enum(run.GetState()))
+}
+
+// printRetryNotes reports what the retry of a run does not do: use edited code, or update a parent's results.
+func printRetryNotes(ctx context.Context, w io.Writer, control weirv1.ControlClient, run *weirv1.Run) {
+	if note := explain.SubmittedCode(run); note != "" {
+		fmt.Fprintf(w, "note: %s\n", note)
+	}
+	load := func(id string) *weirv1.Run {
+		response, _ := control.GetRun(ctx, &weirv1.GetRunRequest{Run: id}) // The retry has started regardless.
+		return response.GetRun()
+	}
+	if warning := explain.StaleParent(run, load); warning != "" {
+		fmt.Fprintf(w, "warning: %s\n", warning)
+	}
 }
 
 func newRunScaleCommand() *cobra.Command {
@@ -273,7 +290,8 @@ func newRunFetchCommand() *cobra.Command {
 		Short: "Download an output file of a run",
 		Long: `Download a file or directory that a step produced, such as a table of predictions.
 'weir run show' lists the outputs of a run. If a command step or a workflow outputs a
-value instead of a file, such as a long list, the value is saved as JSON.
+value instead of a file, such as a long list, the value is saved as JSON. A loop or a
+sub-workflow has the outputs that the workflow references.
 
 A set of a split, such as split.test, is saved as a table with its original columns. The
 format is CSV, unless PATH ends in .parquet, .jsonl or .tsv.

@@ -48,6 +48,14 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 	}
 	if !brief {
 		c.addEarlier(ctx, &facts)
+		load := func(id string) *weirv1.Run {
+			related, _ := c.runs().Load(ctx, id) // It may have been removed.
+			return related
+		}
+		facts.Warnings = explain.ChildWarnings(run, load)
+		if warning := explain.StaleParent(run, load); warning != "" {
+			facts.Warnings = append(facts.Warnings, warning)
+		}
 	}
 	response = explain.Explain(facts)
 	if brief && response.Cause != nil {

@@ -3,6 +3,7 @@ package runs
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -101,12 +102,16 @@ func (h Handler) openOutput(ctx context.Context, request *weirv1.ReadFileRequest
 	return cas.File{Name: path.Base(request.GetOutput() + ".json"), Bytes: int64(len(content))}, io.NopCloser(bytes.NewReader(content)), nil
 }
 
-// valueOfOutput returns an output of the workflow or of a command, or one in the blob store; "" if there is none. Other
-// operators are left out: a user who fetches train.model expects the model, not its description.
+// valueOfOutput returns an output of the workflow, a command, a loop or a sub-workflow, or one in the blob store; "" if
+// there is none. Other operators are left out: a user who fetches train.model expects the model, not its description.
 func valueOfOutput(run *weirv1.Run, name string) string {
 	for _, step := range run.GetSteps() {
 		output, ok := strings.CutPrefix(name, step.Name+".")
-		if value := step.Outputs[output]; ok && value != "" && (workflow.TraitsOf(step.Operator).RunsCommand || workflow.IsStored(value)) {
+		if !ok {
+			continue
+		}
+		value := workflow.StepOutputs(step)[output]
+		if value != "" && (step.Children != nil || workflow.TraitsOf(step.Operator).RunsCommand || workflow.IsStored(value)) {
 			return value
 		}
 	}
@@ -139,6 +144,9 @@ func (h Handler) findFile(ctx context.Context, request *weirv1.ReadFileRequest) 
 	return file, err
 }
 
+// maxSuggestedFiles bounds the files that an error lists, because a loop has one per item.
+const maxSuggestedFiles = 50
+
 // fileOf finds a file output of a step, such as clean.table, or of the workflow, such as table. Files in a list from a
 // loop are addressed as table[0].
 func fileOf(run *weirv1.Run, name string) (cas.File, error) {
@@ -156,9 +164,15 @@ func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 			}
 		}
 	}
+	var advice []string
 	for _, step := range run.GetSteps() {
-		for output, value := range step.GetOutputs() {
+		outputs := workflow.StepOutputs(step)
+		for output, value := range outputs {
 			add(step.GetName()+"."+output, value)
+		}
+		if step.Children != nil && strings.HasPrefix(name, step.Name+".") {
+			advice = append(advice, fmt.Sprintf("step %s keeps only the outputs that the workflow references, once it has succeeded (available: %s)",
+				step.Name, cmp.Or(strings.Join(slices.Sorted(maps.Keys(outputs)), ", "), "none")))
 		}
 	}
 	for output, value := range run.GetOutputs() {
@@ -167,12 +181,15 @@ func fileOf(run *weirv1.Run, name string) (cas.File, error) {
 	if file, known := files[name]; known {
 		return file, nil
 	}
-	var advice []string
 	if children := runview.ChildrenHint(run); children != "" {
 		advice = append(advice, children)
 	}
 	if len(files) > 0 {
-		advice = append(advice, "available files: "+strings.Join(slices.Sorted(maps.Keys(files)), ", "))
+		names := slices.Sorted(maps.Keys(files))
+		if len(names) > maxSuggestedFiles {
+			names = append(names[:maxSuggestedFiles], "…")
+		}
+		advice = append(advice, "available files: "+strings.Join(names, ", "))
 	}
 	if advice == nil {
 		return cas.File{}, status.Errorf(codes.NotFound, "run %d has no output files; a command step declares them with the 'files' setting", run.GetNumber())

@@ -107,3 +107,28 @@ func TestMissingFileOfAParentPointsToItsChildRuns(t *testing.T) {
 		t.Errorf("got %v, want NotFound with %q", err, want)
 	}
 }
+
+func TestOutputsOfLoopsAndSubWorkflowsAreFound(t *testing.T) {
+	row := func(value string) *weirv1.Child {
+		return &weirv1.Child{State: weirv1.RunState_RUN_STATE_SUCCEEDED, Each: `{"lr":` + value + `}`, Outputs: map[string]string{
+			"v": value, "table": `{"$file": "t.csv", "object": "` + strings.Repeat("a", 64) + `"}`,
+		}}
+	}
+	run := &weirv1.Run{Steps: []*weirv1.Step{
+		{Name: "work", State: weirv1.StepState_STEP_STATE_SUCCEEDED, Children: &weirv1.Children{
+			Loop: true, Best: "highest", Score: "v", Wanted: []string{"each.lr", "v"}, List: []*weirv1.Child{row("1"), row("2")},
+		}},
+		{Name: "sub", State: weirv1.StepState_STEP_STATE_SUCCEEDED, Children: &weirv1.Children{Wanted: []string{"table", "v"}, List: []*weirv1.Child{row("3")}}},
+	}}
+	for name, want := range map[string]string{"work.v": "[1,2]", "work.best.v": "2", "work.best.each.lr": "2", "sub.v": "3", "work.each.lr": "", "work.other": ""} {
+		if got := valueOfOutput(run, name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+	if file, err := fileOf(run, "sub.table"); err != nil || file.Name != "t.csv" {
+		t.Errorf("sub.table is %q, %v", file.Name, err)
+	}
+	if _, err := fileOf(run, "sub.other"); err == nil || !strings.Contains(err.Error(), "available: table, v") {
+		t.Errorf("an output that is not referenced: %v", err)
+	}
+}

@@ -3,6 +3,7 @@ package runs
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -48,15 +49,20 @@ func (h Handler) ListLoopItems(ctx context.Context, request *weirv1.ListLoopItem
 // findLoop returns the loop with the given name, or the only loop of a run if name is empty.
 func findLoop(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var steps []*weirv1.Step
-	var names []string
+	var names, nested []string
 	for _, step := range run.Steps {
 		if step.Children.GetLoop() {
 			steps, names = append(steps, step), append(names, step.Name)
+		} else if number := loops.Row(step.Children, 0).GetNumber(); number > 0 && (name == "" || name == step.Name) {
+			nested = append(nested, fmt.Sprintf("'weir run items %d' (step %s)", number, step.Name))
 		}
 	}
 	switch i := slices.Index(names, name); {
 	case i >= 0:
 		return steps[i], nil
+	case len(nested) > 0 && (len(steps) == 0 || name != ""):
+		return nil, status.Errorf(codes.InvalidArgument, "run %d: the loops of a sub-workflow belong to its child run; try %s",
+			run.Number, strings.Join(nested, " or "))
 	case len(steps) == 0:
 		return nil, status.Errorf(codes.NotFound, "run %d: it has no loop", run.Number)
 	case name == "" && len(steps) == 1:

@@ -63,8 +63,11 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 			if previous.Fraction != workflow.Fraction(step.Children, loops.Row(step.Children, index)) {
 				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
-			child.Begin = &weirv1.ChildRun_Retry{Retry: retry}
-			return child
+			// A run that succeeded in a separate retry has nothing to resume, so the slot gets a new run.
+			if previous.State != weirv1.RunState_RUN_STATE_SUCCEEDED || retry.Step != "" {
+				child.Begin = &weirv1.ChildRun_Retry{Retry: retry}
+				return child
+			}
 		}
 	}
 	run, err := c.newChild(open, step, index)
