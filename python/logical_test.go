@@ -9,7 +9,8 @@ import (
 
 func TestLogicalTimeInStepsAndWorkflows(t *testing.T) {
 	const script = `
-import datetime as dt, os, weir
+import datetime as dt, enum, os, weir
+from weir.kinds import kind_of
 
 @weir.operator
 def hours(start: dt.datetime, end: dt.datetime, day: dt.date) -> float:
@@ -22,10 +23,33 @@ def nightly():
     with weir.when(~run.backfill):
         return {"hours": hours(run.interval_start, run.interval_end, run.date)}
 
+@weir.workflow
+def mistaken():
+    run = weir.logical_time()
+    return hours(run.date, run.interval_end, run.date)
+
+def error_of(function, *arguments):
+    try:
+        function(*arguments)
+    except (TypeError, ValueError) as error:
+        return str(error)
+    return ""
+
 if __name__ == "__main__":
+    assert "start expects datetime, got run.date of type date" in error_of(mistaken.yaml)
+    assert "expected a date and time" in error_of(kind_of(dt.datetime).read, "2026-03-29")
+    Plan, Color = enum.Enum("Plan", {"A": "a"}), enum.Enum("Color", {"A": "a"})
+    for expected, got in (dt.date, dt.datetime), (Plan, Color), (list[dt.datetime], tuple[dt.date | None, ...]):
+        assert not kind_of(expected).accepts(kind_of(got)), (expected, got)
+    for expected, got in (str, dt.date), (dt.date, str), (Plan | None, Plan), (list[Plan], tuple[Plan, ...]):
+        assert kind_of(expected).accepts(kind_of(got)), (expected, got)
     assert "${run.interval_start}" in nightly.yaml() and "not run.backfill" in nightly.yaml(), nightly.yaml()
     os.environ.update(WEIR_RUN_TIME="2026-03-29T03:00:00+02:00", WEIR_INTERVAL_START="2026-03-28T03:00:00+01:00")
     assert nightly.run()["hours"] == 23
+    os.environ.update(WEIR_RUN_ZONE="Europe/Berlin")
+    run = weir.logical_time()
+    assert run.interval_start + dt.timedelta(days=1) == run.interval_end == run.time, run
+    assert run.interval_end - run.interval_start == dt.timedelta(hours=23), run
     os.environ.update(WEIR_RUN_ID="r", WEIR_RUN_TIME="")  # as in a cached step
     try:
         raise SystemExit(f"a cached step got {weir.logical_time()}")

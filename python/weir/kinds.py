@@ -59,6 +59,8 @@ class Kind:
 
     def accepts(self, other: Kind) -> bool:
         """Report whether a value of kind `other` is assignable to this kind."""
+        if not values.is_assignable(self.annotation, other.annotation):
+            return False
         if "any" in (self.name, other.name) or self.name == other.name:
             return True
         if (self.name, other.name) == ("array", "list"):
@@ -120,6 +122,8 @@ class Kind:
     def __str__(self) -> str:
         if isinstance(self.annotation, type):
             return self.annotation.__name__
+        if self.annotation is not None:
+            return str(self.annotation)
         return {"list": "list or dictionary", "any": "value"}.get(self.name, self.name)
 
 

@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import datetime as dt
 import os
+import typing
 import warnings
+import zoneinfo
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from weir import graph
 from weir.graph import Reference
-from weir.kinds import Kind
+from weir.kinds import ANY, kind_of
+
+_UTC = dt.timezone.utc  # noqa: UP017 (Python 3.10 has no dt.UTC)
 
 
 @dataclass(frozen=True)
 class LogicalTime:
-    """The time that a run is for. Times are aware, with the UTC offset that the schedule's zone has at that instant.
+    """The time that a run is for. Times are aware, in the schedule's zone.
+
+    Adding a `timedelta` follows the wall clock, so midnight plus one day is midnight even if the clocks change.
+    `interval_end - interval_start` is the elapsed time, such as 23 hours.
 
     Attributes:
         time: The scheduled time, however late the run executes.
@@ -53,7 +60,7 @@ def logical_time() -> LogicalTime:
         RuntimeError: The step uses the step cache, so it must take the time as an argument.
     """
     if graph.is_tracing():
-        kinds = {name: Kind("boolean" if name == "backfill" else "string") for name in LogicalTime.__dataclass_fields__}
+        kinds = {name: kind_of(annotation) or ANY for name, annotation in typing.get_type_hints(LogicalTime).items()}
         references: dict[str, Any] = {name: Reference(None, ("run", name), kind) for name, kind in kinds.items()}
         return LogicalTime(**references)
     time = os.environ.get("WEIR_RUN_TIME")
@@ -67,20 +74,36 @@ def logical_time() -> LogicalTime:
             "weir.logical_time: outside a run, the time is now and the interval is empty; set WEIR_RUN_TIME and WEIR_INTERVAL_START",
             stacklevel=2,
         )
-        time = dt.datetime.now(dt.UTC).isoformat(timespec="seconds")
+        time = dt.datetime.now(_UTC).isoformat(timespec="seconds")
     bounds = {name: os.environ.get(f"WEIR_{name.upper()}", time) for name in ("interval_start", "interval_end")}
-    return parse({"time": time, **bounds, "backfill": os.environ.get("WEIR_BACKFILL") == "true"})
+    return parse({"time": time, **bounds, "zone": os.environ.get("WEIR_RUN_ZONE"), "backfill": os.environ.get("WEIR_BACKFILL") == "true"})
 
 
 def parse(content: Mapping[str, Any]) -> LogicalTime:
     """Convert a logical time of the HTTP API."""
-    time, start, end = (_instant(content[name]) for name in ("time", "interval_start", "interval_end"))
+    # Python subtracts and compares wall clock times if they share a tzinfo object, so each instant gets its own.
+    texts = [content[name] for name in ("time", "interval_start", "interval_end")]
+    instants = {text: _instant(text, _zone(content.get("zone"))) for text in texts}
+    time, start, end = (instants[text] for text in texts)
     return LogicalTime(time, time.date(), start, end, start.date(), end.date(), bool(content.get("backfill")))
 
 
-def _instant(text: str) -> dt.datetime:
-    instant = dt.datetime.fromisoformat(text)
-    return instant if instant.tzinfo else instant.replace(tzinfo=dt.UTC)
+def _zone(name: str | None) -> dt.tzinfo | None:
+    """Return a new object for a time zone, or None if the UTC offset has to do."""
+    if not name or name == "UTC":
+        return None
+    try:
+        return zoneinfo.ZoneInfo.no_cache(name)
+    except zoneinfo.ZoneInfoNotFoundError:
+        warnings.warn(f"time zone {name}: not found, so times have fixed UTC offsets; install the tzdata package", stacklevel=2)
+        return None
+
+
+def _instant(text: str, zone: dt.tzinfo | None) -> dt.datetime:
+    instant = dt.datetime.fromisoformat(text.replace("Z", "+00:00"))  # Python 3.10 does not read the Z.
+    if not instant.tzinfo:
+        return instant.replace(tzinfo=zone or _UTC)
+    return instant.astimezone(zone) if zone else instant
 
 
 def value_of(name: str) -> str | bool:

@@ -66,6 +66,23 @@ def needs_decoding(annotation: Any) -> bool:
     )
 
 
+def is_assignable(expected: Any, got: Any) -> bool:
+    """Report whether values of the annotation `got` can be decoded as `expected`. It is true if only the value can tell."""
+    expected, got = _bare(expected), _bare(got)
+    if not (needs_decoding(expected) and needs_decoding(got)):
+        return True
+    wanted, given = ([item for item in typing.get_args(annotation) if item is not ...] for annotation in (expected, got))
+    if wanted or given:
+        return len(wanted) != len(given) or all(map(is_assignable, wanted, given))
+    return expected is got or dataclasses.is_dataclass(expected) and expected in got.__mro__
+
+
+def _bare(annotation: Any) -> Any:
+    """Return an annotation without `| None` and `Annotated`."""
+    annotation = without_none(annotation)
+    return _bare(typing.get_args(annotation)[0]) if typing.get_origin(annotation) is typing.Annotated else annotation
+
+
 def without_none(annotation: Any) -> Any:
     """Return X for `X | None`, and any other annotation unchanged."""
     rest = [argument for argument in typing.get_args(annotation) if argument is not type(None)]
@@ -114,10 +131,17 @@ def _decode_collection(origin: Any, arguments: tuple[Any, ...], value: Any) -> A
 
 
 def _decode_time(time_type: Any, value: Any) -> Any:
+    decoded = _parse_time(time_type, value)
+    if decoded is None or time_type is dt.datetime and _parse_time(dt.date, value):  # A date would become a naive midnight.
+        raise ValueError(f"expected {_TIME_FORMS[time_type]}, got {value!r}")
+    return decoded
+
+
+def _parse_time(time_type: Any, value: Any) -> Any:
     try:
         return time_type.fromisoformat(re.sub("Z$", "+00:00", value))  # Python 3.10 does not read the Z.
     except (TypeError, ValueError):
-        raise ValueError(f"expected {_TIME_FORMS[time_type]}, got {value!r}") from None
+        return None
 
 
 def _decode_enum(enum_type: Any, value: Any) -> Any:

@@ -21,6 +21,7 @@ var values = []value{
 	{"run.interval_end", "WEIR_INTERVAL_END", (*weirv1.LogicalTime).GetIntervalEnd},
 	{"run.interval_start_date", "WEIR_INTERVAL_START_DATE", dateOf((*weirv1.LogicalTime).GetIntervalStart)},
 	{"run.interval_end_date", "WEIR_INTERVAL_END_DATE", dateOf((*weirv1.LogicalTime).GetIntervalEnd)},
+	{"run.zone", "WEIR_RUN_ZONE", (*weirv1.LogicalTime).GetZone},
 }
 
 func dateOf(instant func(*weirv1.LogicalTime) string) func(*weirv1.LogicalTime) string {
