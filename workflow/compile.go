@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -26,7 +27,7 @@ const (
 
 const inputPattern = `^[A-Za-z][A-Za-z0-9_]{0,63}$`
 
-var specType = operator.WithFree(operator.ObjectOf(
+var specType = withHints(airflow.WorkflowHints, operator.WithFree(operator.ObjectOf(
 	Setting{Name: "apiVersion", Required: true, Type: operator.OneOf(APIVersion), Doc: "Version of the workflow format."},
 	Setting{Name: "kind", Required: true, Type: operator.OneOf("Workflow"), Doc: "Kind of object."},
 	Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: namePattern, Form: nameDescription}, Doc: "Name of the workflow."},
@@ -38,7 +39,7 @@ var specType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "outputs", Type: Type{Kind: Map, Items: &Type{Kind: Any}}, Doc: "Values that the workflow returns when another workflow uses it as an operator, such as {model: \"${steps.train.model}\"}."},
 	Setting{Name: "priority", Type: operator.OneOf(priorityNames...), Doc: "Scheduling priority of the steps. Higher-priority work is scheduled first and preempts lower-priority training jobs. Child runs inherit the priority. Default: normal."},
 	Setting{Name: "on_failure", Type: operator.OneOf("stop", "continue"), Doc: "What happens to the other steps when a step fails: 'stop' cancels them, and 'continue' runs those that do not depend on the failed step. The run fails in both cases. Default: stop."},
-))
+)))
 
 // Workflow is a valid, compiled spec.
 type Workflow struct {

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -157,7 +158,7 @@ func (c *compiler) rejectFields(body *syntax.Node, owner string, allowed ...stri
 		switch {
 		case slices.Contains(allowed, f.Name) || strings.HasPrefix(f.Name, operator.FreePrefix):
 		case stepType.SettingNamed(f.Name) == nil:
-			c.Report(f.At, "unknown field %q%s", f.Name, Suggest(f.Name, stepType.Names()))
+			c.Report(f.At, "unknown field %q%s", f.Name, cmp.Or(stepType.Hints[f.Name], Suggest(f.Name, stepType.Names())))
 		case f.Name == "with" || f.Name == "operator":
 			c.Report(f.At, "%s cannot have '%s', because 'steps' replaces 'operator' and 'with'", owner, f.Name)
 		default:

@@ -10,13 +10,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/sweep"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-var stepType = operator.WithFree(operator.ObjectOf(
+var stepType = withHints(airflow.StepHints, operator.WithFree(operator.ObjectOf(
 	Setting{Name: "operator", Type: Type{Kind: Text}, Doc: "Operator to run: a built-in operator, or another workflow such as ./train.yaml. Every step needs either 'operator' or 'steps'."},
 	Setting{Name: "steps", Type: Type{Kind: Any}, Doc: "Inline workflow to run instead of an operator. It can reference the inputs and steps of the enclosing workflow. Its outputs are ${steps.STEP.INNER_STEP.OUTPUT}."},
 	Setting{Name: "description", Type: Type{Kind: Text}, Doc: "Free-form description of the step."},
@@ -37,7 +38,7 @@ var stepType = operator.WithFree(operator.ObjectOf(
 	Setting{Name: "cache", Type: Type{Kind: Boolean}, Doc: "Use the step cache: reuse the outputs of an earlier step that had the same settings, data and seed. Enable it for a command only if the command has no side effects. The export and deploy operators are never cached. Default: true for built-in operators without side effects; false for steps that run your code: command, replicate, and train with a custom model such as a PyTorch module."},
 	Setting{Name: "grace", Type: Type{Kind: Duration, Range: operator.Between(0, 3_600_000)}, Doc: "Grace period in which processes can save their work after they are asked to stop. Default: 5s, or 30s for the final checkpoint of a preempted training job."},
 	Setting{Name: "preemptible", Type: Type{Kind: Boolean}, Doc: "Allow preemption: the step releases its resources to work that takes precedence, and is requeued. A training job commits a checkpoint first and resumes from it. Other steps start over, except that a command gets back any checkpoint that it saved. Default: true for built-in operators, false for commands."},
-))
+)))
 
 const (
 	// bestPattern matches a value such as "highest evaluate.accuracy".
@@ -254,6 +255,12 @@ func (c *compiler) compileConfig(op *Operator, f syntax.Field) (map[string]any, 
 	return config, true
 }
 
+// withHints returns t with advice for unknown fields.
+func withHints(hints map[string]string, t Type) Type {
+	t.Hints = hints
+	return t
+}
+
 // withStepHints returns an operator's settings with a hint for each field that belongs to the step instead.
 func withStepHints(settings Type) Type {
 	hints := make(map[string]string)
@@ -263,8 +270,7 @@ func withStepHints(settings Type) Type {
 		}
 	}
 	maps.Copy(hints, settings.Hints)
-	settings.Hints = hints
-	return settings
+	return withHints(hints, settings)
 }
 
 // compileCondition type-checks the "when" of a step. isHandler reports whether it uses the keyword always or failed.

@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/datetime/cron"
+	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -20,7 +21,7 @@ const (
 	OverlapReplace = "replace"
 )
 
-var startType = Type{Kind: List, AtLeast: 1, AtMost: 100, Items: &Type{Kind: Object, Settings: []Setting{
+var startType = Type{Kind: List, AtLeast: 1, AtMost: 100, Items: &Type{Kind: Object, Hints: airflow.TriggerHints, Settings: []Setting{
 	{Name: "cron", Type: Type{Kind: Text}, Doc: "Cron schedule: minute, hour, day of month, month and day of week, as in 0 3 * * 1-5."},
 	{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone of the cron schedule, such as Europe/Berlin. Default: UTC."},
 	{Name: "data", Type: Type{Kind: Text}, Doc: "Start a run when this dataset, such as clicks, has a new version. With an alias (clicks@approved), start one when the alias moves."},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -30,11 +31,13 @@ func (w *Workflow) Warnings() []Problem {
 		if !w.document.root.Mentions("inputs." + f.Name) {
 			p.Report(f.At, "input %s is never used, so its value has no effect; reference it as ${inputs.%s}", f.Name, f.Name)
 		}
+		checkTemplates(f.Value.Get("default"), p)
 	}
 	for _, step := range allSteps(w.document.root) {
 		checkBest(step, p)
 		checkPruningOrder(step, p)
 		checkFolds(step, p)
+		checkTemplates(step.Value.Get("with"), p)
 		w.checkImage(step, p)
 		operator.ReportWarnings(step, p)
 	}
@@ -42,6 +45,23 @@ func (w *Workflow) Warnings() []Problem {
 	checkSpelling(w.document.root, p)
 	found, _ := p.Err().(Problems)
 	return found
+}
+
+// checkTemplates warns of the templates of Airflow and Argo within n, which may be nil.
+func checkTemplates(n *syntax.Node, p *syntax.Reporter) {
+	if n == nil {
+		return
+	}
+	text := n.StringValue()
+	for _, t := range airflow.Templates(text) {
+		p.Report(n.Subspan(text, t.Start, t.End), "%s is not expanded, because it is a template of Airflow or Argo; %s", syntax.Shorten(text[t.Start:t.End]), t.Advice)
+	}
+	for _, item := range n.Items {
+		checkTemplates(item, p)
+	}
+	for _, f := range n.Fields {
+		checkTemplates(f.Value, p)
+	}
 }
 
 // checkBest warns if the "best" of a loop would select the worst run.

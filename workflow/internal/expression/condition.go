@@ -17,6 +17,7 @@ import (
 	"github.com/expr-lang/expr/parser"
 	"github.com/expr-lang/expr/types"
 
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -231,7 +232,8 @@ type Environment interface {
 }
 
 // EvaluateCondition evaluates a condition. failed is the value of that keyword. The explanation is the condition with
-// each reference followed by its value, such as "accuracy 0.91 >= 0.95".
+// each reference followed by its value, such as "accuracy 0.91 >= 0.95". The value of run.backfill is stated first
+// instead, as in "in a backfill, 'not run.backfill'".
 func EvaluateCondition(source string, failed bool, values Environment) (holds bool, explanation string, err error) {
 	found, _, err := ConditionReferences(source, values.PathLength)
 	if err != nil {
@@ -239,6 +241,7 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 	}
 	env := map[string]any{"steps": map[string]any{}, "inputs": map[string]any{}, KeywordAlways: true, KeywordFailed: failed}
 	var text strings.Builder
+	var situation string
 	runes, end := []rune(source), 0
 	for _, r := range found {
 		encoded, err := values.Lookup(r.Path)
@@ -251,7 +254,12 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 		}
 		SetPath(env, r.Path, value)
 		text.WriteString(string(runes[end:r.Start]))
-		text.WriteString(r.Path[len(r.Path)-1] + " " + syntax.Shorten(encoded))
+		if strings.Join(r.Path, ".") == timetable.BackfillReference {
+			text.WriteString(timetable.BackfillReference)
+			situation = map[string]string{"true": "in a backfill", "false": "outside a backfill"}[encoded]
+		} else {
+			text.WriteString(r.Path[len(r.Path)-1] + " " + syntax.Shorten(encoded))
+		}
 		end = r.End
 	}
 	text.WriteString(string(runes[end:]))
@@ -260,6 +268,9 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 		return false, "", err
 	}
 	holds, err = evaluate(env)
+	if situation != "" {
+		return holds, situation + ", '" + text.String() + "'", err
+	}
 	return holds, text.String(), err
 }
 

@@ -21,7 +21,7 @@ func (v mapEnvironment) Lookup(path []string) (string, error) {
 func TestConditions(t *testing.T) {
 	values := mapEnvironment{
 		"steps.a.accuracy": "0.91", "steps.a.records": "100", "steps.a-b.name": `"big"`, "steps.a.whole": "1",
-		"steps.a.info": `{"best": true, "scores": [3, 4]}`, "inputs.release": "true",
+		"steps.a.info": `{"best": true, "scores": [3, 4]}`, "inputs.release": "true", "run.backfill": "true",
 	}
 	for _, test := range []struct {
 		condition string
@@ -38,6 +38,7 @@ func TestConditions(t *testing.T) {
 		{"steps.a.info.best && steps.a.info.scores[1] == 4", true, `info {"best": true, "scores": [3, 4]}.best && info {"best": true, "scores": [3, 4]}.scores[1] == 4`},
 		{"max(steps.a.accuracy, 0.5) == 0.91 ? inputs.release : false", true, "max(accuracy 0.91, 0.5) == 0.91 ? release true : false"},
 		{"true", true, "true"},
+		{"not run.backfill", false, "in a backfill, 'not run.backfill'"},
 		{"steps.a.loss < 1", false, "there is none"},
 		{"steps.a.accuracy", false, "is 0.91, neither true nor false"},
 		{"steps.a.info.best.more", false, "cannot fetch more from boolean"},
