@@ -8,15 +8,19 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-// This file turns the events of runs, schedules and deployments into notifications. A title consists of validated names
-// and numbers. Text that users or their programs wrote goes only into the cause (NT4).
+// This file turns the events of runs, schedules and deployments into notifications. A title consists of validated names,
+// numbers and times. Text that users or their programs wrote goes only into the cause (NT4).
 
 // runNotification returns a notification about a run. predicate completes the title.
 func runNotification(run *weirv1.Run, event, predicate, cause string) *weirv1.Notification {
+	if t := run.LogicalTime; t.GetIntervalStart() != t.GetIntervalEnd() { // It distinguishes the runs of a backfill.
+		predicate = timetable.Instant(t).Format("for 2006-01-02 15:04 ") + predicate
+	}
 	return &weirv1.Notification{
 		Event: event, Title: fmt.Sprintf("Run %d of %s %s", run.Number, run.Workflow, predicate), Cause: cause,
 		Team: run.Team, Workflow: run.Workflow, Run: run.Number, RunId: run.Id, Schedule: run.Schedule, ScheduledAt: run.FiredAt,

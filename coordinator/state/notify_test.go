@@ -241,3 +241,14 @@ func TestRunDoesNotNotifyThroughTheScheduleOfAnotherTeam(t *testing.T) {
 	}
 	wantNotifications(t, l.Machine, deliveryState)
 }
+
+func TestTitleHasTheLogicalTime(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, putDestination("oncall"))
+	entry := submit("R")
+	run := entry.GetSubmit()
+	run.Workflow, run.StartError, run.LogFormat, run.Notify = "w", "no data", state.Format, onFailure("oncall")
+	run.LogicalTime = &weirv1.LogicalTime{Time: "2026-03-02T00:30:00+01:00", IntervalStart: "2026-03-01T00:30:00+01:00", IntervalEnd: "2026-03-02T00:30:00+01:00"}
+	l.mustApply(t, entry)
+	wantNotifications(t, l.Machine, (*weirv1.Notification).GetTitle, "Run 1 of w for 2026-03-02 00:30 could not start")
+}

@@ -78,8 +78,11 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			subject = "or remove " + found[1] + ", or handle it in prepare,"
 		}
 		if c.Kind == kindExit || c.Kind == kindData || c.Kind == kindStart || c.Kind == kindOther {
-			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix " + subject + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
+			list = append(list, f.adviseResubmit("Fix "+subject)...)
 		}
+	}
+	if step.GetOperator() == "check" && (c.Kind == kindData || c.Kind == kindExit) && f.Failed == f.Run {
+		list = append(list, f.adviseNewData(step)...)
 	}
 	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {
 		list = append(list, retry)

@@ -37,9 +37,7 @@ func (f Facts) adviseStalled(c *weirv1.Cause, retry *weirv1.Advice) []*weirv1.Ad
 	number, step := f.Run.GetNumber(), f.Run.GetFailure().GetStep()
 	list := []*weirv1.Advice{{Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s", number, step), Step: step}}
 	if f.Run.GetParent() == "" {
-		list = append(list, &weirv1.Advice{
-			Kind: "submit", Text: "Fix what blocks " + c.Process + ", or raise 'stall', and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", number),
-		})
+		list = append(list, f.adviseResubmit("Fix what blocks "+c.Process+", or raise 'stall',")...)
 	}
 	return append(list, retry)
 }

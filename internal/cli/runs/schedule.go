@@ -155,18 +155,27 @@ func missingTriggerSources(ctx context.Context, client weirv1.ControlClient, sta
 
 func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAction) *cobra.Command {
 	var logicalTime string
+	isTrigger := action == weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER
 	cmd := &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: cobra.ExactArgs(1),
 		Example: "  weir schedule " + verb + " nightly",
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			var before *weirv1.Schedule
+			if isTrigger {
+				before = findSchedule(ctx, client, args[0])
+			}
 			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime})
 			if err != nil {
 				return err
 			}
-			return output.Printf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
+			var detail string
+			if isTrigger {
+				detail = describeTriggered(ctx, client, args[0], before)
+			}
+			return output.Printf(cmd.OutOrStdout(), "%s %s%s\n", args[0], done, detail)
 		}),
 	}
-	if action == weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER {
+	if isTrigger {
 		cmd.Flags().StringVar(&logicalTime, "time", "", "logical time of the run: a `date` or time in the schedule's zone (default: now)")
 		cmd.Example += "\n  weir schedule trigger nightly --time 2026-03-01"
 	}

@@ -1,0 +1,50 @@
+package explain
+
+import (
+	"fmt"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// adviseResubmit returns the advice to run a corrected workflow. fix describes the correction. For the run of a
+// schedule, 'weir submit' would neither count for its interval nor change the next runs.
+func (f Facts) adviseResubmit(fix string) []*weirv1.Advice {
+	if f.Run.GetSchedule() == "" {
+		return []*weirv1.Advice{{Kind: "submit", Text: fix + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())}}
+	}
+	again := &weirv1.Advice{Kind: "command", Text: "Then trigger the schedule", Command: TriggerCommand(f.Run)}
+	if t := f.Run.GetLogicalTime(); t.GetTime() == t.GetIntervalEnd() && t.GetIntervalStart() != t.GetIntervalEnd() { // a scheduled time
+		again.Text, again.Command = "Then backfill the interval", fmt.Sprintf("weir schedule backfill %s --from %s --to %[2]s", f.Run.Schedule, t.Time)
+	}
+	return []*weirv1.Advice{{Kind: "command", Text: fix + " and update the schedule", Command: "weir schedule add FILE"}, again}
+}
+
+// maxDataSources limits the steps that adviseNewData suggests.
+const maxDataSources = 3
+
+// adviseNewData returns the advice to rerun the steps that produced the data of a failed check. A plain retry would
+// check the same data again.
+func (f Facts) adviseNewData(check *weirv1.Step) (list []*weirv1.Advice) {
+	seen := make(map[string]bool)
+	var visit func(step *weirv1.Step)
+	visit = func(step *weirv1.Step) {
+		for _, name := range step.GetNeeds() {
+			source := stepNamed(f.Run, name)
+			if seen[name] || source.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED || len(list) == maxDataSources {
+				continue
+			}
+			seen[name] = true
+			if _, runsCode := workflow.CodeOf(source); !runsCode && source.Reuse && len(source.Needs) > 0 {
+				visit(source) // A deterministic operator would repeat its result.
+				continue
+			}
+			advice := f.retry("Correct the source data and rerun "+name, nil)
+			advice.Command += " --step " + name
+			advice.Request.Body = fmt.Sprintf(`{"step": %q}`, name)
+			list = append(list, advice)
+		}
+	}
+	visit(check)
+	return list
+}
