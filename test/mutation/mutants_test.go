@@ -157,8 +157,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"secrets of all teams are listed", "coordinator/state/secrets.go",
-			"s.Team == team && s.Name != JobsKey",
-			"s.Name != JobsKey",
+			"s.Team == team && workflow.IsSecretName(s.Name)",
+			"workflow.IsSecretName(s.Name)",
 			"TestSecretsBelongToTeams",
 		},
 		{
