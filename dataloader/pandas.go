@@ -17,6 +17,7 @@ type pandasMetadata struct {
 	Columns      []struct {
 		FieldName string `json:"field_name"`
 		Type      string `json:"pandas_type"`
+		NumPyType string `json:"numpy_type"`
 	} `json:"columns"`
 }
 
@@ -26,6 +27,15 @@ func readPandas(r tabular.Reader) (metadata pandasMetadata) {
 		_ = json.Unmarshal([]byte(p.Metadata("pandas")), &metadata) // The values can be read without it.
 	}
 	return metadata
+}
+
+// PandasTypes returns the NumPy type of each column, such as timedelta64[us], if pandas wrote the record's file.
+func (p *Place) PandasTypes() map[string]string {
+	types := make(map[string]string)
+	for _, c := range readPandas(p.reader).Columns {
+		types[c.FieldName] = c.NumPyType
+	}
+	return types
 }
 
 // annotate marks the index and the categorical columns.

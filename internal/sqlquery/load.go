@@ -51,6 +51,14 @@ func (d *database) create(t *table, definitions []string) error {
 	return d.conn.Exec(fmt.Sprintf("CREATE TABLE %s (%s)", quoteName(t.Name), strings.Join(definitions, ", ")))
 }
 
+// affinity returns the SQLite type of the column. BLOB converts nothing, so it can be compared with any value (SQ5).
+func (c *column) affinity() string {
+	if c.isUntyped {
+		return "BLOB"
+	}
+	return c.Type.affinity()
+}
+
 // declare returns the definition of a column. SQLite derives the affinity from a part of the type's name, and reports
 // the whole name for a result column that copies this one. That is how a column keeps its type (SQ4).
 func (d *database) declare(c *column) string {
@@ -89,21 +97,38 @@ func (d *database) load(ctx context.Context, t *table) error {
 	d.records += records
 	d.host.Logger.Info("table loaded", "table", t.Name, "records", records, "columns", humanize.Truncate(strings.Join(described, ", "), 2000))
 	for i, index := range t.Indexes {
-		var keys []string
-		for _, name := range index {
-			if t.column(name).isUsed { // Others were not loaded, and could not help.
-				keys = append(keys, quoteName(name))
-			}
-		}
-		if len(keys) == 0 {
-			continue
-		}
-		name := quoteName(fmt.Sprintf("%s#%d", t.Name, i+1))
-		if err := d.conn.Exec(fmt.Sprintf("CREATE INDEX %s ON %s (%s)", name, quoteName(t.Name), strings.Join(keys, ", "))); err != nil {
+		if err := d.createIndex(t, fmt.Sprintf("%s#%d", t.Name, i+1), index); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// createIndex indexes a table, and records the classes of the keys (SQ5).
+func (d *database) createIndex(t *table, name string, columns []string) error {
+	var keys []string
+	var classes []sqlite.Class
+	for _, key := range columns {
+		if c := t.column(key); c.isUsed { // Others were not loaded, and could not help.
+			class := map[string]sqlite.Class{"INT": sqlite.Integer, "REAL": sqlite.Real, "TEXT": sqlite.Text}[c.affinity()]
+			keys, classes = append(keys, quoteName(key)), append(classes, class)
+		}
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := d.conn.Exec(fmt.Sprintf("CREATE INDEX %s ON %s (%s)", quoteName(name), quoteName(t.Name), strings.Join(keys, ", "))); err != nil {
+		return err
+	}
+	s, _, err := d.conn.Prepare("SELECT rootpage FROM sqlite_schema ORDER BY rowid DESC")
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if _, err = s.Step(); err == nil {
+		d.indexes[s.Value(0).Int] = classes
+	}
+	return err
 }
 
 func namesOf(columns []*column) []string {
@@ -144,6 +169,7 @@ func (d *database) inferTypes(ctx context.Context, t *table, columns []*column) 
 		s := &surveys[i]
 		inferred, problem := s.conclude()
 		c.Type, c.isChronological, c.timeType = inferred, inferred.isTime(), inferred
+		c.isUntyped = s.total == 0
 		if fields != nil && s.isQuoted { // The format has types for times, so a string stays one.
 			c.Type = textType
 		}
@@ -199,7 +225,9 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 				return at.Wrong(i, c.mismatch(t, text))
 			}
 		}
-		records++
+		if records++; records == 1 {
+			d.warnOfDurations(t, columns, at.PandasTypes())
+		}
 		if err := s.Bind(values); err != nil {
 			return err
 		}
@@ -207,6 +235,15 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 		return err
 	})
 	return records, err
+}
+
+// warnOfDurations warns of the columns that lose their unit, because Parquet stores a duration as a plain integer.
+func (d *database) warnOfDurations(t *table, columns []*column, pandasTypes map[string]string) {
+	for _, c := range columns {
+		if unit, ok := strings.CutPrefix(pandasTypes[c.name], "timedelta64"); ok && c.isUsed && t.Types[c.name] == "" {
+			d.host.Warnf("table %s, column %s: SQL has no durations, so it is read as an integer in the unit %s; to accept that, set read: {%[1]s: {types: {%[2]s: integer}}}", t.Name, c.name, strings.Trim(unit, "[]"))
+		}
+	}
 }
 
 // mismatch returns the error for a field that the column's type cannot hold.

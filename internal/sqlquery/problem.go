@@ -64,6 +64,9 @@ func (d *database) explain(err error, offsets bool) error {
 	if errors.Is(err, sqlite.ErrClock) {
 		return d.errorAt(d.findString("now"), "%s", clockAdvice)
 	}
+	if e, ok := errors.AsType[*sqlite.TypeError](err); ok {
+		return d.explainMisuse(e)
+	}
 	e, ok := errors.AsType[*sqlite.Error](err)
 	if !ok || e.System {
 		return err
@@ -106,6 +109,36 @@ func (d *database) explain(err error, offsets bool) error {
 		return d.errorAt(at, "syntax error at %.40q; %s", d.query.Text[at.start:at.end], d.syntaxAdvice(index))
 	}
 	return d.errorAt(at, "%s", e.Message)
+}
+
+// explainMisuse describes a value that the query used as one of another type (SQ5).
+func (d *database) explainMisuse(e *sqlite.TypeError) error {
+	const declareAdvice = "declare the column's type under read: {TABLE: {types: ..., missing_values: ...}}"
+	v := e.Values[0]
+	_, isTime := parseMoment(v.Text)
+	switch {
+	case e.Misuse == sqlite.RangeOfText:
+		return d.errorAt(token{}, "a RANGE with an offset needs a number, but got %s; for a time, write ORDER BY unixepoch(at), and the offset in seconds", quote(v))
+	case e.Misuse == sqlite.NotTime:
+		var args []string
+		for _, arg := range e.Values {
+			args = append(args, quote(arg))
+		}
+		advice := "check the format and the modifiers, add 'unixepoch' after a number of seconds, or " + declareAdvice
+		if e.Operation == "strftime" && isTime {
+			advice = "the format comes first, as in strftime('%Y-%m', at)"
+		}
+		return d.errorAt(token{}, "%s(%s) is not a time; %s", e.Operation, strings.Join(args, ", "), advice)
+	case e.Misuse == sqlite.NotNumber && isTime:
+		return d.errorAt(token{}, "%s needs a number, but got the time %s; %s", e.Operation, quote(v), dateAdvice)
+	case e.Misuse == sqlite.NotNumber:
+		return d.errorAt(token{}, "%s needs a number, but got %s; exclude such values with CASE, or %s", e.Operation, quote(v), declareAdvice)
+	case v.Class != sqlite.Text:
+		return d.errorAt(token{}, "the number %s is compared with a string; write it in single quotes, convert one side with CAST, or %s", quote(v), declareAdvice)
+	case formOf(v.Text) == booleanForm:
+		return d.errorAt(token{}, "the string %s is compared with a boolean or a number; write TRUE or FALSE without quotes", quote(v))
+	}
+	return d.errorAt(token{}, "the string %s is compared with a number; convert one side with CAST, or %s", quote(v), declareAdvice)
 }
 
 func (d *database) syntaxAdvice(index int) string {
@@ -164,9 +197,9 @@ func (d *database) checkPitfalls() error {
 	return nil
 }
 
-// warnOfTimes warns of uses of times that are probably mistakes. It goes by names, which a subquery can redefine, so
-// they cannot be errors.
-func (d *database) warnOfTimes() {
+// warnOfZones warns of times with an offset that are probably compared with local times. It goes by names, which a
+// subquery can redefine, so they cannot be errors.
+func (d *database) warnOfZones() {
 	columns := make(map[string]Type)
 	for c := range d.usedColumns() {
 		if c.isChronological {
@@ -175,26 +208,18 @@ func (d *database) warnOfTimes() {
 	}
 	var last token // the latest mention of a time column
 	for i, t := range d.tokens {
-		before, after := d.tokens.at(i-1), d.tokens.at(i+1)
-		if before.is(".") {
-			before = d.tokens.at(i - 3)
-		}
-		m, isTime := d.timeParameters[t.text]
-		if t.kind == stringToken {
-			m, isTime = parseMoment(t.text)
-		} else if t.kind != parameterToken {
-			_, isTime = columns[fold(t.text)]
-			if m, isTime = (moment{}), isTime && t.isName() && !after.is("(", "."); isTime {
-				last = t
+		var m moment
+		switch _, isTime := columns[fold(t.text)]; {
+		case t.kind == parameterToken:
+			m = d.timeParameters[t.text]
+		case t.kind == stringToken:
+			if parsed, ok := parseMoment(t.text); ok {
+				m = parsed
 			}
+		case isTime && t.isName() && !d.tokens.at(i+1).is("(", "."):
+			last = t
 		}
-		switch frame := d.tokens[min(i+2, len(d.tokens)):min(i+4, len(d.tokens))]; {
-		case !isTime:
-		case before.is("+", "-") || after.is("+", "-"):
-			d.warnAt(t, "arithmetic on the time %s uses only its year; %s", t.text, dateAdvice)
-		case after.is("RANGE") && slices.ContainsFunc(frame, func(t token) bool { return t.kind == numberToken || t.kind == parameterToken }):
-			d.warnAt(t, "a RANGE with an offset needs a number, but %s is a time; write ORDER BY unixepoch(%[1]s), and the offset in seconds", t.text)
-		case m.offset != 0 && last.kind != noToken && !columns[fold(last.text)].Instant && !d.tokens.has("to_local", "to_utc"):
+		if m.offset != 0 && last.kind != noToken && !columns[fold(last.text)].Instant && !d.tokens.has("to_local", "to_utc") {
 			d.warnAt(t, "%s has an offset but the column %s has no time zone, so the column is taken to be in UTC; if it holds local times, compare it with to_local(TIME, 'Europe/Berlin')", d.query.Text[t.start:t.end], last.text)
 		}
 	}

@@ -149,6 +149,7 @@ func (d *database) execute() (*Result, error) {
 	if r.file, err = os.Create(filepath.Join(d.host.Dir, "result")); err != nil {
 		return nil, err
 	}
+	s.Strict(d.indexes)
 	d.isExecuting = true
 	if err := r.fill(s); err != nil {
 		r.Close()

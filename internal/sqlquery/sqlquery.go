@@ -106,7 +106,7 @@ func (d *database) run(ctx context.Context) (*Result, error) {
 	if err := d.conn.Exec("COMMIT", "PRAGMA query_only = ON"); err != nil {
 		return nil, err
 	}
-	d.warnOfTimes()
+	d.warnOfZones()
 	result, err := d.execute()
 	return result, d.explain(err, false)
 }
@@ -126,6 +126,8 @@ type database struct {
 
 	// declared maps the type names in the database's schema to the types of the columns; see declare.
 	declared map[string]Type
+	// indexes has the classes of the keys of each index, by its root page.
+	indexes map[int64][]sqlite.Class
 	// records counts the input records, and ticks the work of the query.
 	records, ticks int64
 	isExecuting    bool
@@ -141,6 +143,8 @@ type column struct {
 	name   string
 	isUsed bool
 	Type
+	// isUntyped marks a column that is text only because it has no values to infer a type from.
+	isUntyped bool
 	// isChronological marks a column of dates or times, including a string column that holds only those. timeType is
 	// then the type of its values.
 	isChronological bool
@@ -166,7 +170,7 @@ func open(q Query, path string, host Host) (*database, error) {
 		conn.Close()
 		return nil, err
 	}
-	return &database{conn: conn, host: host, query: q, tokens: tokenize(q.Text), declared: make(map[string]Type)}, nil
+	return &database{conn: conn, host: host, query: q, tokens: tokenize(q.Text), declared: make(map[string]Type), indexes: make(map[int64][]sqlite.Class)}, nil
 }
 
 // analyze compiles the query against empty tables, which finds its mistakes and the columns that it uses before any
@@ -299,11 +303,17 @@ func checkTypes(types map[string]string, columns []string) error {
 // decodeParameters converts the parameters that the query uses to values.
 func (d *database) decodeParameters() error {
 	d.parameters, d.timeParameters = make(map[string]sqlite.Value), make(map[string]moment)
-	for _, t := range d.tokens {
-		if _, isKnown := d.parameters[t.text]; isKnown || t.kind != parameterToken {
+	for i, t := range d.tokens {
+		if t.kind != parameterToken {
 			continue
 		}
 		encoded, ok := d.query.Parameters[t.text]
+		if isJSON := bytes.HasPrefix(encoded, []byte("[")) || bytes.HasPrefix(encoded, []byte("{")); isJSON && !d.tokens.takesJSON(i) {
+			return d.errorAt(t, "the parameter %s is a list or a mapping, which only JSON functions can read; write x IN (SELECT value FROM json_each(:%[1]s))", t.text)
+		}
+		if _, isKnown := d.parameters[t.text]; isKnown {
+			continue
+		}
 		if !ok {
 			return d.errorAt(t, "unknown parameter %q%s; set it under 'parameters'", t.text, humanize.Suggest(t.text, slices.Sorted(maps.Keys(d.query.Parameters))))
 		}

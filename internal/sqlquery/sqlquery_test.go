@@ -255,9 +255,7 @@ func TestWarnings(t *testing.T) {
 		"SELECT wide FROM odd":                        `would round "99999999999999999999"`,
 		"SELECT us FROM odd":                          `"1/5/2026" is not in the format`,
 		"SELECT 1 FROM odd WHERE local < :end":        ":end has an offset but the column local has no time zone",
-		"SELECT day - 1 FROM orders":                  "arithmetic on the time day uses only its year",
 		"SELECT max(local) AS m, at FROM odd, orders": "result column m: it is written without a time zone",
-		"SELECT count(*) OVER (ORDER BY at RANGE BETWEEN 7 PRECEDING AND CURRENT ROW) FROM orders": "ORDER BY unixepoch(at)",
 	} {
 		got, err := run(t.Context(), t, Query{Text: query, Tables: tables, Parameters: parameters})
 		if err != nil || len(got.warnings) != 1 || !strings.Contains(got.warnings[0], want) {

@@ -56,6 +56,16 @@ func (list tokens) has(words ...string) bool {
 	return slices.ContainsFunc(list, func(t token) bool { return t.is(words...) })
 }
 
+// takesJSON reports whether a token is inside a call of a JSON function, or precedes ->, ->> or IS.
+func (list tokens) takesJSON(i int) bool {
+	for opener := list[i].opener; opener >= 0; opener = list[opener].opener {
+		if strings.HasPrefix(fold(list.at(opener-1).text), "json") {
+			return true
+		}
+	}
+	return list.at(i+1).is("IS") || list.at(i+1).is("-") && list.at(i+2).is(">")
+}
+
 // tokenize splits any string as SQLite does, except that each symbol has one byte. It drops white space and comments.
 func tokenize(query string) (list tokens) {
 	opener := -1

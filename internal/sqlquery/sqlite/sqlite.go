@@ -114,6 +114,8 @@ func Open(path string) (*Conn, error) {
 	defer libc.Xfree(c.tls, args)
 	lib.Xsqlite3_db_config(c.tls, c.db, lib.SQLITE_DBCONFIG_DQS_DML, args)
 	lib.Xsqlite3_db_config(c.tls, c.db, lib.SQLITE_DBCONFIG_DQS_DDL, args)
+	// Binding a parameter could otherwise recompile a statement, which would lose its probes.
+	lib.Xsqlite3_db_config(c.tls, c.db, lib.SQLITE_DBCONFIG_ENABLE_QPSG, libc.VaList(args, int32(1), uintptr(0)))
 	return c, nil
 }
 

@@ -64,6 +64,9 @@ func valueAt(tls *libc.TLS, p uintptr) Value {
 type Statement struct {
 	c *Conn
 	p uintptr
+	// Set by Strict.
+	probed  *probedProgram
+	lookups []*lookup
 }
 
 // Prepare compiles the first statement of text, and returns the text after it. The statement is nil if there is none.
@@ -74,7 +77,7 @@ func (c *Conn) Prepare(text string) (s *Statement, rest string, err error) {
 	defer c.tls.Free(2 * pointerBytes)
 	code := lib.Xsqlite3_prepare_v2(c.tls, c.db, source, -1, out, out+pointerBytes)
 	if p := pointerAt(out); p != 0 {
-		s = &Statement{c, p}
+		s = &Statement{c: c, p: p}
 	}
 	if err := c.check(code); err != nil {
 		s.Close()
@@ -85,9 +88,13 @@ func (c *Conn) Prepare(text string) (s *Statement, rest string, err error) {
 
 // Close releases the statement, which may be nil.
 func (s *Statement) Close() {
-	if s != nil {
-		lib.Xsqlite3_finalize(s.c.tls, s.p) // It only repeats the error of the last step.
+	if s == nil {
+		return
 	}
+	if s.probed != nil {
+		s.detach()
+	}
+	lib.Xsqlite3_finalize(s.c.tls, s.p) // It only repeats the error of the last step.
 }
 
 // IsQuery reports whether the statement returns rows, changes nothing, and is not an EXPLAIN.
@@ -159,9 +166,24 @@ func pop(tls *libc.TLS, text string) { tls.Free(len(text) + 1) }
 
 // Step advances to the next row of the result, and reports whether there is one.
 func (s *Statement) Step() (bool, error) {
-	code := lib.Xsqlite3_step(s.c.tls, s.p)
-	err := s.c.check(code)
-	return err == nil && code == lib.SQLITE_ROW, err
+	for {
+		code := lib.Xsqlite3_step(s.c.tls, s.p)
+		if err := s.c.check(code); err != nil {
+			return false, err
+		}
+		if code != lib.SQLITE_ROW {
+			break
+		}
+		if isProbe, err := s.runProbe(); err != nil || !isProbe {
+			return err == nil, err
+		}
+	}
+	for _, l := range s.lookups {
+		if err := l.check(); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
 }
 
 // Value returns a column of the current row.

@@ -3,9 +3,11 @@ package operator
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"os"
+	"regexp"
 	"runtime/debug"
 	"slices"
 
@@ -87,7 +89,7 @@ func (step Step) queryOf(ctx context.Context, config workflow.SQLConfig) (query 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Tables)) {
-		table, err := step.queryTable(ctx, config.Tables[name], config.Read[name])
+		table, err := step.queryTable(ctx, name, config.Tables[name], config.Read[name])
 		if err != nil {
 			return query, fmt.Errorf("table %s: %w", name, err)
 		}
@@ -97,7 +99,9 @@ func (step Step) queryOf(ctx context.Context, config workflow.SQLConfig) (query 
 	return query, nil
 }
 
-func (step Step) queryTable(ctx context.Context, data string, read workflow.SQLReadOptions) (table sqlquery.Table, err error) {
+var readAdvice = regexp.MustCompile(`read: (\{[^{}]*\})`)
+
+func (step Step) queryTable(ctx context.Context, name, data string, read workflow.SQLReadOptions) (table sqlquery.Table, err error) {
 	table = sqlquery.Table{Types: read.Types, DateOrder: datetime.Order(read.DateOrder)}
 	p := dataloader.Preparation{ReadOptions: read.ReadOptions, Header: read.Header}
 	for _, column := range slices.Sorted(maps.Keys(read.Types)) {
@@ -105,7 +109,13 @@ func (step Step) queryTable(ctx context.Context, data string, read workflow.SQLR
 			p.Verbatim = append(p.Verbatim, column)
 		}
 	}
+	// The reader's advice is for steps with one table, whereas 'read' has the options of each table here.
+	notes := step.Notes
+	step.Notes = &Notes{logger: slog.New(slog.DiscardHandler)}
 	files, err := step.resolve(ctx, data, p)
+	for _, note := range step.Notes.messages {
+		notes.Notef("%s", readAdvice.ReplaceAllString(note, "read: {"+name+": $1}"))
+	}
 	if err != nil {
 		return table, err
 	}

@@ -1,6 +1,7 @@
 package operator_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -56,5 +58,23 @@ func TestSQL(t *testing.T) {
 	}
 	if left, err := os.ReadDir(scratch); err != nil || len(left) > 0 {
 		t.Errorf("temporary files remain: %v (error %v)", left, err)
+	}
+}
+
+func TestSQLAdviceNamesTheTable(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	path := filepath.Join(t.TempDir(), "prices.csv")
+	if err := os.WriteFile(path, []byte("id;price\n1;1.234,50\n2;7,25\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	step := newStep(t, store, workflow.SQLConfig{Query: "SELECT price FROM p", Tables: map[string]string{"p": path}, To: "t.csv"})
+	step.Spec.Edition = uint32(edition.Newest)
+	outputs, err := operator.Run(t.Context(), operator.SQL, step)
+	if notes := fmt.Sprint(outputs["notes"]); err != nil || !strings.Contains(notes, `read: {p: {decimal: "."}}`) {
+		t.Errorf("got notes %s, error %v", notes, err)
 	}
 }
