@@ -167,6 +167,10 @@ func (a *Archive) add(ctx context.Context, batches []batch) error {
 	}
 	defer unlock()
 	err = a.write(ctx, func(w *writer) error {
+		// Written pages stay in the connection's cache, so archiving alone would fill it with pages that no query reads.
+		if _, err := w.tx.Exec("PRAGMA shrink_memory"); err != nil {
+			return err
+		}
 		for _, b := range batches {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
