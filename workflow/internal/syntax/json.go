@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -20,7 +19,8 @@ func DecodeJSON(encoded string) (any, error) {
 	if err := decoder.Decode(&value); err != nil {
 		return nil, err
 	}
-	if _, err := decoder.Token(); err != io.EOF {
+	// Asking the decoder for another token would grow its buffer on every call.
+	if strings.TrimLeft(encoded[decoder.InputOffset():], " \t\r\n") != "" {
 		return nil, errors.New("more than one value")
 	}
 	return value, nil
