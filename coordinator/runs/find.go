@@ -117,6 +117,15 @@ func (a *Archive) Record(ctx context.Context, id string) (*weirv1.RunRecord, err
 
 // Records returns the records of archived runs by id, omitting unknown ids. It reads each batch at most once.
 func (a *Archive) Records(ctx context.Context, ids []string) (map[string]*weirv1.RunRecord, error) {
+	return a.records(ctx, ids, true)
+}
+
+// RecordsUncached is Records for a caller that reads many records once. It does not add them to the cache.
+func (a *Archive) RecordsUncached(ctx context.Context, ids []string) (map[string]*weirv1.RunRecord, error) {
+	return a.records(ctx, ids, false)
+}
+
+func (a *Archive) records(ctx context.Context, ids []string, cache bool) (map[string]*weirv1.RunRecord, error) {
 	offsets := make(map[Head]map[string]int)
 	records := make(map[string]*weirv1.RunRecord)
 	for _, id := range ids {
@@ -148,7 +157,9 @@ func (a *Archive) Records(ctx context.Context, ids []string) (map[string]*weirv1
 				return nil, fmt.Errorf("runs: %s does not contain run %s at the position recorded in the index", h.key(), id)
 			}
 			records[id] = batch.Records[offset]
-			a.cache.put(h, id, batch.Records[offset])
+			if cache {
+				a.cache.put(h, id, batch.Records[offset])
+			}
 		}
 	}
 	return records, nil

@@ -14,11 +14,20 @@ func (a *Archive) WriteTombstones(ctx context.Context, prev Head, removed []*wei
 	return a.append(ctx, prev, &weirv1.RunBatch{Removed: removed})
 }
 
-// Children returns the ids of the archived child runs of a run.
-func (a *Archive) Children(ctx context.Context, id string) (ids []string, err error) {
-	const query = "SELECT id FROM run WHERE +batch > 0 AND parent > ? AND parent < ?" // '0' follows '/'
-	ids, err = scanStrings(a.reader().QueryContext(ctx, query, id+"/", id+"0"))
-	return ids, a.lookupError(err)
+// Descendants returns the id and number of each archived child run of a run, of their archived child runs, and so on,
+// for all teams.
+func (a *Archive) Descendants(ctx context.Context, id string) (found []*weirv1.RemovedRun, err error) {
+	// '0' follows '/'. Without the hint, the join could scan the whole table for each run.
+	const query = `WITH RECURSIVE tree (id, number) AS (VALUES (?, 0) UNION ALL
+		SELECT run.id, run.number FROM tree CROSS JOIN run INDEXED BY run_parent
+		WHERE run.parent > tree.id || '/' AND run.parent < tree.id || '0' AND run.batch > 0)
+		SELECT id, number FROM tree WHERE number > 0`
+	err = forEachRow(a.database().QueryContext(ctx, query, id))(func(scan func(...any) error) error {
+		run := new(weirv1.RemovedRun)
+		found = append(found, run)
+		return scan(&run.Id, &run.Number)
+	})
+	return found, a.lookupError(err)
 }
 
 // Scan calls visit with every batch up to head, newest first, for all teams. It reads the store, not the index, and

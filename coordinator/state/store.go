@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/model"
@@ -64,6 +65,23 @@ func (m *Machine) StoreQuotas() map[string]uint64 { return maps.Clone(m.state.St
 
 // RemovedRuns returns the removed runs whose files have not been deleted yet, oldest first.
 func (m *Machine) RemovedRuns() []*weirv1.RemovedRun { return cloneAll(m.state.Store.GetRemoved()) }
+
+// PurgeableRuns returns the first limit of the RemovedRuns that were removed at or before a time and are not in use. A
+// run or a deployment may have picked up a checkpoint just as it was removed.
+func (m *Machine) PurgeableRuns(until time.Time, limit int) (due []*weirv1.RemovedRun) {
+	for part := range slices.Chunk(m.state.Store.GetRemoved(), limit) {
+		part = slices.DeleteFunc(slices.Clone(part), func(run *weirv1.RemovedRun) bool { return run.RemovedAt.AsTime().After(until) })
+		if len(part) == 0 {
+			continue
+		}
+		blockers := m.RemovalBlockers(part)
+		due = append(due, slices.DeleteFunc(part, func(run *weirv1.RemovedRun) bool { return blockers[run.Id] != "" })...)
+		if len(due) >= limit {
+			return cloneAll(due[:limit])
+		}
+	}
+	return cloneAll(due)
+}
 
 // IsRemoved reports whether RemovedRuns includes the run with the given number.
 func (m *Machine) IsRemoved(number uint64) bool {

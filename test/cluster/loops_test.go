@@ -76,6 +76,15 @@ func TestLoopToleratesFailuresAcrossALeaderChange(t *testing.T) {
 			if got, want := run.Steps[1].Children.List[1].Number, uint64(1+count+4); got != want {
 				t.Errorf("%d items: the last run is %d, want %d", count, got, want)
 			}
+
+			removed, err := api.RemoveRun(ctx, &weirv1.RemoveRunRequest{Run: run.Id, RequestId: "remove"})
+			if err != nil || len(removed.Numbers) != 1+count+4 || removed.Numbers[0] != run.Number {
+				t.Fatalf("%d items: removed %d runs, %v", count, len(removed.GetNumbers()), err)
+			}
+			left, err := api.ListRuns(ctx, &weirv1.ListRunsRequest{Summaries: true, Children: true})
+			if err != nil || len(left.Summaries) > 0 {
+				t.Errorf("%d items: %d runs remain, %v", count, len(left.GetSummaries()), err)
+			}
 		})
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -223,13 +224,23 @@ func (mgr *Manager) sweep(ctx context.Context) {
 				mgr.tracker.forget(id)
 			}
 		}
-		if err := mgr.purgeRemoved(ctx); err != nil && ctx.Err() == nil {
+		if err := catchUp(ctx, mgr.purgeRemoved); err != nil && ctx.Err() == nil {
 			mgr.term.Logger().Warn("cannot delete the files of removed runs yet", "error", err)
 		}
-		if err := mgr.expireFiles(ctx); err != nil && ctx.Err() == nil {
+		if err := catchUp(ctx, mgr.expireFiles); err != nil && ctx.Err() == nil {
 			mgr.term.Logger().Warn("cannot delete the logs and checkpoints of expired runs", "error", err)
 		}
 		maps.DeleteFunc(swept, func(training string, _ []string) bool { return kept[training] == nil })
+	}
+}
+
+// catchUp repeats a bounded round of deletions while it reports a backlog. It stops after SweepInterval, so that the
+// child runs of a large loop do not delay the rest of the sweep for long.
+func catchUp(ctx context.Context, round func(context.Context) (more bool, err error)) error {
+	for start := time.Now(); ; {
+		if more, err := round(ctx); err != nil || !more || time.Since(start) >= SweepInterval {
+			return err
+		}
 	}
 }
 
@@ -297,45 +308,56 @@ func totalBytes(objects []blob.Object) (total int64) {
 	return total
 }
 
-// maxExpiredPerSweep limits the runs whose files one sweep deletes.
-const maxExpiredPerSweep = 200
+const (
+	// maxExpiredPerRound and maxPurgedPerRound limit the runs whose files are deleted before the progress is committed.
+	maxExpiredPerRound, maxPurgedPerRound = 200, 1000
+	// purgeConcurrency is how many runs are purged at once. Each takes several requests to the store.
+	purgeConcurrency = 8
+)
 
-// expireFiles deletes the logs and checkpoints of runs past the retention period, unless they are still needed.
-func (mgr *Manager) expireFiles(ctx context.Context) error {
+// expireFiles deletes the logs and checkpoints of the oldest runs past the retention period, unless they are still
+// needed. It reports whether more such runs may remain.
+func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	if !mgr.term.Has(state.RuleArchive) || mgr.term.Config().Keep < 0 {
-		return nil
+		return false, nil
 	}
 	limit := time.Now().Add(-mgr.term.Config().Keep)
 	var from time.Time
 	var previouslySpared, live []string
 	mgr.term.View(func(m *state.Machine) { from, previouslySpared = m.Expiry() })
-	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, maxExpiredPerSweep)
+	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, maxExpiredPerRound)
 	if err != nil {
-		return err
+		return false, err
+	}
+	// Reading the records one by one would decode their batch once per run.
+	records, err := mgr.term.Archive().RecordsUncached(ctx, ended)
+	if err != nil {
+		return false, err
 	}
 	mgr.term.View(func(m *state.Machine) { live = m.EndedBetween(from, until) })
 	candidates := slices.Concat(previouslySpared, ended, live)
 	slices.Sort(candidates)
 	var spared []string
 	for _, id := range slices.Compact(candidates) {
-		gone, err := mgr.expireRun(ctx, id)
+		gone, err := mgr.expireRun(ctx, id, records[id].GetRun())
 		if err != nil {
-			return err
+			return false, err
 		}
 		if !gone {
 			spared = append(spared, id)
 		}
 	}
 	if len(ended)+len(live) == 0 && slices.Equal(spared, previouslySpared) {
-		return nil
+		return false, nil
 	}
 	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared}
 	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Expiry{Expiry: expiry}})
-	return err
+	return len(ended) >= maxExpiredPerRound, err
 }
 
 // expireRun deletes the files of a run unless they are needed. It holds the runs lock to exclude a concurrent retry.
-func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err error) {
+// run may be nil or an earlier record: only its number, team and submission time are read, which never change.
+func (mgr *Manager) expireRun(ctx context.Context, id string, run *weirv1.Run) (gone bool, err error) {
 	unlock, err := mgr.term.LockRuns(ctx)
 	if err != nil {
 		return false, err
@@ -346,9 +368,10 @@ func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err er
 	if needed {
 		return false, nil
 	}
-	run, err := mgr.runs.Load(ctx, id)
-	if err != nil && !errors.Is(err, state.ErrNotFound) {
-		return false, err
+	if run == nil {
+		if run, err = mgr.runs.Load(ctx, id); err != nil && !errors.Is(err, state.ErrNotFound) {
+			return false, err
+		}
 	}
 	var models map[string][]*weirv1.ModelVersion
 	if run != nil {
@@ -371,36 +394,36 @@ func (mgr *Manager) expireRun(ctx context.Context, id string) (gone bool, err er
 	return true, nil
 }
 
-// purgeRemoved deletes the files of the runs that were removed at least one sweep ago, so that readers have finished
-// and the last lines of their logs have arrived.
-func (mgr *Manager) purgeRemoved(ctx context.Context) error {
+// purgeRemoved deletes the files of runs that were removed at least one sweep ago, so that readers have finished and
+// the last lines of their logs have arrived. It reports whether more such runs may remain.
+func (mgr *Manager) purgeRemoved(ctx context.Context) (more bool, err error) {
 	var due []*weirv1.RemovedRun
-	mgr.term.View(func(m *state.Machine) {
-		due = slices.DeleteFunc(m.RemovedRuns(), func(run *weirv1.RemovedRun) bool { return time.Since(run.RemovedAt.AsTime()) < SweepInterval })
-		if len(due) > 0 { // A run or a deployment may have picked up a checkpoint just as it was removed.
-			blockers := m.RemovalBlockers(due)
-			due = slices.DeleteFunc(due, func(run *weirv1.RemovedRun) bool { return blockers[run.Id] != "" })
-		}
-	})
+	mgr.term.View(func(m *state.Machine) { due = m.PurgeableRuns(time.Now().Add(-SweepInterval), maxPurgedPerRound) })
 	if len(due) == 0 {
-		return nil
+		return false, nil
 	}
 	if err := mgr.flushLogArchive(ctx); err != nil {
-		return err
+		return false, err
 	}
-	purged := new(weirv1.RunsPurged)
-	var failed error
-	for _, run := range due {
-		if failed = gc.Purge(ctx, mgr.term.Blobs(), run); failed != nil {
-			break
-		}
-		purged.Ids = append(purged.Ids, run.Id)
+	ids := make([]string, len(due)) // empty for a run that was not purged
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(purgeConcurrency)
+	for i, run := range due {
+		group.Go(func() error {
+			err := gc.Purge(groupCtx, mgr.term.Blobs(), run)
+			if err == nil {
+				ids[i] = run.Id
+			}
+			return err
+		})
 	}
+	failed := group.Wait()
+	purged := &weirv1.RunsPurged{Ids: slices.DeleteFunc(ids, func(id string) bool { return id == "" })}
 	if len(purged.Ids) == 0 {
-		return failed
+		return false, failed
 	}
-	_, err := mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
-	return errors.Join(failed, err)
+	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
+	return len(due) == maxPurgedPerRound, errors.Join(failed, err)
 }
 
 // RunTracker remembers which runs were in the state, so that their files can be deleted after eviction. Every

@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,81 +20,152 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 )
 
+const (
+	// maxChildrenPerRemoval bounds the child runs that one entry removes, and so the time for which it blocks the state
+	// and the index.
+	maxChildrenPerRemoval = 1000
+	// maxRemovalAttempts limits the attempts per entry. Another batch can enter the archive first, or a run can change.
+	maxRemovalAttempts = 5
+)
+
 // RemoveRun removes a finished run and its child runs. Package retention deletes their files later.
+//
+// A large tree takes several entries. Children go before their parents, so an interrupted removal leaves a smaller
+// tree, which the next call removes.
 func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest) (*weirv1.RemoveRunResponse, error) {
 	c := h.newCall(ctx)
 	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
 		return nil, err
 	}
-	const maxAttempts = 5 // Another batch can enter the archive first, or the run can change.
+	response := new(weirv1.RemoveRunResponse)
 	for attempt := 1; ; attempt++ {
 		repeated := false
 		if err := c.Read(ctx, func(m *state.Machine) { repeated = m.HasReceipt(request.GetRequestId()) }); err != nil || repeated {
-			return new(weirv1.RemoveRunResponse), err
+			return response, err
 		}
 		numbers, err := c.removeRun(ctx, request)
-		if !errors.Is(err, state.ErrStale) || attempt == maxAttempts {
-			return &weirv1.RemoveRunResponse{Numbers: numbers}, err
+		response.Numbers = append(response.Numbers, numbers...)
+		if !errors.Is(err, state.ErrStale) || attempt == maxRemovalAttempts {
+			slices.Sort(response.Numbers)
+			return response, err
 		}
 	}
 }
 
+// removeRun returns the numbers of the runs that it has removed, even with an error.
 func (c *call) removeRun(ctx context.Context, request *weirv1.RemoveRunRequest) (numbers []uint64, err error) {
-	// The entry is rejected if the archive has advanced past head, so the reads below cannot be stale.
+	all := &call{c.Unscoped(), c.Service}
+	for {
+		// The last entry is rejected if the archive has advanced past head, so the reads below cannot be stale.
+		var head runs.Head
+		c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })
+		run, err := c.runs().Find(ctx, request.GetRun())
+		if err != nil {
+			return numbers, err
+		}
+		if err := c.checkRemovable(run); err != nil {
+			return numbers, err
+		}
+		if err := gc.Probe(ctx, c.Blobs()); err != nil {
+			return numbers, err
+		}
+		tree, err := all.treeOf(ctx, head, run)
+		if err != nil {
+			return numbers, err
+		}
+		if err := c.checkUnused(ctx, run, tree); err != nil {
+			return numbers, err
+		}
+		if len(tree) <= 1+maxChildrenPerRemoval {
+			tombstones, err := all.tombstones(ctx, head, tree)
+			if err != nil {
+				return numbers, err
+			}
+			if head, err = c.commitRemoval(ctx, head, request.GetRequestId(), tombstones); err != nil {
+				return numbers, err
+			}
+			return appendNumbers(numbers, tree), c.runs().AwaitIndex(ctx, head) // The next list must not show the runs.
+		}
+		for len(tree) > 1 {
+			first := max(1, len(tree)-maxChildrenPerRemoval)
+			if err := c.removeChildren(ctx, run, tree[first:]); err != nil {
+				return numbers, err
+			}
+			numbers, tree = appendNumbers(numbers, tree[first:]), tree[:first]
+		}
+	}
+}
+
+// removeChildren removes some descendants of root in one entry. None of them may have a child run that remains.
+func (c *call) removeChildren(ctx context.Context, root *weirv1.Run, children []*weirv1.RemovedRun) error {
 	var head runs.Head
 	c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })
-	run, err := c.runs().Find(ctx, request.GetRun())
+	tombstones, err := (&call{c.Unscoped(), c.Service}).tombstones(ctx, head, children)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := c.checkRemovable(run); err != nil {
-		return nil, err
+	for attempt := 1; ; attempt++ {
+		c.View(func(m *state.Machine) { head = lookup.ArchiveHead(m) })
+		// The root is checked too, because it may have been retried since the last entry.
+		if err := c.checkUnused(ctx, root, append([]*weirv1.RemovedRun{{Id: root.Id, Number: root.Number}}, children...)); err != nil {
+			return err
+		}
+		if _, err := c.commitRemoval(ctx, head, "", tombstones); !errors.Is(err, state.ErrStale) || attempt == maxRemovalAttempts {
+			return err
+		}
 	}
-	if err := gc.Probe(ctx, c.Blobs()); err != nil {
-		return nil, err
-	}
-	tombstones, err := (&call{c.Unscoped(), c.Service}).tombstones(ctx, head, run.Id)
+}
+
+// commitRemoval appends tombstones to the archive after head, and returns the new head.
+func (c *call) commitRemoval(ctx context.Context, head runs.Head, requestID string, tombstones []*weirv1.RemovedRun) (runs.Head, error) {
+	head, err := c.Archive().WriteTombstones(ctx, head, tombstones)
 	if err != nil {
-		return nil, err
+		return head, err
 	}
+	removal := &weirv1.RunRemoval{Batch: head.Number, Digest: head.Digest}
+	for _, tombstone := range tombstones {
+		removal.Runs = append(removal.Runs, &weirv1.RemovedRun{Id: tombstone.Id, Number: tombstone.Number})
+	}
+	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}})
+	return head, err
+}
+
+func appendNumbers(numbers []uint64, removed []*weirv1.RemovedRun) []uint64 {
+	for _, run := range removed {
+		numbers = append(numbers, run.Number)
+	}
+	return numbers
+}
+
+// checkUnused returns an error if any of the runs, which belong to the tree of root, is unfinished or in use.
+func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun) error {
 	var blockers map[string]string
-	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tombstones) })
-	models, err := c.retention.ModelsBySource(ctx, c.Term, run) // Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
+	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tree) })
+	models, err := c.retention.ModelsBySource(ctx, c.Term, root) // Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
 	if err != nil {
-		return nil, err
+		return err
 	}
 	users, err := c.storedCheckpointUsers(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	removal := new(weirv1.RunRemoval)
-	for _, tombstone := range tombstones {
-		blocker := blockers[tombstone.Id]
-		if versions := models[tombstone.Id]; blocker == "" && len(versions) > 0 {
+	for _, run := range tree {
+		blocker := blockers[run.Id]
+		if versions := models[run.Id]; blocker == "" && len(versions) > 0 {
 			blocker = fmt.Sprintf("run %d cannot be removed: the model %s@%d was exported from its checkpoint; remove the model first with 'weir model rm %[2]s@%[3]d'",
-				tombstone.Number, versions[0].Model, versions[0].Version)
+				run.Number, versions[0].Model, versions[0].Version)
 		}
-		if reason := users[tombstone.Id]; blocker == "" && reason != "" {
-			blocker = fmt.Sprintf("run %d cannot be removed: %s", tombstone.Number, reason)
+		if reason := users[run.Id]; blocker == "" && reason != "" {
+			blocker = fmt.Sprintf("run %d cannot be removed: %s", run.Number, reason)
 		}
 		if blocker != "" {
-			if tombstone.Id != run.Id {
+			if run.Id != root.Id {
 				blocker = "child " + blocker
 			}
-			return nil, status.Error(codes.FailedPrecondition, blocker)
+			return status.Error(codes.FailedPrecondition, blocker)
 		}
-		numbers = append(numbers, tombstone.Number)
-		removal.Runs = append(removal.Runs, &weirv1.RemovedRun{Id: tombstone.Id, Number: tombstone.Number})
 	}
-	if head, err = c.Archive().WriteTombstones(ctx, head, tombstones); err != nil {
-		return nil, err
-	}
-	removal.Batch, removal.Digest = head.Number, head.Digest
-	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}}
-	if _, err := c.Execute(ctx, entry); err != nil {
-		return nil, err
-	}
-	return numbers, c.runs().AwaitIndex(ctx, head) // The next list must not show the runs.
+	return nil
 }
 
 // storedCheckpointUsers finds the runs whose checkpoints are referenced by a stored input of an active run or a
@@ -141,38 +213,73 @@ func (c *call) checkRemovable(run *weirv1.Run) error {
 		"run %d cannot be removed separately: it is part of run %d; remove the whole run with 'weir run rm %[2]d'", run.Number, root.Number)
 }
 
-// tombstones returns the tombstones of a run and all its descendants, the run first.
-func (c *call) tombstones(ctx context.Context, head runs.Head, id string) (tombstones []*weirv1.RemovedRun, err error) {
+// treeOf returns the ids and numbers of a run and all its descendants. They are ordered by number, so parents precede
+// their children.
+func (c *call) treeOf(ctx context.Context, head runs.Head, root *weirv1.Run) (tree []*weirv1.RemovedRun, err error) {
 	if err := c.runs().AwaitIndex(ctx, head); err != nil {
 		return nil, err
 	}
-	var live map[string][]string
-	c.View(func(m *state.Machine) { live = m.ChildRuns() })
-	ids := []string{id}
-	for i := 0; i < len(ids); i++ {
-		children, err := c.Archive().Children(ctx, ids[i])
+	live := make(map[string][]*weirv1.RemovedRun) // by the id of the parent
+	c.View(func(m *state.Machine) {
+		for parent, ids := range m.ChildRuns() {
+			for _, id := range ids {
+				live[parent] = append(live[parent], &weirv1.RemovedRun{Id: id, Number: m.RunByID(id).GetNumber()})
+			}
+		}
+	})
+	seen := make(map[string]bool) // A restored run is both in the state and in the archive.
+	for pending := []*weirv1.RemovedRun{{Id: root.Id, Number: root.Number}}; len(pending) > 0; pending = pending[1:] {
+		if seen[pending[0].Id] {
+			continue
+		}
+		archived, err := c.Archive().Descendants(ctx, pending[0].Id)
 		if err != nil {
 			return nil, err
 		}
-		children = append(children, live[ids[i]]...)
-		slices.Sort(children)
-		ids = append(ids, slices.Compact(children)...)
-	}
-	const batchSize = 500
-	for batch := range slices.Chunk(ids, batchSize) {
-		errs := make([]error, len(batch))
-		found, err := c.runs().LoadAll(ctx, batch, errs)
-		if err = errors.Join(append(errs, err)...); err != nil {
-			return nil, err
+		for _, run := range append(archived, pending[0]) {
+			if !seen[run.Id] {
+				seen[run.Id] = true
+				tree, pending = append(tree, run), append(pending, live[run.Id]...)
+			}
 		}
-		for _, run := range found {
-			tombstone, err := gc.Tombstone(ctx, c.Blobs(), run)
-			if err != nil {
+	}
+	slices.SortFunc(tree, func(a, b *weirv1.RemovedRun) int { return cmp.Compare(a.Number, b.Number) })
+	return tree, nil
+}
+
+// tombstones returns the tombstones of runs, which list the objects that their records reference.
+func (c *call) tombstones(ctx context.Context, head runs.Head, removed []*weirv1.RemovedRun) (tombstones []*weirv1.RemovedRun, err error) {
+	// This also keeps a long removal from getting ahead of the index, for which other calls would have to wait.
+	if err := c.runs().AwaitIndex(ctx, head); err != nil {
+		return nil, err
+	}
+	var archived []string
+	c.View(func(m *state.Machine) {
+		for _, run := range removed {
+			if m.RunByID(run.Id) == nil {
+				archived = append(archived, run.Id)
+			}
+		}
+	})
+	records, err := c.Archive().RecordsUncached(ctx, archived)
+	if err != nil {
+		return nil, err
+	}
+	for _, next := range removed {
+		run := records[next.Id].GetRun()
+		if run == nil {
+			if run, err = c.runs().Load(ctx, next.Id); errors.Is(err, state.ErrNotFound) {
+				return nil, fmt.Errorf("%w: another call has removed run %d", state.ErrStale, next.Number)
+			} else if err != nil {
 				return nil, err
 			}
-			tombstone.RemovedAt = timestamppb.Now()
-			tombstones = append(tombstones, tombstone)
 		}
+		tombstone, err := gc.Tombstone(ctx, c.Blobs(), run)
+		if err != nil {
+			return nil, err
+		}
+		tombstone.RemovedAt = timestamppb.Now()
+		tombstones = append(tombstones, tombstone)
 	}
 	return tombstones, nil
 }
