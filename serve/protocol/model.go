@@ -29,6 +29,8 @@ type Model struct {
 	packed     *group // all numeric features; nil if there are none
 	sole       *group // the group that covers all inputs, or nil if the model needs several tensors
 	classes    []class
+	// recordTypes has the types of each input in a plain JSON request.
+	recordTypes []JSONTypes
 	// resultFields describes the outputs in a plain JSON response.
 	resultFields []ResultField
 	// catalogInput is the input that names an item of the model's catalog, if it has one.
@@ -40,7 +42,8 @@ type Model struct {
 type group struct {
 	name         string
 	columns      []model.Port
-	first, width int // range within the model's inputs
+	first, width int       // range within the model's inputs
+	types        JSONTypes // of its values in a plain JSON request
 	isString     bool
 	isName       bool // The string is used as a category name.
 	isImported   bool // The model was trained outside Weir.
@@ -51,9 +54,12 @@ type group struct {
 func New(signature *model.Signature, predictor *model.Predictor) *Model {
 	m := &Model{signature: signature, public: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
 	m.resultFields = ResultFields(signature)
+	var schema *model.Schema
 	if !m.isImported {
-		m.edition, m.markers = predictor.Bundle.Schema.Edition, predictor.Markers
+		schema = &predictor.Bundle.Schema
+		m.edition, m.markers = schema.Edition, predictor.Markers
 	}
+	m.recordTypes = RecordTypes(signature, schema)
 	for i := range signature.Inputs {
 		g := m.newGroup(signature.Inputs[i].Name, i, 1)
 		g.isString = i >= signature.Numbers && !m.isImported
@@ -91,7 +97,11 @@ func (m *Model) addGroups() {
 }
 
 func (m *Model) newGroup(name string, first, width int) *group {
-	return &group{name: name, columns: m.signature.Inputs[first : first+width], first: first, width: width, isImported: m.isImported}
+	g := &group{name: name, columns: m.signature.Inputs[first : first+width], first: first, width: width, isImported: m.isImported}
+	for _, types := range m.recordTypes[first : first+width] {
+		g.types |= types
+	}
+	return g
 }
 
 // addVectors adds a group for each run of columns such as embedding0, embedding1, …, into which a vector in the

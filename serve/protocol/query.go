@@ -131,6 +131,11 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 			return err
 		}
 	}
+	if q.checksTypes() && t.split == nil {
+		if err := q.checkType(t.types, v); err != nil {
+			return err
+		}
+	}
 	switch {
 	case t.split != nil:
 		t.numValues++
@@ -319,7 +324,7 @@ func (q *Query) WrapError(err error) error {
 		return Errorf(codeBadRequest, "record %d: %v", recordErr.Record+1, recordErr.Err)
 	}
 	if q.options.format == asResults {
-		return fieldError(recordErr.Record+1, recordErr.Column, recordErr.Err.Error())
+		return fieldError(recordErr.Record+1, recordErr.Column, problemOf(recordErr.Err))
 	}
 	if !recordErr.IsNumber {
 		return Errorf(codeBadRequest, "input %q, record %d: %v", recordErr.Column, recordErr.Record+1, recordErr.Err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -18,6 +19,9 @@ import (
 const memberRecords = "records"
 
 var envelopeMembers = []string{memberRecords, "id", "context", "parameters"}
+
+// byteOrderMark begins the UTF-8 files of some Windows programs. RFC 8259 lets a parser ignore it.
+var byteOrderMark = []byte("\ufeff")
 
 // maxIgnoredFields bounds the unknown fields of a record that are searched for a misspelling.
 const maxIgnoredFields = 100
@@ -44,7 +48,7 @@ func (r *reader) isEnvelope(mayBeEmpty bool) (found bool) {
 // decodeRecords reads a plain JSON request.
 func (q *Query) decodeRecords(body []byte) (err error) {
 	r := &q.reader
-	r.text, r.pos, r.depth = body, 0, 0
+	r.text, r.pos, r.depth = bytes.TrimPrefix(body, byteOrderMark), 0, 0
 	q.options.format = asResults
 	records := recordReader{Query: q}
 	switch next := r.peek(); {
@@ -173,16 +177,57 @@ func fieldError(record int, field, problem string) error {
 	return Errorf(codeBadRequest, "record %d, field %q: %s", record, field, problem)
 }
 
+// problemOf words the model's error about a value for a client, who cannot change the model's definition.
+func problemOf(err error) string {
+	if order := (*datetime.OrderError)(nil); errors.As(err, &order) {
+		return fmt.Sprintf("%.40q is not in a date format that the model reads; send ISO 8601, such as 2024-12-31 or 2024-12-31T15:04:00Z", order.Text)
+	}
+	return err.Error()
+}
+
+// holdsField reports whether the next value is an object with the given member, or a list that begins with one. The
+// reader is a copy, so it consumes nothing.
+func holdsField(r reader, field string) (found bool) {
+	if r.peek() == '[' {
+		r.pos++
+	}
+	if r.peek() == '{' {
+		_ = r.object(func(name []byte) error { // The record has been parsed before.
+			found = found || string(name) == field
+			return r.skip()
+		})
+	}
+	return found
+}
+
+// errWrapped returns the error for a record whose fields are inside its member wrapper.
+func errWrapped(record int, wrapper string, isList bool) error {
+	advice := "move them to the top level of the record"
+	if isList {
+		advice = `send that list as the whole body, or under "records"`
+	} else if wrapper == memberRecords {
+		advice = `make it a list, as in {"records": [{…}]}, or send the record as the whole body`
+	}
+	return Errorf(codeBadRequest, "record %d: the fields are nested in %.64q; %s", record, wrapper, advice)
+}
+
 // errMissingField returns the error for the record at an offset, which lacks a field.
 func (q *Query) errMissingField(record, offset int, g *group) error {
 	var ignored []string
+	var wrapped error
 	r := reader{text: q.reader.text, pos: offset}
 	_ = r.object(func(name []byte) error { // The record has been parsed before.
 		if q.model.groups[string(name)] == nil && len(ignored) < maxIgnoredFields {
 			ignored = append(ignored, string(name))
+			if wrapper := ignored[len(ignored)-1]; holdsField(r, g.name) {
+				wrapped = errWrapped(record, wrapper, r.peek() == '[')
+			}
 		}
 		return r.skip()
 	})
+	if wrapped != nil {
+		return wrapped
+	}
 	advice := "every record needs all of the model's fields"
 	switch similar := humanize.Closest(g.name, ignored); {
 	case similar != "":
@@ -200,6 +245,7 @@ func (q *Query) errMissingField(record, offset int, g *group) error {
 // keyInRecords is keyInJSON for a plain JSON request.
 func keyInRecords(body []byte, input string) *value {
 	s := &keyScanner{input: input}
+	body = bytes.TrimPrefix(body, byteOrderMark)
 	s.text = body
 	readFirst := func() (err error) {
 		if s.peek() == '{' {

@@ -13,8 +13,8 @@ import (
 func TestPlainRecordsAreDecoded(t *testing.T) {
 	m := houseModel(t, "city", "each(records)")
 	for body, want := range map[string]string{
-		`{"rooms": 3, "area": "75", "city": "rome", "records": ["a", "b"], "id": 7, "datatype": {}}`:                              "3 75 rome a|b",
-		`{"rooms": 3, "area": 75, "city": 7, "records": []}`:                                                                      "3 75 7 ",
+		`{"rooms": 3, "area": 75, "city": "rome", "records": ["a", "b"], "id": 7, "datatype": {}}`:                                "3 75 rome a|b",
+		"\ufeff" + `{"rooms": 3, "area": 75, "city": "7", "records": []}`:                                                         "3 75 7 ",
 		`[{"features": [3, 75], "city": null, "records": "a"}, {"records": "b", "city": "oslo", "features": [1, 2]}]`:             "3 75  a; 1 2 oslo b",
 		`{"context": {"city": "rome", "records": "a", "area": 9}, "records": [{"rooms": 1, "area": 2}, {"area": 4, "rooms": 3}]}`: "1 2 rome a; 3 4 rome a",
 		`{"records": [{}, {}], "id": null, "context": {"city": "rome", "records": "a", "features": [1, 2]}}`:                      "1 2 rome a; 1 2 rome a",
@@ -30,18 +30,27 @@ func TestErrorsNameTheRecordAndField(t *testing.T) {
 	const valid = `{"rooms": 3, "area": 75, "city": "rome"}`
 	native, imported := houseModel(t, "city"), New(importedHouses(), nil)
 	for body, want := range map[string]string{
-		`[` + valid + `, {"rooms": "many", "area": 1, "city": ""}]`: `record 2, field "rooms": "many" is not a number`,
+		`[` + valid + `, {"rooms": "many", "area": 1, "city": ""}]`: `record 2, field "rooms": expected a number, got the string "many"`,
 		`[` + valid + `, {"rooms": 1, "area": 1}]`:                  `record 2, field "city": the field is missing; send null if it has no value`,
 		`[{"rooms": 1, "area": 1}, ` + valid + `]`:                  `record 1, field "city": the field is missing; send null if it has no value`,
 		`[` + valid + `, {"room": 1, "area": 1, "city": ""}]`:       `record 2, field "rooms": the field is missing; the record has "room", which the model does not read`,
 		`{"rooms": 1, "area": 1, "City": ""}`:                       `record 1, field "city": the field is missing; the record has "City", which the model does not read`,
 		`{"rooms": 1, "rooms": 2}`:                                  `record 1: input "rooms" appears twice`,
 		`[` + valid + `, {"rooms": 1, "rooms": 2}]`:                 `record 2, field "rooms": the field appears twice`,
-		`{"city": {"name": "rome"}}`:                                `record 1, field "city": each city must be a single value, got {"name": "rome"}`,
+		`{"city": {"name": "rome"}}`:                                `record 1, field "city": expected a string, got an object`,
 		`[` + valid + `, [1, 2, "rome"]]`:                           `invalid request: record 2 must be an object with a value for each field, got [1, 2, "rome"]`,
 		`{"records": [` + valid + `], "parameter": {}}`:             `unknown member "parameter" beside "records" (did you mean "parameters"?)`,
 		`{"records": [{"rooms": 1}], "context": {"area": "x"}}`:     `context: input "area"`,
-		`{"instances": [` + valid + `]}`:                            `the field is missing; send the list of "instances" as the whole body`,
+		`{"instances": [` + valid + `]}`:                            `the fields are nested in "instances"; send that list as the whole body`,
+		`{"records": ` + valid + `}`:                                `the fields are nested in "records"; make it a list`,
+		`{"data": ` + valid + `}`:                                   `the fields are nested in "data"; move them`,
+		`{"rooms": true}`:                                           `field "rooms": expected a number, got true`,
+		`{"rooms": "Infinity"}`:                                     `field "rooms": expected a number, got the string "Infinity"`,
+		`{"rooms": -Infinity}`:                                      `field "rooms": expected a number`,
+		`{"rooms": [3]}`:                                            `field "rooms": expected a number, got a list`,
+		`{"rooms": {"v": 1}}`:                                       `field "rooms": expected a number, got an object`,
+		`{"city": 700}`:                                             `field "city": expected a string, got the number 700; send it in quotes`,
+		`{"records": [{}], "context": {"area": true}}`:              `expected a number, got true`,
 		`{"records": []}`:                                           `the list of records is empty`,
 		`[]`:                                                        `the list of records is empty`,
 		``:                                                          `the body must be a JSON object`,
@@ -61,6 +70,17 @@ func TestErrorsNameTheRecordAndField(t *testing.T) {
 		if err := native.Decode(inferRequest(body), 1<<20, new(Query)); err == nil || !strings.Contains(err.Error(), "/v2/models/NAME/predict") {
 			t.Errorf("%s to /infer: got %v", body, err)
 		}
+	}
+}
+
+func TestDateErrorsAdviseTheClient(t *testing.T) {
+	m, q := houseModel(t, "month(day)"), new(Query)
+	if err := m.Decode(requestTo(PathPredict, `{"rooms": 3, "area": 75, "day": "06/01/2024"}`), 1<<20, q); err != nil {
+		t.Fatal(err)
+	}
+	err := q.WrapError(m.predictor.Predict(t.Context(), q.Records, make([]float32, 2), nil))
+	if want := `record 1, field "day": "06/01/2024" is not in a date format that the model reads; send ISO 8601`; err == nil || !strings.HasPrefix(err.Error(), want) {
+		t.Errorf("got %v", err)
 	}
 }
 
@@ -139,7 +159,7 @@ func TestNamedResults(t *testing.T) {
 
 func TestKeysAndColumnsOfPlainRecords(t *testing.T) {
 	for _, body := range []string{
-		`{"rooms": 1, "user": 7}`, `[{"user": "7"}, {"user": 8}]`, `{"records": [{"user": 7}]}`,
+		`{"rooms": 1, "user": 7}`, `[{"user": "7"}, {"user": 8}]`, `{"records": [{"user": 7}]}`, "\ufeff" + `{"user": 7}`,
 		`{"records": [{}], "context": {"user": 7}}`, `{"records": [{}], "parameters": {"user": 7}}`,
 	} {
 		if key, found := Key(requestTo(PathPredict, body), "user"); key != "7" || !found {

@@ -11,6 +11,11 @@ import (
 func (q *Query) readRecord(t *inputTensor) error {
 	r, oldLen := &q.reader, t.count*t.width
 	t.count++
+	if q.checksTypes() {
+		if err := q.checkNesting(t); err != nil {
+			return err
+		}
+	}
 	isList := r.peek() == '['
 	switch {
 	case t.isImported && t.width == 1:
@@ -39,6 +44,11 @@ func (q *Query) readJoined(t *inputTensor) error {
 		v, err := r.value()
 		if err != nil {
 			return err
+		}
+		if q.checksTypes() {
+			if err := q.checkType(ListItemTypes, &v); err != nil {
+				return t.valueError(t.count-1, err)
+			}
 		}
 		if len(q.stringData) > start {
 			q.stringData = append(q.stringData, separator)

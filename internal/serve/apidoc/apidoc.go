@@ -7,6 +7,7 @@ package apidoc
 
 import (
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,19 +32,18 @@ type Endpoint struct {
 // field is a member of a record or a result.
 type field struct {
 	Name, Description string
-	// Type is a JSON Schema type. It applies to the innermost values if the field has a Shape or is ByClass.
-	Type     string
-	Shape    []int64
-	ByClass  bool
-	Nullable bool
+	// Types apply to the innermost values if the field has a Shape or is ByClass.
+	Types   protocol.JSONTypes
+	Shape   []int64
+	ByClass bool
 	// Example is JSON, or empty if it would be too long.
 	Example string
 }
 
 var kindDescriptions = map[model.Kind]string{
 	model.KindCategory: "A category, spelled as in the training data.",
-	model.KindTime:     "A date or time, in the format of the training data.",
-	model.KindList:     "A list of categories, separated by vertical bars.",
+	model.KindTime:     "A date or time, in ISO 8601 or in the format of the training data.",
+	model.KindList:     "A list of categories, or one string with vertical bars between them.",
 	model.KindText:     "Free text.",
 	model.KindRawText:  "Free text.",
 	model.KindFile:     "The content of a file, encoded as base64.",
@@ -52,15 +52,16 @@ var kindDescriptions = map[model.Kind]string{
 // inputs returns the fields of a record.
 func (e *Endpoint) inputs() []field {
 	examples := sample.Describe(e.Signature, e.Schema, nil).GetTakes()
+	types, terms := protocol.RecordTypes(e.Signature, e.Schema), protocol.TermsByColumn(e.Schema)
 	fields := make([]field, len(e.Signature.Inputs))
 	for i, p := range e.Signature.Inputs {
-		f := field{Name: p.Name, Description: kindDescriptions[p.Kind], Type: jsonType(p.Datatype), Shape: p.Shape, Nullable: p.Optional}
-		if p.Kind == model.KindNumber && f.Type == "string" { // The model divides it into buckets.
-			f.Type = "number"
-		}
-		if f.Example = examples[i].GetExample(); f.Type == "boolean" && len(f.Shape) == 0 {
-			f.Example = "false"
-		} else if f.Example == "null" || !json.Valid([]byte(f.Example)) {
+		f := field{Name: p.Name, Description: kindDescriptions[p.Kind], Types: types[i], Shape: p.Shape, Example: examples[i].GetExample()}
+		switch {
+		case f.Types&protocol.JSONBoolean != 0 && len(f.Shape) == 0:
+			f.Description, f.Example = "", "false"
+		case p.Kind == model.KindTime:
+			f.Example = timeExample(terms[p.Name])
+		case f.Example == "null" || !json.Valid([]byte(f.Example)):
 			f.Example = ""
 		}
 		if p.Name == e.Catalog {
@@ -71,12 +72,20 @@ func (e *Endpoint) inputs() []field {
 	return fields
 }
 
+// timeExample returns a date, with a time of day only if one of the column's terms reads it.
+func timeExample(terms []model.Term) string {
+	if slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function == "hour" || t.Function == "minute" }) {
+		return `"2024-12-31 15:04"`
+	}
+	return `"2024-12-31"`
+}
+
 // results returns the fields of a result.
 func (e *Endpoint) results() []field {
 	s := e.Signature
 	var fields []field
 	for _, r := range protocol.ResultFields(s) {
-		f := field{Name: r.Name, Type: jsonType(r.Output.Datatype), ByClass: r.ByClass}
+		f := field{Name: r.Name, Types: protocol.TypeOfDatatype(r.Output.Datatype), ByClass: r.ByClass}
 		if !r.IsScalar && !r.ByClass {
 			f.Shape = r.Output.Shape
 		}
@@ -88,7 +97,7 @@ func (e *Endpoint) results() []field {
 		case r.Name == protocol.ValueField && r.Output.Name == model.PredictionOutput:
 			f.Description = "The predicted value."
 		case r.Name == model.LabelOutput && len(s.Classes) > 0:
-			if f.Description = "The predicted class."; f.Type == "string" && r.IsScalar {
+			if f.Description = "The predicted class."; f.Types == protocol.JSONString && r.IsScalar {
 				f.Example = quote(s.Classes[0])
 			}
 		default:
@@ -97,19 +106,6 @@ func (e *Endpoint) results() []field {
 		fields = append(fields, f)
 	}
 	return fields
-}
-
-// jsonType returns the JSON Schema type of a tensor's elements.
-func jsonType(datatype string) string {
-	switch {
-	case datatype == model.DatatypeText:
-		return "string"
-	case datatype == "BOOL":
-		return "boolean"
-	case strings.Contains(datatype, "INT"):
-		return "integer"
-	}
-	return "number"
 }
 
 // exampleRecord returns a record as JSON, with its fields in order, or "" if a field has no example.
@@ -131,7 +127,7 @@ func quote(text string) string {
 
 // TypeText describes the field's type to a reader.
 func (f field) TypeText() string {
-	text := f.Type
+	text := strings.Join(f.Types.Names(), " or ")
 	if f.ByClass {
 		return "object: class → " + text
 	}
@@ -141,9 +137,6 @@ func (f field) TypeText() string {
 		} else {
 			text += "[" + strconv.FormatInt(n, 10) + "]"
 		}
-	}
-	if f.Nullable {
-		text += " or null"
 	}
 	return text
 }

@@ -43,7 +43,7 @@ func TestSchemasOfInputs(t *testing.T) {
 		{Name: "image", Datatype: "UINT8", Shape: []int64{-1, 200}},
 	}}}
 	want := []string{
-		`{"examples":[10],"type":["number","null"]}`, `{"examples":[10],"type":"number"}`, `{"examples":[false],"type":"boolean"}`,
+		`{"examples":[10],"type":["number","null"]}`, `{"examples":[10],"type":["number","null"]}`, `{"examples":[false],"type":"boolean"}`,
 		`{"items":{"items":{"type":"integer"},"maxItems":200,"minItems":200,"type":"array"},"type":"array"}`,
 	}
 	for i, f := range e.inputs() {

@@ -147,10 +147,7 @@ func (f field) schema() object {
 	if f.ByClass {
 		return numbers(f.Description)
 	}
-	schema := object{"type": f.Type}
-	if f.Nullable {
-		schema["type"] = []string{f.Type, "null"}
-	}
+	schema := typed(f.Types)
 	for _, n := range slices.Backward(f.Shape) {
 		if schema = list(schema); n >= 0 {
 			schema["minItems"], schema["maxItems"] = n, n
@@ -161,6 +158,19 @@ func (f field) schema() object {
 	}
 	if f.Example != "" {
 		schema["examples"] = []any{json.RawMessage(f.Example)}
+	}
+	return schema
+}
+
+// typed returns the schema of a value that has one of the types.
+func typed(types protocol.JSONTypes) object {
+	names := types.Names()
+	schema := object{"type": names}
+	if len(names) == 1 {
+		schema["type"] = names[0]
+	}
+	if types&protocol.JSONArray != 0 {
+		schema["items"] = typed(protocol.ListItemTypes)
 	}
 	return schema
 }
