@@ -21,13 +21,13 @@ from weir.run import Run, fetch
 from weir.transport import API
 
 # The workflow that imports a model. The export operator accepts only step outputs, so a first step passes the file
-# through.
+# through. It needs no code, which would otherwise be the working directory.
 PUSH_WORKFLOW = """apiVersion: weir/v1
 kind: Workflow
 name: push
 inputs: {{model: {{type: file}}{inputs}}}
 steps:
-  file: {{operator: command, with: {{command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
+  file: {{operator: command, with: {{code: none, command: [cp, -r, "${{inputs.model}}", {file}], files: {{model: {file}}}}}}}
   export: {{operator: export, with: {{model: "${{steps.file.model}}", name: {name}{settings}}}}}
 """
 LOCK_FILE = "weir-python.lock"  # model.LockFile in Go
