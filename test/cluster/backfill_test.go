@@ -143,9 +143,13 @@ func TestBackfillRepeatsOnlyFailedAndMissingIntervals(t *testing.T) {
 		n.awaitBackfill()
 		<-time.After(time.Minute)
 		n.put(start + quickStep)
-		page := orFatal(n.api.ListIntervals(t.Context(), &weirv1.ListIntervalsRequest{Name: "nightly", To: "1999-12-05", Limit: 3}))(t)
+		page := orFatal(n.api.ListIntervals(t.Context(), &weirv1.ListIntervalsRequest{Name: "nightly", From: "1999-01-01", To: "1999-12-05", Limit: 3}))(t)
 		if rows := page.Intervals; len(rows) != 3 || rows[0].Runs != 0 || rows[2].Steps["x"] != weirv1.StepState_STEP_STATE_FAILED || page.NextTo != "1999-12-02T03:00:00Z" {
 			t.Errorf("intervals: %v", page)
+		}
+		page = orFatal(n.api.ListIntervals(t.Context(), &weirv1.ListIntervalsRequest{Name: "nightly", Limit: 5}))(t)
+		if rows := page.Intervals; len(rows) != 5 || slices.ContainsFunc(rows, func(row *weirv1.Interval) bool { return row.Runs == 0 }) {
+			t.Errorf("empty times from before the schedule are listed by default: %v", page)
 		}
 		plan := n.backfill(&weirv1.StartBackfillRequest{From: "1999-12-01", To: "1999-12-05", DryRun: true})
 		if len(plan.Planned) != 2 || plan.Planned[0].Time != "1999-12-03T03:00:00Z" || plan.Backfill.Skipped != 3 || len(n.runs()) != 204 {
@@ -168,6 +172,9 @@ func TestBackfillDoesNotDelayTheScheduleAndCanBeCancelled(t *testing.T) {
 		n := newNightly(t, 1, `start: [{cron: "2 * * * *"}], steps: {x: {operator: command, when: run.backfill, with: {command: [sleep, 1h]}}}`)
 		if started := n.backfill(&weirv1.StartBackfillRequest{From: "1998-01-01", To: "2000-01-01", Concurrency: 2}); started.Backfill.Total != 2*365*24 || len(started.Warnings) != 1 {
 			t.Errorf("started %v", started)
+		}
+		if rows := orFatal(n.api.ListIntervals(t.Context(), &weirv1.ListIntervalsRequest{Name: "nightly", Limit: 1}))(t).Intervals; len(rows) != 1 || !rows[0].Queued {
+			t.Errorf("queued intervals: %v", rows)
 		}
 		if _, err := n.api.StartBackfill(t.Context(), &weirv1.StartBackfillRequest{Name: "nightly", From: "1999-12-31"}); !strings.Contains(fmt.Sprint(err), "in progress") {
 			t.Errorf("a second backfill: %v", err)

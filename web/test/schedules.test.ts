@@ -58,7 +58,15 @@ steps:
   await page.getByRole('button', { name: 'Start backfill' }).click()
   await expect(page.getByText('Last backfill: 3 of 3 done (2 succeeded, 1 failed)')).toBeVisible({ timeout: 30_000 })
   await expect(page.getByRole('row', { name: /2025-03-02 03:00/ }).getByRole('link', { name: 'ingest failed' })).toBeVisible()
-  await expect(page.getByRole('row', { name: /2025-03-04 03:00/ })).toContainText('no run')
+  await expect(page.getByRole('row', { name: /2025-03-04 03:00/ })).toHaveCount(0) // The schedule did not exist yet.
   await checkPage('intervals')
   await weir('schedule', 'rm', 'daily')
+})
+
+test('a narrow window shows every link of the navigation', async ({ page }) => {
+  await page.setViewportSize({ width: 400, height: 800 })
+  await page.goto('/schedules')
+  const links = page.getByRole('navigation', { name: 'Main navigation' }).getByRole('link')
+  await expect(links.first()).toBeVisible()
+  for (const link of await links.all()) await expect(link).toBeInViewport({ ratio: 1 })
 })

@@ -203,7 +203,8 @@ func newScheduleRunsCommand() *cobra.Command {
 			return listIntervals(response), err
 		})
 	cmd.Long = `List the logical times of a schedule, newest first, including scheduled times that have no
-run. If a time has several runs, the row shows an active one, or else the one that ended last.`
+run. Of these, times from before the schedule was added are listed only with --from. If a time
+has several runs, the row shows an active one, or else the one that ended last.`
 	cmd.Example = "  weir schedule runs nightly\n  weir schedule runs nightly --from 2026-03-01 --to 2026-03-31 -o wide"
 	cmd.Flags().StringVar(&request.From, "from", "", "first `date` or time, in the schedule's zone")
 	cmd.Flags().StringVar(&request.To, "to", "", "last `date` or time")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -46,7 +48,7 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	names := &nameResolver{call: c.forTeam(cmp.Or(s.Team, rbac.DefaultTeam))}
-	if action := operatorAction(s.Request, names.find); action != "" {
+	if action := backfillAction(s.Request, names.find); action != "" {
 		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
 	}
 	b := &weirv1.Backfill{
@@ -71,6 +73,22 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	change := &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: &weirv1.BackfillChange_Start{Start: b}}
 	response.Backfill, err = c.changeBackfill(ctx, request.RequestId, change)
 	return response, err
+}
+
+// backfillAction is operatorAction without the top-level steps that every run of a backfill skips.
+func backfillAction(request *weirv1.SubmitRunRequest, names workflow.Names) string {
+	draft := workflow.Check(request.GetSpecName(), request.GetSpec(), workflow.Options{Workflows: request.GetWorkflows(), Names: names})
+	if draft.Workflow == nil {
+		return operatorAction(request, names)
+	}
+	skipped := draft.Workflow.SkippedInBackfill()
+	for _, unit := range slices.Concat(draft.Units, draft.Nested) {
+		top, _, _ := strings.Cut(unit.Name, "/")
+		if action := stepAction(unit); action != "" && !skipped[top] {
+			return action
+		}
+	}
+	return ""
 }
 
 // CancelBackfill stops the backfill of a schedule, and cancels its active runs.
@@ -219,11 +237,7 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		_, err := c.changeBackfill(ctx, "", &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: change})
 		return err
 	}
-	after := b.First.AsTime().Add(-time.Second)
-	if b.Cursor != nil {
-		after = b.Cursor.AsTime()
-	}
-	times := table.First(after, b.Last.AsTime(), lookahead)
+	times := table.First(backfillCursor(b), b.Last.AsTime(), lookahead)
 	if len(times) == 0 { // A newer time zone database has moved the last time.
 		return skip(b.Last.AsTime(), 0)
 	}
@@ -249,6 +263,14 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		}
 	}
 	return nil
+}
+
+// backfillCursor returns the time after which a backfill has neither started nor skipped any run.
+func backfillCursor(b *weirv1.Backfill) time.Time {
+	if b.Cursor == nil {
+		return b.First.AsTime().Add(-time.Second)
+	}
+	return b.Cursor.AsTime()
 }
 
 // markBackfill makes a run part of a backfill. Its priority is one level below the workflow's, so that the schedule's

@@ -38,18 +38,24 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 	if err != nil {
 		return nil, err
 	}
-	if request.From == "" {
-		first = historyStart(s, withRuns)
-	}
 	if last.After(now) {
 		last = now
 	}
-	scheduled := table.Last(first.Add(-time.Second), last, limit+1)
-	slices.Reverse(scheduled)
 	rows := make(map[int64]*weirv1.Interval)
-	for i, logical := range table.Intervals(scheduled) {
-		rows[scheduled[i].Unix()] = &weirv1.Interval{LogicalTime: logical}
+	addScheduled := func(after, through time.Time) {
+		scheduled := table.Last(after, through, limit+1)
+		slices.Reverse(scheduled)
+		for i, logical := range table.Intervals(scheduled) {
+			rows[scheduled[i].Unix()] = &weirv1.Interval{LogicalTime: logical}
+		}
 	}
+	if request.From == "" { // No run was due before the schedule existed, except those that its backfill has yet to start.
+		first = s.CreatedAt.AsTime()
+		if b := s.Backfill; b != nil && b.Stopped == "" {
+			addScheduled(backfillCursor(b), slices.MinFunc([]time.Time{b.Last.AsTime(), last}, time.Time.Compare))
+		}
+	}
+	addScheduled(first.Add(-time.Second), last)
 	for _, found := range withRuns {
 		rows[found.Time.Unix()] = intervalOf(found, table)
 	}
@@ -73,18 +79,6 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 		}
 	}
 	return response, nil
-}
-
-// historyStart returns the time from which scheduled times without a run are listed. withRuns is sorted newest first.
-func historyStart(s *weirv1.Schedule, withRuns []runs.Interval) time.Time {
-	candidates := []time.Time{s.CreatedAt.AsTime()}
-	if s.Backfill != nil {
-		candidates = append(candidates, s.Backfill.First.AsTime())
-	}
-	if len(withRuns) > 0 {
-		candidates = append(candidates, withRuns[len(withRuns)-1].Time)
-	}
-	return slices.MinFunc(candidates, time.Time.Compare)
 }
 
 func intervalOf(found runs.Interval, table timetable.Timetable) *weirv1.Interval {

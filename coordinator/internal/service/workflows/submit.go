@@ -124,13 +124,21 @@ func operatorAction(request *weirv1.SubmitRunRequest, names workflow.Names) stri
 	for _, text := range specs {
 		draft := workflow.Check(request.GetSpecName(), text, workflow.Options{Workflows: request.GetWorkflows(), Names: names})
 		for _, unit := range slices.Concat(draft.Units, draft.Nested) {
-			switch traits := workflow.TraitsOf(unit.Operator); {
-			case traits.Deploys:
-				return "step " + unit.Name + " deploys a model"
-			case traits.MovesAlias:
-				return "step " + unit.Name + " moves an alias"
+			if action := stepAction(unit); action != "" {
+				return action
 			}
 		}
+	}
+	return ""
+}
+
+// stepAction is operatorAction for one step.
+func stepAction(step workflow.DraftStep) string {
+	switch traits := workflow.TraitsOf(step.Operator); {
+	case traits.Deploys:
+		return "step " + step.Name + " deploys a model"
+	case traits.MovesAlias:
+		return "step " + step.Name + " moves an alias"
 	}
 	return ""
 }
