@@ -11,7 +11,7 @@ function queueCharts(queue: ApiResponse<'/queue/usage'>): UsageChart[] {
     title,
     unit,
     series: [
-      curve('reserved', times, queue.reserved?.[field], solid(1)),
+      curve('reserved by steps', times, queue.reserved?.[field], solid(1)),
       curve('requested', times, queue.requested?.[field], solid(2)),
       curve('free', times, queue.free?.[field], dotted),
     ],
@@ -51,7 +51,8 @@ export function QueueHistory() {
               <UsageCharts group="cluster" charts={charts} />
               <p className="faint">
                 Means over {formatDuration(1000 * interval)} for the teams that you can see. Waiting steps request resources, and running
-                steps reserve them. A gap was not measured.
+                steps reserve them. Reservations of deployments reduce the free resources, and appear in the usage of their nodes. A gap was
+                not measured.
               </p>
             </>
           ) : (

@@ -35,7 +35,9 @@ const states: Record<string, string> = { drift: 'waiting', promoted: 'succeeded'
 
 function describe({ kind, version, text }: Alert): string {
   if (kind === 'drift') return text ?? ''
-  return `Version ${version} was ${kind}${text ? `: ${text}` : ''}`
+  // A canary's stored reason repeats the decision.
+  const reason = text?.replace(/^The candidate is promoted: /, '')
+  return `Version ${version} was ${kind}${reason ? `: ${reason}` : ''}`
 }
 
 /** DeploymentAlerts lists deployments with drift, and decided A/B tests and canaries. */
