@@ -81,7 +81,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			list = append(list, f.adviseResubmit("Fix "+subject)...)
 		}
 	}
-	if step.GetOperator() == "check" && (c.Kind == kindData || c.Kind == kindExit) && f.Failed == f.Run {
+	if workflow.TraitsOf(step.GetOperator()).Validates && (c.Kind == kindData || c.Kind == kindExit) && f.Failed == f.Run {
 		list = append(list, f.adviseNewData(step)...)
 	}
 	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import sys
 import time
@@ -14,7 +15,7 @@ from urllib.parse import quote, urlencode
 
 from weir import display, frames, tensorboard
 from weir.approval import Approval, decide, pending
-from weir.errors import NoOutput, Refused, RunFailed
+from weir.errors import NoOutput, NotFound, Refused, RunFailed
 from weir.transport import API
 
 if TYPE_CHECKING:
@@ -102,11 +103,22 @@ class Run(Mapping[str, Any]):
         self._outputs: dict[str, Any] = {**outputs, **(content["outputs"] if self.state == "succeeded" else {})}
 
     def __getitem__(self, output: str) -> Any:
+        if output not in self._outputs and self._is_joined(output):
+            with contextlib.suppress(NotFound):
+                return self._download_value(output)
         if output not in self._outputs:
             raise NoOutput(f"run {self.number} (last known state: {self.state})", output, self._outputs)
         if _is_blob_reference(self._outputs[output]):  # The value was too large to be inlined in the run.
-            self._outputs[output] = json.loads(self.cluster.send("GET", f"/runs/{self.id}/files/{quote(output, safe='')}"))
+            self._outputs[output] = self._download_value(output)
         return self._outputs[output]
+
+    def _is_joined(self, output: str) -> bool:
+        """Report whether an output is a list that the cluster joins from the items of a loop."""
+        loops = [step["name"] for step in self.content["steps"] if (step.get("children") or {}).get("loop")]
+        return any(output.startswith(f"{name}.") and not output.startswith(f"{name}.best.") for name in loops)
+
+    def _download_value(self, output: str) -> Any:
+        return json.loads(self.cluster.send("GET", f"/runs/{self.id}/files/{quote(output, safe='')}"))
 
     def __contains__(self, output: object) -> bool:
         return output in self._outputs

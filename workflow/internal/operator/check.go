@@ -26,7 +26,7 @@ type CheckConfig struct {
 
 var _ = register(Operator{
 	Name: "check", position: 9,
-	Traits:   Traits{ReadsTables: true},
+	Traits:   Traits{ReadsTables: true, Validates: true},
 	Doc:      "Validate a table against data quality expectations before it is used for training.",
 	Since:    edition.Tables,
 	Computes: true,

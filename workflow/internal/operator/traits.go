@@ -16,6 +16,8 @@ type Traits struct {
 	RunsCommand bool
 	// ReadsTables marks an operator whose settings "data", "test", "join" and "tables" can name table files.
 	ReadsTables bool
+	// Validates marks an operator that fails because of the data that it reads, so the fix is in an earlier step.
+	Validates bool
 	// Queries marks an operator that runs a SQL query. Its settings are a SQLConfig.
 	Queries bool
 	// Spills marks an operator whose temporary files can be as large as its data. Its $TMPDIR is in the agent's work

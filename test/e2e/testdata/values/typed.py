@@ -79,4 +79,4 @@ if __name__ == "__main__":
     for name in ("all", "one", "each"):
         if local[name] != run[name]:
             sys.exit(f"{name} differs:\nhere    {local[name]}\ncluster {run[name]}")
-    print(*run["all"], run["one"], *run["each"], sep="\n")
+    print(*run["all"], run["one"], *run["windows.hours.value"], sep="\n")
