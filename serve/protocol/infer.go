@@ -30,7 +30,7 @@ type binaryInput struct {
 
 // errPlainRecord is the response to a record that is sent as the whole body.
 var errPlainRecord = Errorf(codeBadRequest,
-	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST them to /v2/models/NAME/predict`)
+	`the request has neither "instances" nor "inputs"; to send plain JSON records, POST [RECORD, ...] to /v2/models/NAME/predict`)
 
 // decodeV2 reads a V2 request: JSON, optionally followed by binary tensors.
 func (q *Query) decodeV2(body []byte, jsonBytes int) error {

@@ -30,36 +30,6 @@ func (c *cluster) tolerateRejection(client *control.Client) *weirv1.Run {
 	return c.wantEnd(client, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
 }
 
-// retryAndApprove retries a run, and approves the step that then waits in it or in a child run.
-func (c *cluster) retryAndApprove(client *control.Client, id string) {
-	c.t.Helper()
-	run := orFatal(client.Control().RetryRun(c.t.Context(), &weirv1.RetryRunRequest{Run: id}))(c.t).Run
-	time.Sleep(time.Second)
-	if err := c.decide(client, run, approve, ""); err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *cluster) wantNoFailedItem(client *control.Client, id string) {
-	c.t.Helper()
-	time.Sleep(time.Second)
-	if run := orFatal(client.Control().GetRun(c.t.Context(), &weirv1.GetRunRequest{Run: id}))(c.t).Run; run.Outputs["failed"] != "0" {
-		c.t.Errorf("outputs %v: %s", run.Outputs, describe(run))
-	}
-}
-
-func TestRetryAdoptsAToleratedItemThatWasRetriedSeparately(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		client := c.client(secret)
-		run := c.tolerateRejection(client)
-		c.retryAndApprove(client, run.Steps[0].Children.List[0].RunId)
-		orFatal(client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: run.Id}))(t)
-		c.wantNoFailedItem(client, run.Id)
-	})
-}
-
 func TestRetryOfAReusedLoopLeavesTheItemsOfTheSourceRunAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

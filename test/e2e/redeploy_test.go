@@ -98,7 +98,7 @@ func TestRedeploy(t *testing.T) {
 	_, body := post("/v2/models/"+name+"/infer", record)
 	var refusal struct{ Error string }
 	_ = json.Unmarshal([]byte(body), &refusal) // An error makes the match below fail.
-	advice := regexp.MustCompile(`POST (\{.*\}) to (\S+)`).FindStringSubmatch(refusal.Error)
+	advice := regexp.MustCompile(`POST (\[.*\]) to (\S+)`).FindStringSubmatch(refusal.Error)
 	if advice == nil {
 		t.Fatalf("no advice in %s", body)
 	}
