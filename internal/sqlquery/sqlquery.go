@@ -188,13 +188,13 @@ func (d *database) analyze() error {
 		isComplete = isComplete && t.Columns != nil
 	}
 	s, err := d.prepare(d.query.Text)
-	defer s.Close()
 	if e, ok := errors.AsType[*sqlite.Error](err); ok && !isComplete && !isIndependentOfColumns(e) {
 		err = nil
 	}
 	if err != nil {
 		return d.explain(err, true)
 	}
+	defer s.Close()
 	if err := d.decodeParameters(); err != nil || s == nil {
 		return err
 	}
