@@ -19,17 +19,6 @@ import (
 const tolerantSpec = `{apiVersion: weir/v1, kind: Workflow, name: tolerant, steps: {
   work: {each: [1], max_failures: 1, operator: approve}}, outputs: {failed: "${steps.work.failures.count}"}}`
 
-// tolerateRejection runs tolerantSpec to its end, with a failed item.
-func (c *cluster) tolerateRejection(client *control.Client) *weirv1.Run {
-	c.t.Helper()
-	run := c.submit(client, tolerantSpec, nil)
-	c.awaitApprovals(client, run)
-	if err := c.decide(client, run, reject, ""); err != nil {
-		c.t.Fatal(err)
-	}
-	return c.wantEnd(client, run.Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
-}
-
 func TestRetryOfAReusedLoopLeavesTheItemsOfTheSourceRunAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
