@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/control"
 )
 
 // The tests in this file cover workflow features where they meet.
