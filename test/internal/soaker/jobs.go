@@ -28,7 +28,7 @@ var jobs = []job{
 		"training": "TestArrangeConvergesUnderRandomChanges",
 		"worker":   "TestChainedJobsEqualOneJob",
 	}},
-	{name: "statistics", minutes: 2, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
+	{name: "statistics", minutes: 7, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestHalvedConversionIsRolledBack TestOnePointImprovementIsDetected
 			TestReplicasFollowTheLoad TestRevenueOfEqualVersionsGetsNoWinner TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap
 			TestVersionWithLargeOrdersDoesNotLose`,
@@ -67,8 +67,8 @@ var jobs = []job{
 	{name: "pipelines", minutes: 2, contents: "backfills and notifications with leader kills", tests: e2e(`TestBackfillSurvivesLeaderKills
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
 	{name: "online-learning", minutes: 3, contents: "the recommender example with kills", tests: e2e("TestRecommenderLearnsOnlineDespiteKills")},
-	{name: "cpu-levels", minutes: 3, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
-	{name: "torch-loops", minutes: 4, contents: "every pattern of PyTorch loop with every fault", tests: map[string]string{
+	{name: "cpu-levels", minutes: 5, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
+	{name: "torch-loops", minutes: 2, contents: "every pattern of PyTorch loop with every fault", tests: map[string]string{
 		"worker": "TestPythonLoopPatterns",
 	}},
 	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
