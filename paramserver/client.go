@@ -298,8 +298,13 @@ func (c *Client) digests(x exchange) ([]sparse.Digest, error) {
 
 // Missing returns, in ascending order, the replicas whose contribution to training step t is missing from any
 // partition. A worker that died may have reached only some partitions.
-func (c *Client) Missing(t uint64) ([]uint32, error) {
-	if err := c.exchange(exchange{request: training.FrameMissing, version: t}); err != nil {
+func (c *Client) Missing(t uint64) ([]uint32, error) { return c.missing(t, false) }
+
+// Stragglers is Missing without the replicas that only wait for room on a server.
+func (c *Client) Stragglers(t uint64) ([]uint32, error) { return c.missing(t, true) }
+
+func (c *Client) missing(t uint64, standIn bool) ([]uint32, error) {
+	if err := c.exchange(exchange{request: training.FrameMissing, version: t, standIn: standIn}); err != nil {
 		return nil, err
 	}
 	var missing []uint32
@@ -312,7 +317,7 @@ func (c *Client) Missing(t uint64) ([]uint32, error) {
 
 // Contribute is Step without waiting for the next version.
 func (c *Client) Contribute(t uint64, contributions []Contribution, freeze bool) error {
-	return c.exchange(exchange{request: training.FrameNewest, version: t + 1, contributions: contributions, freeze: freeze})
+	return c.exchange(exchange{request: training.FrameNewest, version: t + 1, contributions: contributions, freeze: freeze, standIn: true})
 }
 
 // Counts returns the number of replica gradients applied since the start of the lineage, by the index of the worker

@@ -18,6 +18,9 @@ import (
 	"github.com/weir-ml/weir/training/worker"
 )
 
+// isRemote reports whether payloads go through the connection, as far as is known.
+func (p *peer) isRemote() bool { return p.memory == nil }
+
 // open dials the server and reads its challenge.
 func (p *peer) open() error {
 	server := transport.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
@@ -92,7 +95,7 @@ func (p *peer) share(conn *net.UnixConn, hello wire.Header, proof []byte) error 
 }
 
 func (p *peer) disconnect() {
-	p.queue = p.queue[:0]
+	p.outbox.Clear()
 	if p.conn == nil {
 		return
 	}

@@ -1,6 +1,8 @@
 package paramserver
 
 import (
+	"sync"
+
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -41,10 +43,12 @@ func appendParts(parts [][]byte, e *codec.Encoded) [][]byte {
 
 // decoder decodes gradients with the job's codec.
 type decoder struct {
-	codec   codec.Codec
-	encoded codec.Encoded
-	parts   [][]byte
+	codec codec.Codec
+	parts [][]byte
 }
+
+// encodedPool holds the buffers of encoded gradients, so that only the connections that are being read have one.
+var encodedPool = sync.Pool{New: func() any { return new(codec.Encoded) }}
 
 // view returns the next n values without copying if they are unencoded and in shared memory, and nil otherwise. See
 // transport.Reader.View.
@@ -61,13 +65,16 @@ func (d *decoder) read(r *transport.Reader, c codec.Codec, dst []float32) error 
 	if c == codec.None {
 		return r.Part(wire.Bytes(dst))
 	}
-	d.encoded.Resize(c, len(dst))
-	d.parts = appendParts(d.parts[:0], &d.encoded)
+	encoded := encodedPool.Get().(*codec.Encoded)
+	defer encodedPool.Put(encoded)
+	encoded.Resize(c, len(dst))
+	d.parts = appendParts(d.parts[:0], encoded)
+	defer clear(d.parts)
 	for _, part := range d.parts {
 		if err := r.Part(part); err != nil {
 			return err
 		}
 	}
-	d.encoded.Decode(c, dst)
+	encoded.Decode(c, dst)
 	return nil
 }

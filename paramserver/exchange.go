@@ -28,6 +28,7 @@ type exchange struct {
 	counts        map[uint32]uint64 // filled by the server of partition 0
 	points        *[]Point          // likewise
 	digests       [][]sparse.Digest // filled for each partition
+	standIn       bool              // sets training.FlagStandIn
 	last          bool              // requests the final version, without staleness
 	lost          uint32            // number of rolled-back updates
 }
@@ -75,6 +76,9 @@ func (c *Client) query() worker.Query {
 	if x.last {
 		q.Flags = training.FlagLast
 	}
+	if x.standIn {
+		q.Flags = training.FlagStandIn
+	}
 	return q
 }
 
@@ -91,6 +95,9 @@ func (c *Client) exchange(x exchange) error {
 func (c *Client) run(kind worker.Kind) error {
 	if err := c.applyAssignment(); err != nil {
 		return err
+	}
+	for _, p := range c.peers {
+		p.reuseMemory()
 	}
 	c.contributions = c.contributions[:0]
 	for i := range c.current.contributions {
@@ -136,8 +143,7 @@ func (c *Client) applyActions() error {
 	}
 	for i := range c.out.Requests {
 		r := &c.out.Requests[i]
-		p := c.parts[r.Header.Partition].peer
-		p.queue = append(p.queue, *r)
+		c.parts[r.Header.Partition].peer.outbox.Add(*r)
 	}
 	return nil
 }
@@ -225,6 +231,7 @@ func (c *Client) transfer() error {
 	open := 0
 	for _, p := range c.peers {
 		p.pending = 0
+		p.outbox.Retain(c.worker)
 		p.clearInterrupt()
 	}
 	for i := range c.parts {
@@ -244,7 +251,7 @@ func (c *Client) transfer() error {
 	if c.newest.Load() != c.worker.Gang() {
 		return nil
 	}
-	if c.peers[0].memory != nil || !c.current.isLarge() {
+	if !slices.ContainsFunc(c.peers, (*peer).isRemote) || !c.current.isLarge() {
 		if decided := c.transferSequentially(); decided {
 			return context.Cause(c.ctx)
 		}
@@ -256,10 +263,16 @@ func (c *Client) transfer() error {
 // transferSequentially is the fast path of transfer. It reports whether no further I/O is needed before the next
 // decision.
 func (c *Client) transferSequentially() (decided bool) {
+	anyHeld := false
 	for _, p := range c.peers {
 		if p.pending > 0 && p.failingSince.IsZero() {
-			p.err = p.send(&c.current)
+			var held bool
+			held, p.err = p.send(&c.current)
+			anyHeld = anyHeld || held
 		}
+	}
+	if anyHeld { // A grant must not wait for another server's response.
+		return false
 	}
 	decided = true
 	for _, p := range slices.Backward(c.peers) { // When the last server responds the others usually have too, so this blocks only once.

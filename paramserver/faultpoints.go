@@ -17,6 +17,9 @@ func (s *host) handleWithFaults(p *partition, f *server.Frame, wakeups *wakeList
 	if h.Type == training.FramePull && !p.hasTables {
 		faults.At(fault.PullReceived, h.Version)
 	}
+	if h.Type == training.FrameOffer {
+		faults.At(fault.OfferReceived, h.Version)
+	}
 	if h.Type == training.FramePush {
 		p.mu.Lock()
 		last := completesStep(p.core, &h)

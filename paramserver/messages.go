@@ -21,23 +21,7 @@ import (
 func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 	h := r.Header
 	if r.Contribution >= 0 {
-		c := &x.contributions[r.Contribution]
-		if c.Control != nil { // It needs a separate frame so that the gradient can stay in shared memory.
-			control := h
-			control.Type = training.FrameControl
-			p.w.Frame(&control, c.Control.Encode(s.first, s.end))
-		}
-		p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
-		parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
-		h.Digest = digestOf(parts...)
-		if reuseKeys {
-			h.Flags |= training.FlagReuseKeys
-			p.payload.omitKeys()
-		}
-		if p.canShareRows() && p.payload.shareGradients(p.w) {
-			h.Flags |= training.FlagSharedRows
-		}
-		p.w.Frame(&h, p.payload.parts...)
+		p.writePush(x, r, s)
 		return
 	}
 	var payload [][]byte
@@ -65,6 +49,30 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		h.Lo, h.Hi, h.Records = x.part.shard, x.part.phase, x.part.round
 	}
 	p.w.Frame(&h, payload...)
+}
+
+// writePush buffers a push, or its offer.
+func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
+	h, c := r.Header, &x.contributions[r.Contribution]
+	p.payload.encoder.key.Stream = h.Version*uint64(p.assignment.GetReplicas()) + uint64(c.Lo)
+	parts, reuseKeys := p.payload.gradients(c, p.cfg.Dimensions, s)
+	if h.Digest = digestOf(parts...); h.Type == training.FrameOffer {
+		p.w.Frame(&h)
+		return
+	}
+	if c.Control != nil { // It needs a separate frame so that the gradient can stay in shared memory.
+		control := r.Header
+		control.Type = training.FrameControl
+		p.w.Frame(&control, c.Control.Encode(s.first, s.end))
+	}
+	if reuseKeys {
+		h.Flags |= training.FlagReuseKeys
+		p.payload.omitKeys()
+	}
+	if p.canShareRows() && p.payload.shareGradients(p.w) {
+		h.Flags |= training.FlagSharedRows
+	}
+	p.w.Frame(&h, p.payload.parts...)
 }
 
 // canShareRows reports whether rows can be passed by their shared memory location. Servers in a gang without copy lists
@@ -95,6 +103,9 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 	switch {
 	case h.Type == training.FrameRefused:
 		return p.readRefusal(h)
+	case h.Type == training.FrameGrant:
+		p.grant(h, x)
+		return p.r.Discard()
 	case h.Type == training.FrameGone:
 		return errors.Join(ErrGone, p.r.Discard())
 	case h.Type == training.FrameValues && x.request == training.FramePull:

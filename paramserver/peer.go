@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -47,8 +46,7 @@ type peer struct {
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
 
-	queue   []worker.Request // not sent yet
-	pending int              // queries without a response, sent or not
+	pending int // queries without a response, sent or not
 	out     worker.Out
 
 	startRound chan struct{} // starts a roundTrip on the peer's goroutine
@@ -60,18 +58,23 @@ type peer struct {
 	memory       *shm.Memory           // message buffer shared with a local server, or nil
 	vectors      *vectors              // the client's vectors, which a local server shares too
 	r            *transport.Reader
-	w            *transport.Writer
 	received     wire.Header
-	payload      payload
 	gotFrame     bool          // a frame other than the challenge arrived in this attempt
 	failingSince time.Time     // when the server stopped responding; zero while it is healthy
 	backoff      time.Duration // delay before the next attempt
-	sending      atomic.Bool   // a goroutine is writing to the connection, see attempt
+
+	writeMu  sync.Mutex // guards the fields below while two goroutines use the connection; see attempt
+	w        *transport.Writer
+	payload  payload
+	gate     gate
+	sending  []worker.Request
+	released chan struct{} // signals that the outbox may have more to send
 
 	mu          sync.Mutex // guards the fields below
-	interrupted bool       // the state machine must decide, so the user of the peer must return
-	waiting     bool       // blocked on a header, with a deadline on conn
-	dialing     bool       // dialing or backing off
+	outbox      worker.Outbox
+	interrupted bool // the state machine must decide, so the user of the peer must return
+	waiting     bool // blocked on a header, with a deadline on conn
+	dialing     bool // dialing or backing off
 }
 
 // partitionView is a client's view of a partition, with the state of its pending request.
@@ -97,6 +100,7 @@ type partitionView struct {
 
 func newPeer(c *Client, server *weirv1.Member) *peer {
 	p := &peer{client: c, cfg: c.cfg, server: server, vectors: c.vectors, startRound: make(chan struct{}, 1), done: make(chan struct{}, 1)}
+	p.released = make(chan struct{}, 1)
 	p.payload.encoder = encoder{codec: c.cfg.Codec, key: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	return p
@@ -152,7 +156,8 @@ func (p *peer) requeue(x *exchange) {
 	p.client.mu.Lock()
 	defer p.client.mu.Unlock()
 	p.client.worker.Next(&worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}, &p.out)
-	p.queue = append(p.queue[:0], p.out.Requests...)
+	p.outbox.Clear()
+	p.outbox.Add(p.out.Requests...)
 }
 
 // backOff sleeps before the next attempt. It returns false if the peer was interrupted.
@@ -168,30 +173,29 @@ func (p *peer) backOff() bool {
 	return true
 }
 
-// attempt sends the requests and reads the responses over one connection. For a large exchange it does both
-// concurrently, which keeps both directions and both ends busy (W1).
+// attempt sends the requests and reads the responses over one connection. It does both concurrently if requests are held
+// back, and for a large exchange, where that keeps both directions and both ends busy (W1).
 func (p *peer) attempt(x *exchange) error {
 	if err := p.connect(); err != nil {
 		return err
 	}
-	if len(p.queue) == 0 || p.memory != nil || !x.isLarge() {
-		if err := p.send(x); err != nil {
+	if p.outbox.Len() == 0 || p.memory != nil || !x.isLarge() {
+		if held, err := p.send(x); err != nil {
 			return err
+		} else if !held {
+			return p.receive(x, pingInterval)
 		}
-		return p.receive(x, pingInterval)
 	}
 	var sender sync.WaitGroup
 	var sendErr error
-	conn := p.conn
-	p.sending.Store(true)
+	conn, received := p.conn, make(chan struct{})
 	sender.Go(func() {
-		defer p.sending.Store(false)
-		if sendErr = p.send(x); sendErr != nil {
+		if sendErr = p.drain(x, received); sendErr != nil {
 			_ = conn.Close() // stops receive
 		}
 	})
 	err := p.receive(x, pingInterval)
-	if err != nil && !needsDecision(err) {
+	if close(received); err != nil && !needsDecision(err) {
 		_ = conn.Close() // stops send
 	}
 	sender.Wait()
@@ -199,6 +203,20 @@ func (p *peer) attempt(x *exchange) error {
 		return err
 	}
 	return cmp.Or(sendErr, err)
+}
+
+// drain sends the requests as they are released, until none is left or stop is closed.
+func (p *peer) drain(x *exchange, stop <-chan struct{}) error {
+	for {
+		if held, err := p.send(x); err != nil || !held {
+			return err
+		}
+		select {
+		case <-p.released:
+		case <-stop:
+			return nil
+		}
+	}
 }
 
 // needsDecision reports whether err calls for a decision of the state machine and leaves the connection usable.
@@ -217,48 +235,48 @@ var (
 	errInterrupted   = errors.New("interrupted by a state change")
 )
 
-// send writes the queued requests.
-func (p *peer) send(x *exchange) error {
-	if err := p.connect(); err != nil || len(p.queue) == 0 {
-		return err
+// send writes the requests that may be sent now, and reports whether others are held back.
+func (p *peer) send(x *exchange) (held bool, err error) {
+	if err := p.connect(); err != nil {
+		return false, err
+	}
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	p.mu.Lock()
+	p.gate = gate{p, x}
+	p.sending = p.outbox.Take(p.sending[:0], &p.gate)
+	held = p.outbox.Len() > 0
+	p.mu.Unlock()
+	if len(p.sending) == 0 {
+		return held, nil
 	}
 	p.payload.encoder.reset()
-	if p.memory != nil && p.numQueued() == p.pending {
-		p.w.Reuse() // All earlier requests are complete or went over another connection.
-	}
-	for i := range p.queue {
-		r := &p.queue[i]
-		s := p.find(&r.Header)
-		if s == nil {
-			continue // The request has since been sent to another server.
-		}
-		p.writeRequest(x, r, s)
+	for i := range p.sending {
+		r := &p.sending[i]
+		p.writeRequest(x, r, p.viewOf(r))
 		if p.w.Pending() < transport.PipelineBytes {
 			continue
 		}
 		if err := p.flush(); err != nil {
-			return err
+			return held, err
 		}
 	}
-	p.queue = p.queue[:0]
 	p.cfg.Faults.Pass()
 	if err := p.flush(); err != nil {
-		return err
+		return held, err
 	}
 	if len(x.contributions) > 0 {
 		p.cfg.Faults.At(fault.PushedHalf, x.version-1)
 	}
-	return nil
+	return held, nil
 }
 
-// numQueued returns the number of unsent queries that are still current.
-func (p *peer) numQueued() (n int) {
-	for i := range p.queue {
-		if r := &p.queue[i]; r.Contribution < 0 && p.find(&r.Header) != nil {
-			n++
-		}
+// reuseMemory frees the shared message buffer. Call it when all earlier requests are complete, or went over another
+// connection.
+func (p *peer) reuseMemory() {
+	if p.memory != nil {
+		p.w.Reuse()
 	}
-	return n
 }
 
 // flush writes the buffered frames. A write that blocks gets a deadline, because the server may have stopped reading.
@@ -334,21 +352,27 @@ func (p *peer) readHeader(timeout time.Duration) error {
 			return errInterrupted
 		case timeout < pingInterval:
 			return errNoResponseYet
-		case p.sending.Load(): // The server may respond only after it has read everything, and flush has a deadline.
-		case silence >= 2*silenceTimeout:
-			return errSilent
-		default:
-			if silence > 0 {
-				p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silence))
-			}
-			silence += timeout
-			ping := p.header(training.FramePing)
-			p.w.Frame(&ping, nil)
-			if err := p.flush(); err != nil {
+		case p.writeMu.TryLock(): // During a write the server may be silent until it has read everything, and flush has a deadline.
+			err := p.ping(silence)
+			if p.writeMu.Unlock(); err != nil {
 				return err
 			}
+			silence += timeout
 		}
 	}
+}
+
+// ping probes a server that has not responded to earlier pings for the given time.
+func (p *peer) ping(silence time.Duration) error {
+	if silence >= 2*silenceTimeout {
+		return errSilent
+	}
+	if silence > 0 {
+		p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silence))
+	}
+	ping := p.header(training.FramePing)
+	p.w.Frame(&ping, nil)
+	return p.flush()
 }
 
 // injectLinkStall injects a one-way link failure. It returns when the fault ends or the next read would fail.

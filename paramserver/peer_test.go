@@ -94,8 +94,8 @@ func TestRequestsStayWithTheirServer(t *testing.T) {
 		}
 		p := c.parts[1].peer
 		p.requeue(&c.current)
-		if len(p.queue) != 1 || p.queue[0].To != otherTask {
-			t.Errorf("requests for the second server: %+v", p.queue)
+		if queued := p.outbox.Take(nil, &gate{p, &c.current}); len(queued) != 1 || queued[0].To != otherTask {
+			t.Errorf("requests for the second server: %+v", queued)
 		}
 	})
 }

@@ -14,12 +14,14 @@ func (p *peer) begin(x *exchange) {
 	for i := range p.views {
 		p.views[i].responded = false
 	}
+	p.reuseMemory()
 	p.queuePending(x)
 }
 
 // queuePending queues a request for every view that has no response yet.
 func (p *peer) queuePending(x *exchange) {
-	p.queue, p.pending = p.queue[:0], 0
+	p.outbox.Clear()
+	p.pending = 0
 	for i := range p.views {
 		s := &p.views[i]
 		if s.responded {
@@ -28,7 +30,7 @@ func (p *peer) queuePending(x *exchange) {
 		h := p.header(x.request)
 		s.request++
 		h.Request, h.Version, h.Partition = s.request, x.version, s.partition
-		p.queue = append(p.queue, worker.Request{To: p.server.GetTaskId(), Header: h, Contribution: -1})
+		p.outbox.Add(worker.Request{To: p.server.GetTaskId(), Header: h, Contribution: -1})
 		p.pending++
 	}
 }
@@ -52,6 +54,14 @@ func (p *peer) find(h *wire.Header) *partitionView {
 		}
 	}
 	return nil
+}
+
+// viewOf returns the view that an unsent request belongs to.
+func (p *peer) viewOf(r *worker.Request) *partitionView {
+	if p.client != nil {
+		return &p.client.parts[r.Header.Partition]
+	}
+	return p.find(&r.Header)
 }
 
 // completeRequest records a response whose payload has been read.

@@ -142,7 +142,7 @@ func (r *reader) handshake() (nonce, hello []byte, err error) {
 	}
 	nonce = make([]byte, wire.NonceBytes)
 	rand.Read(nonce) // never returns an error
-	r.conn.out.Frame(&wire.Header{Type: training.FrameChallenge}, nonce)
+	r.conn.out.Frame(&wire.Header{Type: training.FrameChallenge, Flags: training.FlagAdmits}, nonce)
 	if err := r.conn.out.Flush(); err != nil {
 		return nil, nil, err
 	}

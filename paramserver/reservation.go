@@ -6,6 +6,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
+	"github.com/weir-ml/weir/training/server"
 )
 
 // reservationError ends a server so that the leader starts it again with this many bytes of memory.
@@ -15,15 +17,41 @@ func (e reservationError) Error() string {
 	return fmt.Sprintf("the model needs about %d MiB of memory, so the server asks to be restarted with more", e>>20)
 }
 
-// checkReservation returns a reservationError if the server has the default memory, and its dense parameters need more.
+// checkReservation compares a server's memory with what its dense parameters need. It returns a reservationError if the
+// server has the default memory and needs more, and refuses a job that cannot fit a fixed amount.
 func checkReservation(task *weirv1.TaskSpec, job *training.Spec) error {
-	// A value has two versions, the optimizer's state and gradients in flight, and is copied for checkpoints.
-	const overhead, bytesPerValue = 64 << 20, 32
-	servers := max(job.Config.Servers, 1)
-	copies := min(cmp.Or(job.Config.Copies, 2), servers) // See training.DesiredCopies.
-	needed := overhead + bytesPerValue*uint64(job.Model.NumParameters())*uint64(copies)/uint64(servers)
-	if task.GetMemoryGrows() && needed > task.GetResources().GetMemoryBytes() {
-		return reservationError(needed)
+	has := task.GetResources().GetMemoryBytes()
+	least, enough := memoryNeeds(job)
+	switch {
+	case task.GetMemoryGrows() && has < enough:
+		return reservationError(enough)
+	case has > 0 && has < least:
+		return permanentError{fmt.Errorf("a parameter server has %d MiB of memory, but needs about %d MiB for its share of %d parameters; "+
+			"raise 'memory' in 'server_resources', or use more 'servers' and 'partitions'", has>>20, enough>>20+1, job.Model.NumParameters())}
 	}
 	return nil
+}
+
+// memoryNeeds returns the bytes below which the fullest server cannot train even without backups, and the bytes that
+// suffice whichever nodes the workers run on.
+func memoryNeeds(job *training.Spec) (least, enough uint64) {
+	const (
+		overhead      = 64 << 20
+		perConnection = 256 << 10
+		// A value has two versions, the optimizer's state and two gradients in flight, and is copied for checkpoints.
+		perValue = 8
+	)
+	c := &job.Config
+	servers, partitions := max(c.Servers, 1), max(c.Partitions, 1)
+	copies := min(cmp.Or(c.Copies, 2), servers) // See training.DesiredCopies.
+	share := func(copies int) uint64 {
+		return 4 * uint64(job.Model.NumParameters()) * uint64((copies*partitions+servers-1)/servers) / uint64(partitions)
+	}
+	senders := c.Workers
+	if job.Codec != codec.None {
+		senders = c.Replicas
+	}
+	gradients := max(min(senders, server.MaxGradients(c.Replicas))-2, 0)
+	least = uint64(2+job.Optimizer.Slots()) * share(1)
+	return least, overhead + perValue*share(copies) + uint64(gradients)*share(1) + perConnection*uint64(max(c.Workers-8, 0))
 }

@@ -62,6 +62,12 @@ const (
 	FrameUpdateControl                         // primary: payload is the control of the update to Version
 )
 
+// Frames for admission (C7). Workers send them only to a server whose challenge has FlagAdmits.
+const (
+	FrameOffer wire.Type = 0x80 + iota // worker: the header of a push that waits for room
+	FrameGrant                         // server: the push of the replicas [Lo, Hi) may follow
+)
+
 // Replication frames, from server to server. Version is a position in the partition's update stream: the version that
 // an update produces or, in ssp and async, the number of updates so far.
 const (
@@ -96,4 +102,11 @@ const (
 	// FlagSharedRows marks a push or pull whose rows are in shared memory. The frame carries their addresses instead of
 	// their values (W2).
 	FlagSharedRows = 32
+	// FlagAdmits marks the challenge of a server that handles FrameOffer.
+	FlagAdmits = 64
+	// FlagStandIn marks an offer on behalf of a slow or lost worker. On FrameMissing it omits the replicas whose offers
+	// wait for room (AS5).
+	FlagStandIn = 128
+	// FlagDuplicate marks a FrameGrant for a push that must be omitted, because the partition has those replicas.
+	FlagDuplicate = 256
 )

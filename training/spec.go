@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
@@ -133,7 +134,7 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 		VerifyVersions: s.Config.VerifyVersions,
 	}
 	if s.Trees != nil {
-		cfg.Reducer, cfg.Averages = s.Trees.search, 0
+		cfg.Reducer, cfg.Merger, cfg.Averages = s.Trees.search, boost.Merge, 0
 	}
 	return cfg
 }

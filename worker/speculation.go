@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -37,8 +38,9 @@ type speculator struct {
 	mu      sync.Mutex // guards the fields below
 	waiting bool       // the worker is waiting for others in the step that starts from version
 	version uint64
-	freeze  bool     // whether replica 0 requests a checkpoint in that step
-	adopted []uint32 // replicas of lost workers, which are computed without delay
+	freeze  bool          // whether replica 0 requests a checkpoint in that step
+	delay   time.Duration // after which stragglers are computed in that step; 0 means never
+	adopted []uint32      // replicas of lost workers, which are computed without delay
 
 	leadVersion atomic.Uint64 // last version for which this speculator computed replica 0
 }
@@ -94,13 +96,13 @@ func (sp *speculator) beginWait(version uint64, freeze bool, computeTime time.Du
 		return
 	}
 	sp.mu.Lock()
-	sp.waiting, sp.version, sp.freeze = true, version, freeze
-	adopted := len(sp.adopted) > 0
-	sp.mu.Unlock()
-	if adopted {
+	defer sp.mu.Unlock()
+	sp.waiting, sp.version, sp.freeze, sp.delay = true, version, freeze, 0
+	if len(sp.adopted) > 0 {
 		sp.wake()
 	} else if sp.factor > 0 && computeTime != noSpeculation {
-		sp.timer.Reset(max(time.Duration(sp.factor*float64(computeTime)), minSpeculationDelay))
+		sp.delay = max(time.Duration(sp.factor*float64(computeTime)), minSpeculationDelay)
+		sp.timer.Reset(sp.delay)
 	}
 }
 
@@ -143,6 +145,11 @@ func (sp *speculator) run(ctx context.Context) {
 		if err := sp.computeMissing(client, version, freeze, adopted); err != nil && !errors.Is(err, paramserver.ErrGone) {
 			return
 		}
+		sp.mu.Lock()
+		if sp.waiting && sp.version == version && sp.delay > 0 { // A worker that waited for room may yet become a straggler.
+			sp.timer.Reset(sp.delay)
+		}
+		sp.mu.Unlock()
 	}
 }
 
@@ -150,15 +157,20 @@ func (sp *speculator) run(ctx context.Context) {
 // empty, it computes only those replicas.
 func (sp *speculator) computeMissing(client *paramserver.Client, version uint64, freeze bool, adopted []uint32) error {
 	t := sp.trainer
-	parameters := make([]float32, t.model.NumParameters())
+	var parameters []float32
+	findMissing := client.Stragglers
+	if len(adopted) > 0 {
+		findMissing = client.Missing // A server may still have the offers of the lost worker.
+	}
 	for {
-		missing, err := client.Missing(version)
+		missing, err := findMissing(version)
 		if len(adopted) > 0 {
 			missing = slices.DeleteFunc(missing, func(replica uint32) bool { return !slices.Contains(adopted, replica) })
 		}
 		if err != nil || len(missing) == 0 {
 			return err
 		}
+		parameters = sparse.Resize(parameters, t.model.NumParameters())
 		index := missing[sp.offset%len(missing)]
 		s := newReplicaSet(&t.objective, []uint32{index})
 		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil || s.starved { // A stream has moved on.

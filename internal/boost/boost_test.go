@@ -98,6 +98,9 @@ func (j *job) search(t testing.TB, partitions int) (candidates []float32) {
 		for _, r := range j.replicas {
 			payloads = append(payloads, r.Payload(nil, p, partitions))
 		}
+		if n := len(payloads); n > 2 { // A server adds some payloads before the step is complete.
+			payloads = append(payloads[:n/2], must(Merge(nil, payloads[n/2:])))
+		}
 		dst := make([]float32, CandidatesLen(j.problem.config.Classes))
 		check(t, Search(dst, payloads))
 		candidates = append(candidates, dst...)
@@ -353,6 +356,9 @@ func FuzzSearch(f *testing.F) {
 		damaged[at%uint(len(payload))] = word
 		damaged = damaged[:len(payload)-int(cut%uint(len(payload)))]
 		dst := make([]float32, CandidatesLen(0))
+		if merged, err := Merge(nil, [][]int64{damaged}); err == nil && !slices.Equal(merged, damaged) {
+			t.Error("merging one payload changed it")
+		}
 		if Search(dst, [][]int64{damaged}) == nil && !kernel.Finite(dst) {
 			t.Errorf("the candidates are not finite: %v", dst)
 		}

@@ -65,22 +65,9 @@ var errPayload = errors.New("trees: the histograms of a step are malformed, or t
 // modifies them, and returns an error if they are malformed.
 func Search(dst []float32, payloads [][]int64) error {
 	clear(dst)
-	if len(payloads) == 0 {
-		return errPayload
-	}
-	var training, validation lossSum
-	s := searcher{rest: make([][]int64, len(payloads))}
-	for i, p := range payloads {
-		if len(p) < headerWords+6 || !slices.Equal(p[:headerWords], payloads[0][:headerWords]) {
-			return errPayload
-		}
-		p = p[headerWords:]
-		training = lossSum{training.high + p[0], training.low + p[1], training.weight + p[2]}
-		validation = lossSum{validation.high + p[3], validation.low + p[4], validation.weight + p[5]}
-		s.rest[i] = p[6:]
-	}
-	s.searchSettings = decodeSettings(payloads[0])
-	if s.slots < 0 || s.slots >= len(dst)/RecordWidth {
+	var s searcher
+	training, validation, ok := s.open(payloads)
+	if !ok || s.slots >= len(dst)/RecordWidth {
 		return errPayload
 	}
 	dst[0], dst[3], dst[4] = lossRecord, training.mean(), validation.mean()
@@ -89,11 +76,46 @@ func Search(dst []float32, payloads [][]int64) error {
 			return errPayload
 		}
 	}
-	if slices.ContainsFunc(s.rest, func(p []int64) bool { return len(p) > 0 }) ||
-		slices.ContainsFunc(dst, func(x float32) bool { return x-x != 0 }) {
+	if s.hasRest() || slices.ContainsFunc(dst, func(x float32) bool { return x-x != 0 }) {
 		return errPayload
 	}
 	return nil
+}
+
+// Merge appends to dst the sum of some payloads, which can replace them in Search.
+func Merge(dst []int64, payloads [][]int64) ([]int64, error) {
+	var s searcher
+	training, validation, ok := s.open(payloads)
+	if !ok {
+		return nil, errPayload
+	}
+	dst = append(dst, payloads[0][:headerWords]...)
+	dst = append(dst, training.high, training.low, training.weight, validation.high, validation.low, validation.weight)
+	histograms := s.features
+	if s.quantile != 0 {
+		histograms = 1
+	}
+	for range s.slots {
+		rows, spread, ok := s.readSlot()
+		if !ok {
+			return nil, errPayload
+		}
+		dst = append(dst, rows, spread.high, spread.low, spread.h)
+		for range histograms {
+			tag, entries, ok := s.readHistogram()
+			if !ok {
+				return nil, errPayload
+			}
+			dst = append(dst, tag, int64(s.used[0]), int64(s.used[1]), int64(s.used[2]), int64(s.used[3]))
+			for _, e := range entries {
+				dst = append(dst, e.g, e.h)
+			}
+		}
+	}
+	if s.hasRest() {
+		return nil, errPayload
+	}
+	return dst, nil
 }
 
 // sums is the sum of the fixed-point gradients and Hessians of some rows.
@@ -127,15 +149,45 @@ type searcher struct {
 	penalty float64
 }
 
-func (s *searcher) searchSlot(record []float32, random stream) (ok bool) {
-	var rows int64
-	var spread squares
+// open reads the headers of the payloads, and sums their losses.
+func (s *searcher) open(payloads [][]int64) (training, validation lossSum, ok bool) {
+	if len(payloads) == 0 {
+		return training, validation, false
+	}
+	s.rest = make([][]int64, len(payloads))
+	for i, p := range payloads {
+		if len(p) < headerWords+6 || !slices.Equal(p[:headerWords], payloads[0][:headerWords]) {
+			return training, validation, false
+		}
+		p = p[headerWords:]
+		training = lossSum{training.high + p[0], training.low + p[1], training.weight + p[2]}
+		validation = lossSum{validation.high + p[3], validation.low + p[4], validation.weight + p[5]}
+		s.rest[i] = p[6:]
+	}
+	s.searchSettings = decodeSettings(payloads[0])
+	return training, validation, s.slots >= 0
+}
+
+func (s *searcher) hasRest() bool {
+	return slices.ContainsFunc(s.rest, func(p []int64) bool { return len(p) > 0 })
+}
+
+// readSlot sums the words that precede the histograms of the next slot.
+func (s *searcher) readSlot() (rows int64, spread squares, ok bool) {
 	for i, p := range s.rest {
 		if len(p) < 4 {
-			return false
+			return 0, spread, false
 		}
 		rows, s.rest[i] = rows+p[0], p[4:]
 		spread = squares{spread.high + p[1], spread.low + p[2], spread.h + p[3]}
+	}
+	return rows, spread, true
+}
+
+func (s *searcher) searchSlot(record []float32, random stream) bool {
+	rows, spread, ok := s.readSlot()
+	if !ok {
+		return false
 	}
 	s.noise = spread.variance()
 	if s.quantile != 0 {

@@ -17,6 +17,7 @@ const (
 	PeerConnected      Point = "peer-connected"
 	PullReceived       Point = "pull-received"
 	Pulled             Point = "pulled"
+	OfferReceived      Point = "offer-received"
 	PushPlaced         Point = "push-placed"
 	PushReceived       Point = "push-received"
 	PushCounted        Point = "push-counted"
@@ -68,6 +69,7 @@ const (
 	VersionRead      Point = "version-read"
 	Computed         Point = "computed"
 	Pushing          Point = "pushing"
+	Granted          Point = "granted"
 	PushedHalf       Point = "pushed-half"
 	Pushed           Point = "pushed"
 	AnsweredHalf     Point = "answered-half"
@@ -155,6 +157,7 @@ const InCommands = "commands"
 const (
 	copies            = "with copies"
 	onlySparse        = "with categories"
+	onlyAdmitted      = "with more than 8 large gradients per step"
 	onlyClipped       = "with clip_norm or skip-step"
 	onlyModelParallel = "with model_parallel"
 )
@@ -172,6 +175,7 @@ var points = []PointInfo{
 	{PeerConnected, []Role{Server}, "completed the handshake with a worker or another server", ""},
 	{PullReceived, []Role{Server}, "received a pull request for parameters", ""},
 	{Pulled, []Role{Server}, "responded to a pull", ""},
+	{OfferReceived, []Role{Server}, "received a request for room for a gradient, but has not granted it", onlyAdmitted},
 	{PushPlaced, []Role{Server}, "reserved a buffer for a gradient, but has not read it", ""},
 	{PushReceived, []Role{Server}, "received a whole gradient, but has not accumulated it", ""},
 	{PushCounted, []Role{Server}, "accumulated a gradient that is not the last of the step", ""},
@@ -219,6 +223,7 @@ var points = []PointInfo{
 	{VersionRead, []Role{Worker}, "read its starting parameters", ""},
 	{Computed, []Role{Worker}, "computed its gradients, but has not sent them", ""},
 	{Pushing, []Role{Worker}, "is about to send its gradients", ""},
+	{Granted, []Role{Worker}, "was granted room for a gradient, but has not sent it", onlyAdmitted},
 	{PushedHalf, []Role{Worker}, "sent its gradients to some servers", ""},
 	{Pushed, []Role{Worker}, "sent all its gradients, but has no response yet", ""},
 	{AnsweredHalf, []Role{Worker}, "received new parameters from some servers", ""},

@@ -146,6 +146,8 @@ type ClientConn struct {
 	Reader *Reader
 	// Nonce is the nonce of the server's challenge.
 	Nonce []byte
+	// Flags are the flags of that challenge.
+	Flags uint16
 
 	stopAutoClose func() bool // cancels the automatic Close when the context is done
 }
@@ -246,7 +248,7 @@ func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*
 		err = fmt.Errorf("%w: the peer sent no authentication challenge", wire.ErrCorrupt)
 	}
 	if err == nil {
-		err = c.Reader.Payload(c.Nonce)
+		c.Flags, err = h.Flags, c.Reader.Payload(c.Nonce)
 	}
 	if err != nil {
 		c.abandon()

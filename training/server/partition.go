@@ -33,6 +33,9 @@ type Config struct {
 	Shard   shard.Config
 	// Staleness is the number of versions that a pull may lag in ssp and async.
 	Staleness uint64
+	// Window is the number of gradients that may be granted or held ahead of the first missing replica (C7); 0 means
+	// defaultWindow.
+	Window int
 	// PointEvery is the number of versions between points of the loss curve; 0 records none.
 	PointEvery uint64
 	// Now returns the timestamp for those points.
@@ -55,6 +58,7 @@ type Partition struct {
 	points      []Point
 
 	// Primary state.
+	admission     admission
 	reduced       shard.Update // update that waits for the global norm
 	awaitingNorm  bool         // whether reduced is valid
 	norm          norm         // of the latest update
@@ -206,6 +210,7 @@ type request struct {
 // New returns a partition with the given state, which is nil for a copy that will receive a snapshot.
 func New(cfg Config, state *shard.Partition) *Partition {
 	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lostUpdates: make(map[string]uint64)}
+	p.admission = newAdmission(&cfg)
 	p.blocks.send = func(first int, sum []float32) { p.broadcastSum(p.blocks.version, first, sum, p.blocks.out) }
 	return p
 }
@@ -276,9 +281,20 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 	if err := p.CatchUp(out); err != nil {
 		return err
 	}
-	switch h.Type {
+	p.admission.observe(f.From, h)
+	if err := p.serve(f, out); err != nil {
+		return err
+	}
+	return p.admit(out)
+}
+
+// serve handles a frame that has passed the fence.
+func (p *Partition) serve(f *Frame, out *Out) error {
+	switch h := &f.Header; h.Type {
 	case training.FramePush:
 		return p.push(f, out)
+	case training.FrameOffer:
+		return p.enqueue(f)
 	case training.FramePull, training.FrameFrozen, training.FrameNewest, training.FrameMarks:
 		if h.Flags&training.FlagLast != 0 {
 			p.checkpointLast(h.Version, out)
@@ -300,7 +316,7 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 			p.reply(f, out, wire.Header{Type: training.FrameGone, Version: h.Version}, nil)
 		}
 	case training.FrameMissing:
-		p.reply(f, out, wire.Header{Type: training.FrameMissingReply}, wire.Bytes(p.state.Missing(h.Version)))
+		p.reply(f, out, wire.Header{Type: training.FrameMissingReply}, wire.Bytes(p.missing(h)))
 	case training.FrameRead:
 		return p.read(f, out)
 	case training.FrameCounts:
@@ -361,10 +377,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		}
 	}
 	c := shard.Contribution{
-		Name: shard.Name{
-			Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest, Source: f.Task,
-		},
-		Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
+		Name: nameOf(f), Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
 		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
 		Integers: payload.Integers,
 	}
@@ -397,6 +410,12 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		return nil
 	}
 	return p.apply(&u, out)
+}
+
+// nameOf returns the name of the contribution in a push or an offer.
+func nameOf(f *Frame) shard.Name {
+	h := &f.Header
+	return shard.Name{Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest, Source: f.Task}
 }
 
 // keepRows copies the row gradients of an update that outlives the call. An update with a single contribution aliases
@@ -512,8 +531,11 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	}
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
+	if !planted.Is(planted.GrantLeaks) {
+		p.admission.forget(func(o *offer) bool { return o.from == peer })
+	}
 	if peer != p.source {
-		return nil
+		return p.admit(out)
 	}
 	p.source = 0
 	return p.finishHandOver(out)

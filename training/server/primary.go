@@ -59,6 +59,14 @@ func (p *Partition) WaitsFor(task string) bool {
 // Assign adopts a new copy list. strict is set for gangs without replication, in which every assignment invalidates all
 // pending requests.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
+	p.admission.grants = p.admission.grants[:0] // The assignment may have replaced a frozen worker that holds one.
+	if err := p.adopt(copies, strict, out); err != nil {
+		return err
+	}
+	return p.admit(out)
+}
+
+func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 	wasPrimary, changed, oldPrimary := p.Leads(), p.copies.Fence != copies.Fence, p.copies.Primary()
 	moved := copies.Moved(&p.copies)
 	if p.drainingFrom != "" && !changed {
@@ -88,6 +96,7 @@ func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error 
 		}
 		clear(p.waiting)
 		p.waiting = p.waiting[:0]
+		p.refuseOffers(out)
 	}
 	switch {
 	case !copies.Has(p.cfg.Task):

@@ -15,9 +15,7 @@ const blockValues = 4096
 func (p *Partition) Sum(u *Update) {
 	u.Gradient = p.Buffer()
 	p.sum = u.Gradient
-	for first := 0; first < len(u.Gradient); first += blockValues {
-		p.adder.add(p.contributions, u.Gradient[first:min(first+blockValues, len(u.Gradient))], first)
-	}
+	p.adder.addAll(p.contributions, u.Gradient)
 }
 
 // advance sets next to the current parameters with the update applied.
@@ -111,12 +109,19 @@ type adder struct {
 	blocks        [][]float32    // scratch for the sums of subtrees, by depth
 }
 
-// add sets sum to the total of the contributions from offset first. They must be in ascending order and cover all
-// replicas.
+// addAll is add for whole gradients.
+func (a *adder) addAll(contributions []Contribution, sum []float32) {
+	for first := 0; first < len(sum); first += blockValues {
+		a.add(contributions, sum[first:min(first+blockValues, len(sum))], first)
+	}
+}
+
+// add sets sum to the total of the contributions from offset first. They must be in ascending order and cover a
+// subtree.
 func (a *adder) add(contributions []Contribution, sum []float32, first int) {
 	last := &contributions[len(contributions)-1]
 	a.contributions, a.offset = contributions, first
-	a.subtree(Subtree{0, last.Hi}, sum, 1)
+	a.subtree(Subtree{contributions[0].Lo, last.Hi}, sum, 1)
 }
 
 // subtree sets sum to the total of s.

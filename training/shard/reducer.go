@@ -7,19 +7,36 @@ import "fmt"
 // The result must not depend on how the replicas are grouped into contributions. It may modify the integers.
 type Reducer func(dst []float32, integers [][]int64) error
 
+// Merger appends to dst the integers of one contribution that gives the same result as several.
+type Merger func(dst []int64, integers [][]int64) ([]int64, error)
+
 // Combine computes u.Gradient with the Reducer, for the update that Reduce has just returned. An error wraps
 // ErrMismatch, because the workers disagree about what the step computes.
 func (p *Partition) Combine(u *Update) error {
-	p.integers = p.integers[:0]
-	for i := range p.contributions {
-		p.integers = append(p.integers, p.contributions[i].Integers)
-	}
 	u.Gradient = p.Buffer()
 	p.sum = u.Gradient
-	if err := p.cfg.Reducer(u.Gradient, p.integers); err != nil {
-		return fmt.Errorf("training step %d, partition %d: %w: %w", p.current.Version, p.cfg.Partition, ErrMismatch, err)
+	return p.asMismatch(p.cfg.Reducer(u.Gradient, p.integersOf(p.contributions)))
+}
+
+// mergeIntegers returns the integers of a contribution that stands for parts.
+func (p *Partition) mergeIntegers(parts []Contribution) ([]int64, error) {
+	sum, err := p.cfg.Merger(p.IntegerBuffer()[:0], p.integersOf(parts))
+	return sum, p.asMismatch(err)
+}
+
+func (p *Partition) integersOf(contributions []Contribution) [][]int64 {
+	p.integers = p.integers[:0]
+	for i := range contributions {
+		p.integers = append(p.integers, contributions[i].Integers)
 	}
-	return nil
+	return p.integers
+}
+
+func (p *Partition) asMismatch(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("training step %d, partition %d: %w: %w", p.current.Version, p.cfg.Partition, ErrMismatch, err)
 }
 
 // assign sets next to the result of the Reducer.

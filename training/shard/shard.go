@@ -3,9 +3,9 @@
 // and its only I/O goes through a File. Start with Partition.
 //
 // Training step t reads version t and produces version t+1 in three phases. Add accepts contributions, which are
-// gradient sums identified by their subtree of replicas, in any order and grouping. When all replicas are covered,
-// Reduce adds them along the fixed tree. Apply produces the next version from the resulting update, deterministically,
-// so all copies that apply the same updates are identical at every version.
+// gradient sums identified by their subtree of replicas, in any order and grouping, and adds siblings of the fixed tree.
+// When all replicas are covered, Reduce adds the rest. Apply produces the next version from the resulting update,
+// deterministically, so all copies that apply the same updates are identical at every version.
 //
 // training/DESIGN.md and the DESIGN.md of this package define the rules that comments cite, such as rules C2 and S2.
 package shard
@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/training/optim"
@@ -53,6 +52,8 @@ type Config struct {
 	Optimizer optim.Optimizer
 	// Reducer is nil unless the job trains trees.
 	Reducer Reducer
+	// Merger adds contributions for the Reducer before their step is complete. If it is nil, all of them are kept.
+	Merger Merger
 	// Tables are the embedding tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
@@ -130,6 +131,9 @@ type Contribution struct {
 	Control *optim.Control
 }
 
+// UsesMemory reports whether the partition needs buffers to hold c, because not all of it can stay with the sender.
+func (c *Contribution) UsesMemory() bool { return !c.Borrowed || c.Release == nil || len(c.Tables) > 0 }
+
 // reject releases the borrowed gradient of an invalid contribution. Its buffers have the wrong shape and are not
 // recycled.
 func (c *Contribution) reject() {
@@ -187,7 +191,8 @@ type Partition struct {
 	current   *Values
 	previous  *Values // nil once it is retired (P3)
 
-	contributions []Contribution // accepted for the step in progress; disjoint
+	contributions []Contribution // accepted for the step in progress, or sums of them; disjoint and ascending
+	names         []Name         // the accepted contributions as they arrived
 	numLeaves     int            // number of replicas that they cover
 	reduced       bool           // the step in progress only awaits Apply
 	last          []Name         // contributions of the last reduced step, to check duplicates against
@@ -312,180 +317,6 @@ func (p *Partition) Buffer() []float32 {
 
 // Recycle returns an unused gradient buffer to the pool.
 func (p *Partition) Recycle(gradient []float32) { p.free = append(p.free, gradient) }
-
-// Add accepts a contribution and reports whether the step is complete, so that Reduce can follow. A duplicate is
-// dropped without an error (C2). ErrMismatch and ErrNotFinite must fail the job; any other error means that the
-// contribution is invalid here.
-func (p *Partition) Add(c Contribution) (complete bool, err error) {
-	if err := p.check(&c); err != nil {
-		c.reject()
-		return false, fmt.Errorf("partition %d: %w", p.cfg.Partition, err)
-	}
-	switch version := p.current.Version; {
-	case c.Step > version:
-		p.Drop(&c)
-		return false, fmt.Errorf("partition %d: received a gradient for step %d, but the latest step is %d: %w", p.cfg.Partition, c.Step, version, ErrNotYet)
-	case c.Step < version:
-		defer p.Drop(&c)
-		if c.Step+1 == version && !p.reduced {
-			return false, p.compare(c, p.last...)
-		}
-		return false, nil
-	case p.reduced:
-		defer p.Drop(&c)
-		return false, p.compare(c, p.last...)
-	}
-	keep, err := p.admit(c)
-	if err != nil || !keep {
-		p.Drop(&c)
-		return false, err
-	}
-	// A contributor to step t has pulled version t from every partition, so version t-1 can be retired (P3).
-	if p.previous != nil {
-		p.old, p.previous = append(p.old, p.previous), nil
-	}
-	p.numLeaves += c.numLeaves()
-	complete = p.numLeaves == p.cfg.Replicas
-	if !complete {
-		p.copyBorrowed(&c)
-	}
-	p.contributions = append(p.contributions, c)
-	return complete, nil
-}
-
-// check validates a contribution against the configuration.
-func (p *Partition) check(c *Contribution) error {
-	if !c.isNode(p.cfg.Replicas) {
-		return fmt.Errorf("invalid replica range [%d, %d): not a subtree of the reduction tree for %d replicas", c.Lo, c.Hi, p.cfg.Replicas)
-	}
-	if p.cfg.Reducer == nil && len(c.Gradient) != p.Len() {
-		return fmt.Errorf("the gradient has %d values, expected %d", len(c.Gradient), p.Len())
-	}
-	return p.checkTables(c.Tables)
-}
-
-// admit applies rule C2: a contribution that is already covered is dropped, and one that strictly contains accepted
-// contributions replaces them.
-func (p *Partition) admit(c Contribution) (keep bool, err error) {
-	for _, accepted := range p.contributions {
-		if accepted.contains(c.Subtree) {
-			return false, p.compare(c, accepted.Name)
-		}
-	}
-	if !p.cfg.Guard.SkipNonFinite && !p.finite(&c) {
-		return false, notFinite(&c, p.cfg.Partition)
-	}
-	kept := p.contributions[:0]
-	for _, accepted := range p.contributions {
-		if c.contains(accepted.Subtree) {
-			p.numLeaves -= accepted.numLeaves()
-			p.Drop(&accepted)
-			continue
-		}
-		kept = append(kept, accepted)
-	}
-	p.contributions = kept
-	return true, nil
-}
-
-func notFinite(c *Contribution, partition int) error {
-	return fmt.Errorf("%v, training step %d, partition %d: %w; the learning rate may be too high, or the data may contain extreme values",
-		c.Subtree, c.Step, partition, ErrNotFinite)
-}
-
-// compare returns ErrMismatch if an accepted contribution has the same subtree as c but different contents.
-func (p *Partition) compare(c Contribution, accepted ...Name) error {
-	if p.cfg.Nondeterministic {
-		return nil
-	}
-	for _, a := range accepted {
-		same := c.Digest == a.Digest && c.Records == a.Records && math.Float64bits(c.Loss) == math.Float64bits(a.Loss)
-		if c.Subtree == a.Subtree && !same {
-			return fmt.Errorf("%v, training step %d, partition %d: %w: task %s computed checksum %016x, but task %s computed %016x; one of the nodes has faulty memory or a faulty CPU",
-				c.Subtree, c.Step, p.cfg.Partition, ErrMismatch, a.Source, a.Digest, c.Source, c.Digest)
-		}
-	}
-	return nil
-}
-
-// Reduce returns the update of a complete step, summed along the fixed tree. The dense gradient is summed later; see
-// Update.Gradient. Apply releases the contributions' memory.
-func (p *Partition) Reduce() Update {
-	if p.numLeaves != p.cfg.Replicas {
-		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.numLeaves, p.cfg.Replicas))
-	}
-	u := Update{Version: p.current.Version + 1, numAverages: p.cfg.Averages}
-	slices.SortFunc(p.contributions, func(a, b Contribution) int { return a.Lo - b.Lo })
-	p.last = p.last[:0]
-	for _, c := range p.contributions {
-		p.last = append(p.last, c.Name)
-		u.Freeze = u.Freeze || c.Freeze && c.Lo == 0
-	}
-	u.Contributions = p.last
-	sum := Fold(Subtree{0, p.cfg.Replicas}, p.find, func(left, right Contribution) Contribution {
-		left.Tables = p.merge(left.Tables, right.Tables)
-		left.Control = optim.Merge(left.Control, right.Control)
-		left.Records += right.Records
-		left.Loss += right.Loss
-		return left
-	})
-	u.Tables, u.Records, u.Loss, u.Control = sum.Tables, sum.Records, sum.Loss, sum.Control
-	p.reduced = true
-	return u
-}
-
-// resetStep releases the contributions and buffers of the step in progress.
-func (p *Partition) resetStep() {
-	for i := range p.contributions {
-		p.Drop(&p.contributions[i])
-	}
-	if p.sum != nil {
-		p.Recycle(p.sum)
-		p.sum = nil
-	}
-	p.freeTables = append(p.freeTables, p.merged...)
-	p.merged = p.merged[:0]
-	clear(p.contributions)
-	p.contributions, p.numLeaves, p.reduced = p.contributions[:0], 0, false
-}
-
-// Abandon drops the step in progress, when another copy takes over.
-func (p *Partition) Abandon() {
-	if len(p.contributions) > 0 || p.reduced {
-		p.resetStep()
-	}
-}
-
-// Settle sets an update's global squared norm, which the Guard needs. ErrNotFinite must fail the job.
-func (p *Partition) Settle(u *Update, norm float64) error {
-	u.Norm = norm
-	return p.cfg.Guard.check(p.current.Version, norm)
-}
-
-// Missing returns the replicas that have not contributed to a training step, in ascending order. It returns nil unless
-// the step is in progress.
-func (p *Partition) Missing(step uint64) []uint32 {
-	if step != p.current.Version || p.reduced || p.cfg.Async {
-		return nil
-	}
-	var missing []uint32
-	for r := range p.cfg.Replicas {
-		in := func(c Contribution) bool { return c.contains(Subtree{r, r + 1}) }
-		if !slices.ContainsFunc(p.contributions, in) {
-			missing = append(missing, uint32(r))
-		}
-	}
-	return missing
-}
-
-// find returns the contribution for exactly s. The contributions must be sorted, as in Reduce.
-func (p *Partition) find(s Subtree) (Contribution, bool) {
-	i := sort.Search(len(p.contributions), func(i int) bool { return p.contributions[i].Lo >= s.Lo })
-	if i < len(p.contributions) && p.contributions[i].Subtree == s {
-		return p.contributions[i], true
-	}
-	return Contribution{}, false
-}
 
 // Apply produces the next version from the mean gradient. It scales u.Gradient in place, by 1/Records or less, so the
 // update must be sent to followers first. After an error, such as ErrFull, the partition cannot be updated again.

@@ -3,6 +3,8 @@ package sim
 import (
 	"slices"
 	"time"
+
+	"github.com/weir-ml/weir/training/worker"
 )
 
 // process is a simulated server or worker process, which is running, frozen or dead. All its external effects go
@@ -76,6 +78,7 @@ type link struct {
 	written [2]time.Duration // time of the last write, by sender
 	// client is the worker's client that uses the connection.
 	client *client
+	outbox worker.Outbox
 	// waiting has the frames that a server defers until it has a newer assignment, and sharedMemory the buffers for
 	// responses, by request ID.
 	waiting      []func()

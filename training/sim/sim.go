@@ -53,6 +53,7 @@ type world struct {
 	workers   map[string]*simWorker
 
 	steps, checkpointEvery uint64
+	window                 int // of admission; 0 if workers push without offers
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
@@ -128,8 +129,8 @@ func newWorld(seed uint64, o Options) *world {
 	w.model = w.reference.model
 	w.checker = newChecker(w.model)
 	workers, copies := 1+w.random.Uint32N(4), w.random.IntN(4)
-	if w.noJitter {
-		workers, copies = 2, 2
+	if w.window = w.random.IntN(3); w.noJitter {
+		workers, copies, w.window = 2, 2, 0
 	}
 	c := newControl(w, workers)
 	w.control = c
@@ -182,6 +183,7 @@ func frameName(t wire.Type) string {
 
 var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
+	training.FrameOffer: "offer", training.FrameGrant: "grant",
 	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
 	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow", training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
 	training.FrameUpdate: "update", training.FrameAck: "held", training.FrameNeedSnapshot: "unfit", training.FrameInSync: "vouch", training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
@@ -223,7 +225,7 @@ func (w *world) config(p int) server.Config {
 	if m.keys != nil {
 		cfg.Tables = []shard.Table{{Name: "t", Dimension: m.dimension, Optimizer: m.rowOptimizer, Seed: m.seed, Initialize: m.initializeRow}}
 	}
-	return server.Config{Shard: cfg, Staleness: m.staleness, Now: func() time.Time { return time.Unix(0, int64(w.now)) }}
+	return server.Config{Shard: cfg, Window: w.window, Staleness: m.staleness, Now: func() time.Time { return time.Unix(0, int64(w.now)) }}
 }
 
 func (w *world) recordProgress(version uint64) {

@@ -169,8 +169,9 @@ func (c *client) next(e *worker.Event) {
 		c.move()
 	}
 	for i := range out.Requests {
-		c.reach(beforeRequest, c.process)
-		c.request(&out.Requests[i])
+		l := c.connectTo(out.Requests[i].To)
+		l.outbox.Add(out.Requests[i])
+		c.flush(l)
 	}
 	if len(out.Help) > 0 && c.extraReplicas == nil && c.joined {
 		c.startHelper(out.Help)
@@ -227,17 +228,36 @@ func (c *client) connectTo(task string) *link {
 	return l
 }
 
+// flush sends the requests that a connection's outbox releases.
+func (c *client) flush(l *link) {
+	l.outbox.Retain(c.machine)
+	for _, r := range l.outbox.Take(nil, gate{c, l}) {
+		c.reach(beforeRequest, c.process)
+		c.request(l, &r)
+	}
+}
+
+// gate is the worker.Gate of a connection.
+type gate struct {
+	*client
+	link *link
+}
+
+func (g gate) IsReady(*worker.Request) bool   { return true }
+func (g gate) MustOffer(*worker.Request) bool { return g.window > 0 }
+
 // request sends a frame.
-func (c *client) request(r *worker.Request) {
+func (c *client) request(l *link, r *worker.Request) {
 	to := c.servers[r.To]
-	l := c.connectTo(r.To)
 	h, m := r.Header, c.memory
 	p := int(h.Partition)
 	if r.Contribution >= 0 {
+		h.Digest = noise(h.Version, uint64(h.Lo), uint64(h.Hi)).next()
+	}
+	if h.Type == training.FramePush {
 		push := &m.pushes[r.Contribution]
 		first, end := c.model.span(p)
 		dense := push.values[first:end]
-		h.Digest = noise(h.Version, uint64(h.Lo), uint64(h.Hi)).next()
 		l.queue(c.process, func() {
 			if !l.unix() {
 				dense = slices.Clone(dense)
@@ -307,6 +327,11 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 	p := int(r.header.Partition)
 	e := worker.Event{Kind: worker.Responded, From: l.other(s.process).id, Header: r.header}
 	switch r.header.Type {
+	case training.FrameGrant:
+		s.reach(beforeResponse, s.process)
+		l.outbox.Grant(&r.header)
+		c.flush(l)
+		return
 	case training.FrameValues:
 		if !l.unix() {
 			first, end := c.model.span(p)
@@ -476,7 +501,7 @@ func (c *client) continueHelper() {
 		c.compute(version, c.extraReplicas)
 		c.next(&worker.Event{
 			Kind: worker.Queried, Contributions: c.contributions(), Freeze: slices.Contains(c.extraReplicas, 0) && c.wantsCheckpoint(version+1),
-			Query: worker.Query{Type: training.FramePull, Flags: training.FlagEmpty, Version: version + 1},
+			Query: worker.Query{Type: training.FramePull, Flags: training.FlagEmpty | training.FlagStandIn, Version: version + 1},
 		})
 	})
 }

@@ -256,8 +256,8 @@ func (w *Worker) send(p int, out *Out) {
 		push := h
 		push.Type, push.Version = training.FramePush, w.query.Version-1
 		push.Lo, push.Hi, push.Records, push.Loss = uint32(c.Lo), uint32(c.Hi), uint32(c.Records), c.Loss
-		if w.freeze && c.Lo == 0 {
-			push.Flags = training.FlagFreeze
+		if push.Flags = w.query.Flags & training.FlagStandIn; w.freeze && c.Lo == 0 {
+			push.Flags |= training.FlagFreeze
 		}
 		out.Requests = append(out.Requests, Request{To: part.to, Header: push, Contribution: i})
 	}

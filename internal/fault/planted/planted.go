@@ -30,5 +30,8 @@ const (
 	MissesMoves           // a partition that moved away and back is treated as if it had not moved
 	EvictsLastCopy        // a server is set aside for a failed link although it holds the last copy of a partition
 	BothEnds              // racing verdicts set both ends of a failed link aside
+	NoRoomForFirst        // the first missing replica waits for room like any other
+	GrantLeaks            // the grants of a closed connection keep their room
+	PullsEarly            // a worker sends its pull while a push for the same partition still waits for room
 	NumBugs
 )

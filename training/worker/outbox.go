@@ -1,0 +1,94 @@
+package worker
+
+import (
+	"slices"
+
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/training"
+)
+
+// The limits of what all workers together send to a partition in one step without an offer (C7).
+const (
+	freePushes = 8
+	freeBytes  = 1 << 20
+)
+
+// NeedsRoom reports whether one of a job's workers must offer its pushes to a partition, given their number and their
+// total size in the server's memory.
+func NeedsRoom(workers, pushes, bytes int) bool {
+	return workers*pushes > freePushes && workers*bytes > freeBytes
+}
+
+// Gate tells an Outbox what holds a request back.
+type Gate interface {
+	// IsReady reports whether the computation is done with the memory that a request uses.
+	IsReady(r *Request) bool
+	// MustOffer reports whether a push needs a grant.
+	MustOffer(r *Request) bool
+}
+
+// Outbox holds the requests for one connection until they may be sent. A query follows the pushes for its partition,
+// but no request waits for another partition. The zero value is empty.
+type Outbox struct {
+	entries []entry
+}
+
+type entry struct {
+	Request
+	offered, granted bool
+}
+
+// Len returns the number of unsent requests.
+func (o *Outbox) Len() int { return len(o.entries) }
+
+// Add queues requests. Those for one partition must be adjacent, as in Out.Requests.
+func (o *Outbox) Add(requests ...Request) {
+	for i := range requests {
+		o.entries = append(o.entries, entry{Request: requests[i]})
+	}
+}
+
+// Clear drops all requests.
+func (o *Outbox) Clear() { o.entries = o.entries[:0] }
+
+// Retain drops the requests that w has completed or superseded.
+func (o *Outbox) Retain(w *Worker) {
+	o.entries = slices.DeleteFunc(o.entries, func(e entry) bool { return !w.Expects(&e.Header) })
+}
+
+// Grant processes a training.FrameGrant.
+func (o *Outbox) Grant(h *wire.Header) {
+	for i := range o.entries {
+		e := &o.entries[i]
+		if !e.offered || e.Header.Request != h.Request || e.Header.Partition != h.Partition || e.Header.Lo != h.Lo {
+			continue
+		}
+		if e.granted = true; h.Flags&training.FlagDuplicate != 0 {
+			o.entries = slices.Delete(o.entries, i, i+1)
+		}
+		return
+	}
+}
+
+// Take appends the frames that can be sent now. In place of a push that needs a grant it appends an offer, once.
+func (o *Outbox) Take(frames []Request, gate Gate) []Request {
+	kept := o.entries[:0]
+	for _, e := range o.entries {
+		isPush := e.Header.Type == training.FramePush
+		followsPush := !isPush && len(kept) > 0 && kept[len(kept)-1].Header.Partition == e.Header.Partition
+		switch {
+		case followsPush && !planted.Is(planted.PullsEarly), !gate.IsReady(&e.Request), e.offered && !e.granted:
+		case isPush && !e.offered && gate.MustOffer(&e.Request):
+			offer := e.Request
+			offer.Header.Type, e.offered = training.FrameOffer, true
+			frames = append(frames, offer)
+		default:
+			frames = append(frames, e.Request)
+			continue
+		}
+		kept = append(kept, e)
+	}
+	o.entries = kept
+	return frames
+}
