@@ -103,6 +103,7 @@ func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
 			l.scatter(l.in.record(inputGrad, r), patches)
 		}
 	}
+	p.finish(l.bias)
 }
 
 // gather copies the patches of an image into consecutive rows (im2col).

@@ -25,6 +25,7 @@ func (l *dense) forward(p *pass) []float32 {
 func (l *dense) backward(p *pass, grad, delta, inputGrad []float32) {
 	l.activation.backward(delta, p.out)
 	l.gradient(p, grad, delta)
+	p.finish(l.bias)
 	if inputGrad != nil {
 		kernel.Product(false, true, p.rows, l.inputs, l.units, delta, l.units, p.model.slice(p.params, l.weight), l.units, inputGrad, l.inputs)
 	}

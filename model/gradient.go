@@ -9,6 +9,8 @@ type Workspace struct {
 	deltas    [2][]float32
 	overwrite bool // the gradient is not yet accumulated; see overwriter
 
+	progress progress
+
 	lossScratch []float32 // for Loss.eval
 
 	// For a shard of a model group:
@@ -33,6 +35,25 @@ type Workspace struct {
 // NewWorkspace returns an empty workspace, which works with any model.
 func NewWorkspace() *Workspace { return &Workspace{} }
 
+// OnFinal makes Gradient call f whenever the values [first, end) of the gradient have become final, so that they can be
+// used before it returns. loss is what it will return. The ranges are disjoint, and need not cover the gradient.
+func (ws *Workspace) OnFinal(f func(first, end int, loss float64)) { ws.progress.report = f }
+
+// progress tracks a backward pass, which finishes the trained tensors from the last to the first.
+type progress struct {
+	report func(first, end int, loss float64) // may be nil
+	end    int                                // of the unfinished tensors
+	loss   float64
+}
+
+// finish records that the gradient of a tensor, and of all later ones, is final.
+func (p *pass) finish(tensor int) {
+	if g, first := p.progress, p.model.tensors[tensor].Offset; g.report != nil && first < g.end {
+		g.report(first, g.end, g.loss)
+		g.end = first
+	}
+}
+
 // Gradient overwrites grad with the gradient of the loss with respect to params, and returns the loss. Both are sums
 // over the records of b, weighted by b.Weights, so that batches can be added before dividing by the total count. An
 // empty batch has zero loss and gradient. params and grad have NumParameters values and must not overlap.
@@ -53,6 +74,7 @@ func (m *Model) Backpropagate(ws *Workspace, params []float32, b Batch, grad []f
 	clear(resize(&ws.table, len(gathered.Table)))
 	delta := m.forward(ws, params, gathered, true) // The loss overwrites the outputs with their gradient.
 	loss = eval(delta)
+	ws.progress.end, ws.progress.loss = m.size-m.numAverages, loss
 	m.clearSums(grad)
 	ws.overwrite = true
 	if m.categories > 0 {

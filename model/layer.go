@@ -48,6 +48,7 @@ type pass struct {
 	link *shardLink // to the other shards of a model group
 
 	overwrite bool // see overwriter
+	progress  *progress
 
 	outputs []float32    // buffer for out
 	scratch [2][]float32 // layer-specific state for backward
@@ -80,7 +81,7 @@ func (m *Model) forwardLayers(ws *Workspace, params, x []float32, b Batch, train
 func (m *Model) backwardLayers(ws *Workspace, grad, delta []float32) []float32 {
 	for i := len(m.layers) - 1; i >= 0; i-- {
 		p := &ws.passes[i]
-		p.overwrite = ws.overwrite
+		p.overwrite, p.progress = ws.overwrite, &ws.progress
 		var inputGrad []float32
 		if i > 0 || m.inputs > m.features {
 			inputs, _ := m.layers[i].width()

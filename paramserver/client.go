@@ -81,6 +81,7 @@ type Client struct {
 	numRemaps int      // number of times that memory was replaced (W3)
 
 	current       exchange // in progress
+	early         earlyStep
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
 
@@ -195,6 +196,7 @@ func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 // Close closes all connections, waits for the client's goroutines, and unmaps the memory from Vectors.
 func (c *Client) Close() {
 	c.cancel(nil)
+	c.early.running.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
@@ -249,6 +251,9 @@ func (c *Client) Pull(version uint64, parameters []float32, tables ...Rows) (Sum
 // returns when every partition has published t+1, after which the gradients may be overwritten. freeze requests a
 // checkpoint of version t+1; only the worker with replica 0 may set it.
 func (c *Client) Step(t uint64, contributions []Contribution, freeze bool, parameters []float32, tables ...Rows) (Summary, error) {
+	if c.isComputing() {
+		return c.finishEarlyStep(contributions)
+	}
 	return c.pull(exchange{
 		request: training.FramePull, version: t + 1, parameters: parameters, tables: tables, contributions: contributions, freeze: freeze,
 	})

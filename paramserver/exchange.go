@@ -92,7 +92,10 @@ func (c *Client) exchange(x exchange) error {
 }
 
 // run starts a round in the state machine, and performs I/O until it is done.
-func (c *Client) run(kind worker.Kind) error {
+func (c *Client) run(kind worker.Kind) error { return c.complete(c.start(kind)) }
+
+// start starts a round without any I/O.
+func (c *Client) start(kind worker.Kind) error {
 	if err := c.applyAssignment(); err != nil {
 		return err
 	}
@@ -104,7 +107,11 @@ func (c *Client) run(kind worker.Kind) error {
 		contribution := &c.current.contributions[i]
 		c.contributions = append(c.contributions, worker.Contribution{Subtree: contribution.Subtree, Shard: contribution.Shard, Records: contribution.Records, Loss: contribution.Loss})
 	}
-	err := c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.current.freeze})
+	return c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.current.freeze})
+}
+
+// complete performs I/O until the round is done, unless it has failed with err.
+func (c *Client) complete(err error) error {
 	for err == nil && !c.out.Done {
 		if err = c.transfer(); err == nil {
 			err = c.handleResults()

@@ -15,7 +15,9 @@ type gate struct {
 	exchange *exchange
 }
 
-func (g *gate) IsReady(r *worker.Request) bool { return true }
+func (g *gate) IsComputing() bool             { return g.peer.client.isComputing() }
+func (g *gate) IsFinal(partition uint32) bool { return g.peer.client.early.final[partition].Load() }
+func (g *gate) SharesMemory() bool            { return g.peer.memory != nil }
 
 func (g *gate) MustOffer(r *worker.Request) bool {
 	p, contributions := g.peer, g.exchange.contributions

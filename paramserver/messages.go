@@ -60,7 +60,9 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 		p.w.Frame(&h)
 		return
 	}
-	if c.Control != nil { // It needs a separate frame so that the gradient can stay in shared memory.
+	// A control needs a separate frame so that the gradient can stay in shared memory. An early push has no use for
+	// one, because all its tensors have a gradient.
+	if !p.client.isComputing() && c.Control != nil {
 		control := r.Header
 		control.Type = training.FrameControl
 		p.w.Frame(&control, c.Control.Encode(s.first, s.end))
@@ -169,6 +171,9 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 	if size := p.pullSize(s); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
 		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)", wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
+	}
+	if p.client.isComputing() {
+		return p.client.early.stage(p.r, s)
 	}
 	err := p.r.Part(wire.Bytes(s.parametersOf(x)))
 	for i := 0; i < len(s.rows) && !s.sharedRows && err == nil; i++ {

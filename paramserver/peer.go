@@ -90,6 +90,7 @@ type partitionView struct {
 	pulled      bool       // rows were pulled over the current connection
 	pulledKeys  [][]uint64 // their keys, per table
 	sharedRows  bool       // the server writes the rows directly to shared memory
+	staged      bool       // the values are in earlyStep.staging
 	marks       []uint64   // response to training.FrameMarks
 	missing     []uint32   // response to training.FrameMissing
 

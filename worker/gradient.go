@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/stream"
@@ -154,6 +153,9 @@ type replica struct {
 	count    int
 	control  *optim.Control // nil for most models
 
+	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
+	onFinal func(first, end int, loss float64)
+
 	embeddings embeddingBuffers    // used only by a program
 	towers     retrieval.Workspace // used only by built-in towers
 	towerRows  [2]embeddingBuffers // used only by the towers of a program
@@ -187,6 +189,7 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	if o.sampler != nil {
 		r.loss = o.towerGradient(r, parameters)
 	} else {
+		r.workspace.OnFinal(r.onFinal)
 		r.loss = o.model.Gradient(r.workspace, parameters, r.current.batch, r.gradient)
 	}
 	r.count = r.current.batch.Rows
@@ -207,6 +210,7 @@ type replicaSet struct {
 	coverFrom     uint64                     // first training step that sends cover; before it, some partitions lack some replicas
 	contributions []paramserver.Contribution // one per subtree of cover
 	prefetch      *prefetcher                // nil for a model without an embedding table
+	overlap       *overlap                   // nil unless the job supports it
 	starved       bool                       // the stream lacked the records of the last prepared step
 	interrupt     context.CancelCauseFunc    // cancels the exchanges between shards
 }
@@ -325,12 +329,7 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		cover = s.singles
 	}
 	for _, subtree := range cover {
-		sum := shard.Fold(subtree.Subtree, func(node shard.Subtree) (*replica, bool) {
-			if node.Hi-node.Lo > 1 {
-				return nil, false
-			}
-			return s.find(subtree.shard, node.Lo), true
-		}, s.merge)
+		sum := s.fold(subtree, s.merge)
 		if sum.clock > t {
 			continue
 		}
@@ -343,6 +342,16 @@ func (s *replicaSet) reduce(t uint64) []paramserver.Contribution {
 		}
 	}
 	return contributions
+}
+
+// fold combines the replicas of a subtree in the fixed order, and returns the first one, which receives the result.
+func (s *replicaSet) fold(subtree subtree, merge func(left, right *replica) *replica) *replica {
+	return shard.Fold(subtree.Subtree, func(node shard.Subtree) (*replica, bool) {
+		if node.Hi-node.Lo > 1 {
+			return nil, false
+		}
+		return s.find(subtree.shard, node.Lo), true
+	}, merge)
 }
 
 // computeReplica computes the gradient of one replica in training step t, unless the servers already have it.
@@ -374,7 +383,7 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 
 // merge adds the right half of a subtree to the left half.
 func (s *replicaSet) merge(left, right *replica) *replica {
-	kernel.Add(left.gradient, right.gradient)
+	s.overlap.addRest(left.gradient, right.gradient)
 	if s.prefetch != nil {
 		left.sums[0].Merge(&left.rows, &right.rows, s.prefetch.dimension)
 		left.rows = left.sums[0]

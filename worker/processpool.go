@@ -322,6 +322,12 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
 		Weights: input.Weights, Groups: input.Groups, Draws: pool.objective.randomKey(r, t),
 	}
+	if r.onFinal != nil {
+		b.OnFinal = func(tensor int, loss float64) {
+			final := &m.Tensors()[tensor]
+			r.onFinal(final.Offset, final.Offset+final.Size, loss)
+		}
+	}
 	if len(m.Embeddings()) > 0 && m.Towers() == nil {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}

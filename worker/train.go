@@ -166,6 +166,7 @@ func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *sp
 	}
 	defer t.clients.close(client)
 	set := t.allocate(client, assigned)
+	set.overlap = t.newOverlap(client, set)
 	if err := t.pool.attach(ctx, client, len(assigned)); err != nil {
 		return nil, err
 	}
@@ -268,24 +269,11 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 				return err
 			}
 		}
-		contributions, err := s.compute(version, t.parameters)
+		contributions, wanted, err := t.computeStep(ctx, s, version)
 		if err != nil {
 			return err
-		}
-		t.cfg.Faults.At(fault.Computed, version)
-		if t.feed != nil {
-			if _, err := t.loadRecords(ctx, version+1); err != nil {
-				return err
-			}
-			if err := t.scoreBatch(s); err != nil {
-				return err
-			}
 		}
 		computeEnd := time.Now()
-		wanted, err := t.wantsCheckpoint(s, version+1, computeEnd)
-		if err != nil {
-			return err
-		}
 		freeze := wanted && len(s.leadShards()) > 0
 		if freeze {
 			t.cfg.Faults.At(fault.CheckpointWished, version+1)
@@ -349,6 +337,35 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		_, err = client.Last(version, t.parameters, s.prepare(version)...)
 	}
 	return err
+}
+
+// computeStep computes this worker's contributions to the step from a version, and reports whether the next version is
+// to be checkpointed.
+func (t *trainer) computeStep(ctx context.Context, s *replicaSet, version uint64) (c []paramserver.Contribution, checkpoint bool, err error) {
+	overlaps := s.overlap.pays()
+	if overlaps { // The first push carries the decision.
+		if checkpoint, err = t.wantsCheckpoint(s, version+1, time.Now()); err != nil {
+			return nil, false, err
+		}
+		s.overlap.begin(version, checkpoint && s.isLead())
+		defer s.overlap.end()
+	}
+	if c, err = s.compute(version, t.parameters); err != nil {
+		return nil, false, err
+	}
+	t.cfg.Faults.At(fault.Computed, version)
+	if t.feed != nil {
+		if _, err := t.loadRecords(ctx, version+1); err != nil {
+			return nil, false, err
+		}
+		if err := t.scoreBatch(s); err != nil {
+			return nil, false, err
+		}
+	}
+	if !overlaps {
+		checkpoint, err = t.wantsCheckpoint(s, version+1, time.Now())
+	}
+	return c, checkpoint, err
 }
 
 // storeModelSpec stores the description that readers need to use this lineage's checkpoints, before the first one

@@ -67,6 +67,7 @@ const (
 	ServersConnected Point = "servers-connected"
 	VersionFound     Point = "version-found"
 	VersionRead      Point = "version-read"
+	PushedEarly      Point = "pushed-early"
 	Computed         Point = "computed"
 	Pushing          Point = "pushing"
 	Granted          Point = "granted"
@@ -158,6 +159,7 @@ const (
 	copies            = "with copies"
 	onlySparse        = "with categories"
 	onlyAdmitted      = "with more than 8 large gradients per step"
+	onlyRemote        = "with a large model and servers on other machines"
 	onlyClipped       = "with clip_norm or skip-step"
 	onlyModelParallel = "with model_parallel"
 )
@@ -221,6 +223,7 @@ var points = []PointInfo{
 	{ServersConnected, []Role{Worker}, "connected to a parameter server", ""},
 	{VersionFound, []Role{Worker}, "found a step that is available on all servers, but has not read its parameters", ""},
 	{VersionRead, []Role{Worker}, "read its starting parameters", ""},
+	{PushedEarly, []Role{Worker}, "began to send a part of its gradients, and is still computing the rest", onlyRemote},
 	{Computed, []Role{Worker}, "computed its gradients, but has not sent them", ""},
 	{Pushing, []Role{Worker}, "is about to send its gradients", ""},
 	{Granted, []Role{Worker}, "was granted room for a gradient, but has not sent it", onlyAdmitted},

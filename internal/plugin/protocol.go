@@ -37,13 +37,24 @@ type BrokenError struct {
 	Running bool
 }
 
+// Progress is a Response that interim responses may precede.
+type Progress interface {
+	// Interim consumes the response just received and returns true, unless it is the last one.
+	Interim() bool
+}
+
 // Call sends a request and waits up to timeout for the response. A timeout of 0 waits indefinitely.
 func (p *Process) Call(request any, response Response, timeout time.Duration) error {
 	if err := p.Send(request); err != nil {
 		return err
 	}
-	if err := p.Receive(response, timeout); err != nil {
-		return err
+	for progress, _ := response.(Progress); ; {
+		if err := p.Receive(response, timeout); err != nil {
+			return err
+		}
+		if progress == nil || !progress.Interim() {
+			break
+		}
 	}
 	if r := response.reply(); r.Error != "" {
 		return &Error{*r}

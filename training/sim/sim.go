@@ -53,7 +53,8 @@ type world struct {
 	workers   map[string]*simWorker
 
 	steps, checkpointEvery uint64
-	window                 int // of admission; 0 if workers push without offers
+	window                 int  // of admission; 0 if workers push without offers
+	overlaps               bool // workers push while they compute
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
@@ -132,6 +133,7 @@ func newWorld(seed uint64, o Options) *world {
 	if w.window = w.random.IntN(3); w.noJitter {
 		workers, copies, w.window = 2, 2, 0
 	}
+	w.overlaps = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	c := newControl(w, workers)
 	w.control = c
 	if w.faults = slices.Clone(o.faults); o.faults == nil {

@@ -39,8 +39,9 @@ type client struct {
 	extraReplicas []uint32 // replicas that it computes for one step; nil for the main client
 	links         map[string]*link
 	memory        *memory
-	epoch         int  // incremented to cancel a pending computation
-	joined        bool // it has replicas and has joined
+	early         *earlyStep // nil unless it pushes while it computes
+	epoch         int        // incremented to cancel a pending computation
+	joined        bool       // it has replicas and has joined
 	version       uint64
 	sent          uint64 // version that the last gradients produce
 }
@@ -163,6 +164,9 @@ func (c *client) next(e *worker.Event) {
 	if c.dead {
 		return
 	}
+	if c.early.defers(e) {
+		return
+	}
 	var out worker.Out
 	c.machine.Next(e, &out)
 	if out.Move {
@@ -243,7 +247,9 @@ type gate struct {
 	link *link
 }
 
-func (g gate) IsReady(*worker.Request) bool   { return true }
+func (g gate) IsComputing() bool              { return g.early != nil }
+func (g gate) IsFinal(partition uint32) bool  { return int(partition) >= g.early.final }
+func (g gate) SharesMemory() bool             { return g.link.unix() }
 func (g gate) MustOffer(*worker.Request) bool { return g.window > 0 }
 
 // request sends a frame.
@@ -335,7 +341,11 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 	case training.FrameValues:
 		if !l.unix() {
 			first, end := c.model.span(p)
-			copy(c.memory.values[first:end], r.values)
+			if c.early != nil {
+				c.early.staged[first] = r.values
+			} else {
+				copy(c.memory.values[first:end], r.values)
+			}
 			for _, rows := range r.rows {
 				copy(c.memory.rows[p], rows)
 			}
@@ -395,7 +405,7 @@ func (c *client) complete() {
 		c.compute(c.version, replicas)
 		c.sent = c.version + 1
 		freeze := slices.Contains(replicas, 0) && c.wantsCheckpoint(c.version+1)
-		c.next(&worker.Event{Kind: worker.Computed, Contributions: c.contributions(), Freeze: freeze})
+		c.push(&worker.Event{Kind: worker.Computed, Contributions: c.contributions(), Freeze: freeze})
 	})
 }
 

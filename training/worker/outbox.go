@@ -22,8 +22,12 @@ func NeedsRoom(workers, pushes, bytes int) bool {
 
 // Gate tells an Outbox what holds a request back.
 type Gate interface {
-	// IsReady reports whether the computation is done with the memory that a request uses.
-	IsReady(r *Request) bool
+	// IsComputing reports whether the backward pass is still running. IsFinal then reports whether it has finished the
+	// gradient of a partition (C8).
+	IsComputing() bool
+	IsFinal(partition uint32) bool
+	// SharesMemory reports whether the server writes its responses to the memory that the computation reads.
+	SharesMemory() bool
 	// MustOffer reports whether a push needs a grant.
 	MustOffer(r *Request) bool
 }
@@ -73,12 +77,14 @@ func (o *Outbox) Grant(h *wire.Header) {
 
 // Take appends the frames that can be sent now. In place of a push that needs a grant it appends an offer, once.
 func (o *Outbox) Take(frames []Request, gate Gate) []Request {
-	kept := o.entries[:0]
+	kept, computing := o.entries[:0], gate.IsComputing()
 	for _, e := range o.entries {
 		isPush := e.Header.Type == training.FramePush
+		inUse := computing && (!gate.IsFinal(e.Header.Partition) && !planted.Is(planted.PushesUnfinished) ||
+			!isPush && gate.SharesMemory() && !planted.Is(planted.OverwritesInUse))
 		followsPush := !isPush && len(kept) > 0 && kept[len(kept)-1].Header.Partition == e.Header.Partition
 		switch {
-		case followsPush && !planted.Is(planted.PullsEarly), !gate.IsReady(&e.Request), e.offered && !e.granted:
+		case followsPush && !planted.Is(planted.PullsEarly), inUse, e.offered && !e.granted:
 		case isPush && !e.offered && gate.MustOffer(&e.Request):
 			offer := e.Request
 			offer.Header.Type, e.offered = training.FrameOffer, true

@@ -33,5 +33,7 @@ const (
 	NoRoomForFirst        // the first missing replica waits for room like any other
 	GrantLeaks            // the grants of a closed connection keep their room
 	PullsEarly            // a worker sends its pull while a push for the same partition still waits for room
+	PushesUnfinished      // a worker pushes a partition before the backward pass has finished it
+	OverwritesInUse       // a worker pulls into the parameters that its backward pass still reads
 	NumBugs
 )

@@ -26,6 +26,9 @@ type Batch struct {
 	Step *uint64
 	// EmbeddedGradients receives the gradients of the values in Arrays.Embedded.
 	EmbeddedGradients [][]float32
+	// OnFinal, if not nil, may be called once for each trained tensor, when its gradient is final and in place. loss is
+	// that of the batch. Only PyTorch modules call it (PG13).
+	OnFinal func(tensor int, loss float64)
 }
 
 type request struct {
@@ -39,8 +42,32 @@ type request struct {
 	Groups     *plugin.Tensor  `json:"groups,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
+	Early          bool             `json:"early,omitempty"` // requests interim responses, see gradientReply.Final
 	Step           *uint64          `json:"step,omitempty"`
 	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/protocol.py
+}
+
+type gradientReply struct {
+	recordReply
+	Loss   plugin.Number `json:"loss"`
+	Reason string        `json:"reason"`
+	Absent []int         `json:"absent"`
+	// Final makes the response an interim one. It lists more tensors whose gradient has been written.
+	Final []int `json:"final"`
+
+	onFinal func(tensor int, loss float64) // nil unless the request allows interim responses
+}
+
+// Interim implements plugin.Progress.
+func (a *gradientReply) Interim() bool {
+	if len(a.Final) == 0 || a.onFinal == nil {
+		return false
+	}
+	for _, tensor := range a.Final {
+		a.onFinal(tensor, float64(a.Loss))
+	}
+	a.Final = nil
+	return true
 }
 
 // Gradient returns the loss and overwrites gradient with its gradient with respect to parameters. Both are summed over
@@ -90,11 +117,9 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		}
 	}
 	r.Raw = p.rawRegion(b.Raw) // last, since its size varies
-	var a struct {
-		recordReply
-		Loss   plugin.Number `json:"loss"`
-		Reason string        `json:"reason"`
-		Absent []int         `json:"absent"`
+	var a gradientReply
+	if r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared; r.Early {
+		a.onFinal = b.OnFinal
 	}
 	if err := p.call(r, &a); err != nil {
 		return 0, nil, a.blame(err, b.Rows)

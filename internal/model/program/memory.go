@@ -29,7 +29,8 @@ func InferenceBytes(p *model.Program) int64 {
 func TrainingBytes(l *model.Layout, processes, replicas int) int64 {
 	base, vector := l.Base.Bytes, vectorBytes(l)
 	process := forkedBytes + 2*base + 3*vector
-	// The worker verifies the graph, and holds two versions and a gradient for each replica.
+	// The worker verifies the graph, and holds two versions and a gradient for each replica. It receives the next
+	// version in the memory that the verification has freed.
 	return workerBytes + 2*base + int64(4+replicas)*vector + int64(processes)*process
 }
 

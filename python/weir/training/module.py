@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +12,7 @@ from weir.declare import declaration
 from weir.embedding import embeddings
 from weir.training import device, export, labels, nonfinite, numerics, processing
 from weir.training.base import Base, frozen_tensors
+from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, raw_forward, run_forward
 from weir.training.load import build, load
@@ -32,7 +33,7 @@ Request = Mapping[str, Any]
 class TrainedModule:
     """A module that a worker trains."""
 
-    def __init__(self, request: Request, descriptor: int) -> None:
+    def __init__(self, request: Request, descriptor: int, respond: Callable[[dict[str, Any]], None]) -> None:
         self.regions = Regions(descriptor)
         self.request = request
         numerics.configure(request["threads"])
@@ -73,6 +74,7 @@ class TrainedModule:
         norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
         self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
         self.calls = [1] * len(self.counters)
+        self.early = EarlyGradients(self.values.trainable, respond)
 
     def _find_processing(self) -> dict[str, Any] | None:
         """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
@@ -139,7 +141,7 @@ class TrainedModule:
         loss = self.loss.sum(raw_forward(self.module, inputs[0], inputs[1:]), target, weights, groups)
         if factor != 1:
             loss = loss * factor
-        loss.backward()
+        self.early.backward(loss)
         return loss
 
     def step(self, request: Request) -> Step:
@@ -155,12 +157,13 @@ class TrainedModule:
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
             self.seed_generators(seed)
             step.begin()
+            self.early.begin(self.values.split(step.result) if step.early and not self.counters else None)
             loss = self.backward(self._inputs(step.inputs, step.raw), step.target, step.weights, step.groups)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break
             self.calls = observed
-        self.values.write_gradients(step.parameters, step.result, len(step.target))
+        self.values.write_gradients(step.parameters, step.result, len(step.target), self.early.written)
         step.end()
         return float(loss.item())
 

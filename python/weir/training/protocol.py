@@ -34,14 +34,15 @@ Request = dict[str, Any]
 class Handlers:
     """The request handlers of the training protocol."""
 
-    def __init__(self) -> None:
+    def __init__(self, respond: Callable[[Request], None]) -> None:
+        self.respond = respond
         self.module: TrainedModule | TowerModule | None = None
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
 
     def describe(self, request: Request) -> Request:
         from weir.training import module, towers
 
-        self.module = towers.TowerModule(request, MEMORY) if "towers" in request else module.TrainedModule(request, MEMORY)
+        self.module = towers.TowerModule(request, MEMORY) if "towers" in request else module.TrainedModule(request, MEMORY, self.respond)
         return self.module.describe()
 
     def tower(self, request: Request) -> Request:
@@ -106,7 +107,10 @@ def _enable_stack_dumps() -> None:
 
 
 def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
-    handlers = Handlers()
+    def respond(response: Request) -> None:
+        responses.write(json.dumps(response).encode() + b"\n")
+
+    handlers = Handlers(respond)
     verbs: dict[str, Callable[[Request], Request]] = {
         "outputs": handlers.outputs, "describe": handlers.describe, "network": handlers.network, "share": handlers.share,
         "tower": handlers.tower,
@@ -122,4 +126,4 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
                 response = verbs[request["verb"]](request)
         except BaseException as error:  # Includes SystemExit, so that the worker can report the reason.
             response = errors.to_response(error)
-        responses.write(json.dumps(response).encode() + b"\n")
+        respond(response)

@@ -19,6 +19,7 @@ class Step:
         self.weights = regions.tensor(request["weights"]) if "weights" in request else None
         self.groups = regions.tensor(request["groups"]) if "groups" in request else None
         self.result = regions.values(request["result"])
+        self.early: bool = request.get("early", False)
         # Pairs of embedding rows and the region for their gradient. Masks have no such region.
         wanted = request.get("input_gradients") or []
         self.rows = [

@@ -94,20 +94,30 @@ class Values:
         """Return the positions of the parameters without a gradient."""
         return [i for i, parameter in enumerate(self.trainable.values()) if parameter.grad is None]
 
-    def write_gradients(self, vector: torch.Tensor, result: torch.Tensor, records: int) -> None:
-        """Write the gradients. For a running average, write the distance that the batch moved it from its value in the vector."""
-        if self._mirror is None:
-            self._write_gradients(vector, self.split(result), records)
-        else:
-            self._write_gradients(self._mirror.parameters, self.split(self._mirror.result), records)
-            self._mirror.download(result)
+    def write_gradients(self, vector: torch.Tensor, result: torch.Tensor, records: int, written: Collection[int] = ()) -> None:
+        """Write the gradients. For a running average, write the distance that the batch moved it from its value in the vector.
 
-    def _write_gradients(self, vector: torch.Tensor, result: list[torch.Tensor], records: int) -> None:
+        The worker is already using the tensors at the positions in `written`, so they are left alone.
+        """
+        if self._mirror is None:
+            self._write_gradients(vector, self.split(result), records, written)
+            return
+        mirrored = self.split(self._mirror.result)
+        self._write_gradients(self._mirror.parameters, mirrored, records, written)
+        if not written:
+            self._mirror.download(result)
+            return
+        for index, (destination, source) in enumerate(zip(self.split(result), mirrored, strict=True)):
+            if index not in written:
+                destination.copy_(source)
+
+    def _write_gradients(self, vector: torch.Tensor, result: list[torch.Tensor], records: int, written: Collection[int]) -> None:
         gradients = [parameter.grad for parameter in self.trainable.values()]
         learned = result[: len(gradients)]
-        if any(gradient is None for gradient in gradients):
-            for destination, gradient in zip(learned, gradients, strict=True):
-                destination.zero_() if gradient is None else destination.copy_(gradient)
+        if written or any(gradient is None for gradient in gradients):
+            for index, (destination, gradient) in enumerate(zip(learned, gradients, strict=True)):
+                if index not in written:
+                    destination.zero_() if gradient is None else destination.copy_(gradient)
         else:
             torch._foreach_copy_(learned, gradients)
         if self.averages:

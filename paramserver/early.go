@@ -1,0 +1,88 @@
+package paramserver
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/worker"
+)
+
+// earlyStep is the state of a Step that began while its gradients were being computed (C8). Until they are complete,
+// a goroutine transfers what it can. Every decision waits, because it could replace the memory in use (W3).
+type earlyStep struct {
+	computing atomic.Bool
+	final     []atomic.Bool // by partition
+	staging   []float32     // receives the next version while the parameters are in use
+	running   sync.WaitGroup
+	err       error // of the goroutine
+}
+
+// isComputing reports whether PushEarly has begun a step that Step has not continued yet. c may be nil.
+func (c *Client) isComputing() bool { return c != nil && c.early.computing.Load() }
+
+// IsRemote reports whether some parameters came over the network, so that PushEarly can save time.
+func (c *Client) IsRemote() bool { return slices.ContainsFunc(c.peers, (*peer).isRemote) }
+
+// PushEarly begins Step for one partition and returns at once. The caller may go on reading the parameters and
+// computing the gradients of other partitions. It must then call Step with the same arguments, except that the
+// contributions may have gained a Control, and no other method in between. The model must have no tables or shards.
+func (c *Client) PushEarly(partition int, t uint64, contributions []Contribution, freeze bool, parameters []float32) {
+	e := &c.early
+	if e.final == nil {
+		e.final, e.staging = make([]atomic.Bool, len(c.parts)), make([]float32, len(parameters))
+	}
+	if !e.computing.Load() {
+		for p := range e.final {
+			e.final[p].Store(false)
+		}
+		e.computing.Store(true)
+		c.current = exchange{
+			request: training.FramePull, version: t + 1, parameters: parameters, contributions: slices.Clone(contributions), freeze: freeze,
+		}
+		if e.err = c.start(worker.Queried); e.err == nil {
+			e.running.Go(func() { e.err = c.transfer() })
+		}
+	}
+	e.final[partition].Store(true)
+	if p := c.parts[partition].peer; p != nil {
+		wait.Notify(p.released)
+	}
+}
+
+// finishEarlyStep is Step after PushEarly.
+func (c *Client) finishEarlyStep(contributions []Contribution) (Summary, error) {
+	e := &c.early
+	for i := range contributions {
+		c.current.contributions[i].Control = contributions[i].Control
+	}
+	e.computing.Store(false)
+	for _, p := range c.peers {
+		wait.Notify(p.released)
+	}
+	e.running.Wait()
+	for i := range c.parts {
+		if s := &c.parts[i]; s.staged {
+			copy(s.parametersOf(&c.current), e.staging[s.first:s.end])
+			s.staged = false
+		}
+	}
+	if e.err == nil {
+		e.err = c.handleResults()
+	}
+	if err := c.complete(e.err); err != nil {
+		return Summary{}, err
+	}
+	return c.summary(), nil
+}
+
+// stage reads the next version of a partition without touching the parameters.
+func (e *earlyStep) stage(r *transport.Reader, s *partitionView) error {
+	err := r.Part(wire.Bytes(e.staging[s.first:s.end]))
+	s.staged = err == nil
+	return err
+}
