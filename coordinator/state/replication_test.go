@@ -500,3 +500,17 @@ func TestBackoffDoesNotDelayOtherSlots(t *testing.T) {
 		}
 	}
 }
+
+func TestAssignmentOfTaskNamesNodes(t *testing.T) {
+	l := replicatedJob(t, 2, trainStep(5))
+	task, err := l.Task("A/train/1/worker/0/1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	members := slices.Concat(task.Assignment.Workers, task.Assignment.Servers)
+	for _, placed := range l.run(t, "A").Steps[0].Tasks {
+		if !slices.ContainsFunc(members, func(m *weirv1.Member) bool { return m.TaskId == placed.Id && m.Node == placed.Node }) {
+			t.Errorf("%s runs on %s, but the members are %v", placed.Id, placed.Node, members)
+		}
+	}
+}

@@ -347,9 +347,23 @@ func (m *Machine) Task(taskID string) (Task, error) {
 		task.Stream = proto.CloneOf(o.step.Stream)
 	}
 	if assignment := o.step.Assignment; assignment != nil && isMember(assignment, taskID) {
-		task.Assignment = proto.CloneOf(assignment)
+		task.Assignment = assignmentWithNodes(o.step)
 	}
 	return task, nil
+}
+
+// assignmentWithNodes returns a copy of a step's assignment in which each member names its node. A member that was
+// replaced and is no longer a task of the step has none.
+func assignmentWithNodes(step *weirv1.Step) *weirv1.Assignment {
+	nodes := make(map[string]string, len(step.Tasks))
+	for _, task := range step.Tasks {
+		nodes[task.Id] = task.Node
+	}
+	assignment := proto.CloneOf(step.Assignment)
+	for _, member := range slices.Concat(assignment.Workers, assignment.Servers) {
+		member.Node = nodes[member.TaskId]
+	}
+	return assignment
 }
 
 func isMember(assignment *weirv1.Assignment, taskID string) bool {

@@ -1975,7 +1975,10 @@ type Member struct {
 	// A worker's replicas or a parameter server's partitions, in ascending order.
 	Indices []uint32 `protobuf:"varint,3,rep,packed,name=indices,proto3" json:"indices,omitempty"`
 	// See TaskHello.
-	Certificate   []byte `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Certificate []byte `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Name of the task's node. Set only in the assignments that tasks receive, and empty from coordinators of earlier
+	// releases.
+	Node          string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2036,6 +2039,13 @@ func (x *Member) GetCertificate() []byte {
 		return x.Certificate
 	}
 	return nil
+}
+
+func (x *Member) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
 }
 
 // Assignment maps the replicas and partitions of a training job to its tasks.
@@ -5846,12 +5856,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"w\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8b\x01\n" +
 	"\x06Member\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x18\n" +
 	"\aindices\x18\x03 \x03(\rR\aindices\x12 \n" +
-	"\vcertificate\x18\x04 \x01(\fR\vcertificate\"\xf1\x03\n" +
+	"\vcertificate\x18\x04 \x01(\fR\vcertificate\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\"\xf1\x03\n" +
 	"\n" +
 	"Assignment\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12$\n" +

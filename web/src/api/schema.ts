@@ -3929,6 +3929,8 @@ export interface components {
             address?: string;
             /** @description A worker's replicas or a parameter server's partitions, in ascending order. */
             indices?: number[];
+            /** @description Name of the task's node. Set only in the assignments that tasks receive, and empty from coordinators of earlier releases. */
+            node?: string;
             task_id?: string;
         };
         ModelInput: {
