@@ -55,6 +55,9 @@ type ClientConfig struct {
 	// Async selects ssp or async mode, in which a pull may return a version up to Staleness older than requested.
 	Async     bool
 	Staleness uint64
+	// Relay lets the workers of a node add their gradients before they cross the network (C9). It requires Vectors, and
+	// a synchronous job without a codec, tables or shards.
+	Relay bool
 	// Dial opens connections to the servers.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Fallbacks remembers which servers need gRPC, for all clients of a process. If it is nil, each connection probes
@@ -84,6 +87,10 @@ type Client struct {
 	early         earlyStep
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
+
+	relayHost string                    // task that runs the relay of this node, or ""
+	relay     atomic.Pointer[relayHost] // nil unless this worker has been that task
+	relays    sync.WaitGroup            // its goroutines
 
 	newest     atomic.Pointer[training.Gang] // latest known assignment, which applyAssignment adopts
 	reassigned chan struct{}                 // signals that newest has changed
@@ -154,6 +161,7 @@ func (c *Client) Follow(a *weirv1.Assignment) {
 		}
 	}
 	wait.Notify(c.reassigned)
+	c.relay.Load().follow(next)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
@@ -197,6 +205,7 @@ func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 func (c *Client) Close() {
 	c.cancel(nil)
 	c.early.running.Wait()
+	c.relays.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {

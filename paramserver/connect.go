@@ -23,7 +23,7 @@ func (p *peer) isRemote() bool { return p.memory == nil }
 
 // open dials the server and reads its challenge.
 func (p *peer) open() error {
-	server := transport.Server{Address: p.server.GetAddress(), Certificate: p.server.GetCertificate(), Dial: p.cfg.Dial, Fallbacks: p.cfg.Fallbacks}
+	server := p.destination()
 	stream, err := server.Open(p.ctx)
 	if err != nil {
 		return err
@@ -47,16 +47,18 @@ func (p *peer) connect() error {
 		return err
 	}
 	p.cfg.Faults.At(fault.ServersConnected, fault.LatestVersion)
-	secret := p.assignment.GetSecret()
-	if p.client != nil {
-		secret = p.client.secret // An assignment returned by a server has no secret.
+	secret := p.secret
+	if secret == nil {
+		secret = p.assignment.GetSecret()
 	}
 	hello := wire.Header{Type: training.FrameHello}
 	proof := append(prove(secret, p.conn.Nonce, p.cfg.TaskID), p.cfg.TaskID...)
-	if unix, ok := p.conn.Conn.(*net.UnixConn); ok && p.share(unix, hello, proof) == nil {
-		return nil
+	if unix, ok := p.conn.Conn.(*net.UnixConn); !ok || p.share(unix, hello, proof) != nil {
+		p.w.Frame(&hello, proof)
 	}
-	p.w.Frame(&hello, proof)
+	if p.via != "" {
+		p.w.Frame(&wire.Header{Type: training.FrameRoute}, []byte(p.server.GetTaskId()))
+	}
 	return nil // The hello is flushed with the first requests.
 }
 

@@ -26,7 +26,9 @@ type earlyStep struct {
 func (c *Client) isComputing() bool { return c != nil && c.early.computing.Load() }
 
 // IsRemote reports whether some parameters came over the network, so that PushEarly can save time.
-func (c *Client) IsRemote() bool { return slices.ContainsFunc(c.peers, (*peer).isRemote) }
+func (c *Client) IsRemote() bool {
+	return slices.ContainsFunc(c.peers, func(p *peer) bool { return p.isRemote() || p.via != "" })
+}
 
 // PushEarly begins Step for one partition and returns at once. The caller may go on reading the parameters and
 // computing the gradients of other partitions. It must then call Step with the same arguments, except that the

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/relay"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -99,6 +100,7 @@ func (c *Client) start(kind worker.Kind) error {
 	if err := c.applyAssignment(); err != nil {
 		return err
 	}
+	c.enterRelay()
 	for _, p := range c.peers {
 		p.reuseMemory()
 	}
@@ -165,7 +167,13 @@ func (c *Client) applyAssignment() error {
 	c.worker.Next(&worker.Event{Kind: worker.Assigned, Gang: g}, &c.out)
 	c.updatePeers(g)
 	c.mu.Unlock()
+	if c.cfg.Relay {
+		c.relayHost = relay.Host(g, c.cfg.TaskID)
+	}
 	err := c.applyActions()
+	if err == nil {
+		err = c.leaveFormerRelay()
+	}
 	if errors.Is(err, ErrGone) {
 		err = &ReassignedError{Assignment: g.Assignment}
 		c.cancel(err)

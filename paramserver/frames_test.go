@@ -136,7 +136,7 @@ func FuzzHello(f *testing.F) {
 		r := s.connect(nc)
 		var nonce, hello []byte
 		var err error
-		allocs.Limit(t, len(payload), 2, func() { nonce, hello, err = r.handshake() })
+		allocs.Limit(t, len(payload), 2, func() { nonce, hello, err = r.handshake(0) })
 		isHello := wire.Type(kind) == training.FrameHello && len(payload) >= proofBytes && len(payload) <= proofBytes+maxTaskBytes
 		if (err == nil) != isHello || isHello && !bytes.Equal(hello, payload) {
 			t.Fatalf("a frame of type %d with %d bytes: %v", kind, len(payload), err)
@@ -144,12 +144,12 @@ func FuzzHello(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if r.authenticate(t.Context(), nonce, hello) == nil {
+		if r.verify(testAssignment().GetSecret(), nonce, hello) == nil {
 			t.Error("admitted without the secret")
 		}
 		taskID := string(hello[proofBytes:])
 		_, parseErr := training.TaskIndex(taskID)
-		err = r.authenticate(t.Context(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
+		err = r.verify(testAssignment().GetSecret(), nonce, append(prove(testAssignment().GetSecret(), nonce, taskID), taskID...))
 		if (err == nil) != (parseErr == nil) {
 			t.Errorf("task %q: %v, want %v", taskID, err, parseErr)
 		}

@@ -3,6 +3,7 @@ package paramserver
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -19,7 +20,8 @@ import (
 type gang struct {
 	*training.Gang
 	fence             wire.Fence
-	encodedAssignment []byte // encoded assignment, returned to senders with a stale fence
+	encodedAssignment []byte          // encoded assignment, returned to senders with a stale fence
+	workers           func() []uint32 // cached training.Gang.WorkerIndices
 	// partitions has the copies that this server stores or is receiving.
 	partitions  map[uint32]*partition
 	norms       *norms       // nil unless updates need the norm of the gradient
@@ -49,6 +51,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 		return fmt.Errorf("encode assignment %v: %w", training.FenceOf(a.GetFence()), err)
 	}
 	next := &gang{Gang: training.GangOf(a), fence: training.FenceOf(a.GetFence()), encodedAssignment: encoded}
+	next.workers = sync.OnceValue(next.WorkerIndices)
 	if old != nil && old.GetLineage() == a.GetLineage() {
 		err = s.carryOver(old, next)
 	} else {

@@ -72,12 +72,12 @@ func (s *host) loadShards(g *gang, from stateSource) ([]*shard.Partition, error)
 
 func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *partition {
 	cfg := s.spec.Shard(g.Assignment, int(index))
-	return &partition{
-		index: index, length: cfg.End - cfg.First, hasTables: len(cfg.Tables) > 0,
-		core: server.New(server.Config{
-			Task: s.cfg.TaskID, Lineage: g.GetLineage(), Shard: cfg, Staleness: s.spec.Staleness, PointEvery: s.spec.PointEvery, Now: time.Now,
-		}, state),
-	}
+	p := &partition{index: index, length: cfg.End - cfg.First, hasTables: len(cfg.Tables) > 0}
+	p.core = server.New(server.Config{
+		Task: s.cfg.TaskID, Lineage: g.GetLineage(), Shard: cfg, Staleness: s.spec.Staleness, PointEvery: s.spec.PointEvery, Now: time.Now,
+		Workers: func() []uint32 { return p.gang.workers() },
+	}, state)
+	return p
 }
 
 func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -60,12 +61,8 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 		p.w.Frame(&h)
 		return
 	}
-	// A control needs a separate frame so that the gradient can stay in shared memory. An early push has no use for
-	// one, because all its tensors have a gradient.
-	if !p.client.isComputing() && c.Control != nil {
-		control := r.Header
-		control.Type = training.FrameControl
-		p.w.Frame(&control, c.Control.Encode(s.first, s.end))
+	if !p.client.isComputing() { // An early push has no use for a control, because all its tensors have a gradient.
+		p.writeControl(r.Header, c.Control, s.first, s.end)
 	}
 	if reuseKeys {
 		h.Flags |= training.FlagReuseKeys
@@ -75,6 +72,15 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 		h.Flags |= training.FlagSharedRows
 	}
 	p.w.Frame(&h, p.payload.parts...)
+}
+
+// writeControl buffers the control of a push for the values [first, end), if it has one. It is a separate frame so that
+// the gradient can stay in shared memory.
+func (p *peer) writeControl(push wire.Header, c *optim.Control, first, end int) {
+	if c != nil {
+		push.Type = training.FrameControl
+		p.w.Frame(&push, c.Encode(first, end))
+	}
 }
 
 // canShareRows reports whether rows can be passed by their shared memory location. Servers in a gang without copy lists

@@ -36,7 +36,7 @@ const (
 
 // peer is a client's connection to one server. One goroutine uses it at a time, except for reassign and interrupt.
 type peer struct {
-	// client is nil for the peer of a Seat or a serverLink.
+	// client is nil for the peer of a Seat, a serverLink or a route.
 	client *Client
 	views  []partitionView // only for a Seat
 	// Canceling ctx closes the connection. It is a field because connections outlive the calls that open them.
@@ -45,6 +45,8 @@ type peer struct {
 	cfg        ClientConfig
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
+	secret     []byte // overrides that of assignment, because one returned by a server has none
+	routing
 
 	pending int // queries without a response, sent or not
 	out     worker.Out
@@ -100,7 +102,7 @@ type partitionView struct {
 }
 
 func newPeer(c *Client, server *weirv1.Member) *peer {
-	p := &peer{client: c, cfg: c.cfg, server: server, vectors: c.vectors, startRound: make(chan struct{}, 1), done: make(chan struct{}, 1)}
+	p := &peer{client: c, cfg: c.cfg, secret: c.secret, server: server, vectors: c.vectors, startRound: make(chan struct{}, 1), done: make(chan struct{}, 1)}
 	p.released = make(chan struct{}, 1)
 	p.payload.encoder = encoder{codec: c.cfg.Codec, key: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
@@ -126,6 +128,9 @@ func (p *peer) roundTrip(x *exchange) error {
 		}
 		if err == nil {
 			return nil
+		}
+		if p.via != "" && !needsDecision(err) {
+			p.leaveRelay()
 		}
 		if needsDecision(err) || p.client != nil && p.memory != nil {
 			p.client.interrupt()
@@ -365,6 +370,9 @@ func (p *peer) readHeader(timeout time.Duration) error {
 
 // ping probes a server that has not responded to earlier pings for the given time.
 func (p *peer) ping(silence time.Duration) error {
+	if silence > 0 && p.via != "" {
+		return errRelaySilent
+	}
 	if silence >= 2*silenceTimeout {
 		return errSilent
 	}

@@ -40,6 +40,7 @@ type reader struct {
 	wakeups   wakeList     // connections with responses queued since the last flush
 	lagging   []*partition // copies with updates to apply
 	numPushes uint64
+	stop      func() // closes the connection, and waits for its writer
 
 	mapping  *sharedMapping     // shared memory of a local worker, or nil
 	lastPull map[uint32]*lookup // rows pulled last, by partition
@@ -62,22 +63,42 @@ func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
 	return nil
 }
 
-// serve runs the handshake, the reader and the writer of one connection. Only a permanentError is fatal to the server.
+// serve handles one connection. Only a permanentError is fatal to the server.
 func (s *host) serve(ctx context.Context, nc net.Conn) error {
+	return serveFrames(ctx, nc, &s.conns, s.cfg.Faults, training.FlagAdmits, func(ctx context.Context, r *reader, nonce, hello []byte) error {
+		r.host, r.lastPull = s, make(map[uint32]*lookup)
+		g, err := r.awaitGang(ctx)
+		if err == nil {
+			err = r.verify(g.GetSecret(), nonce, hello)
+		}
+		if err == nil {
+			err = r.run(ctx)
+		}
+		r.stop()
+		return errors.Join(err, s.dropRequests(r.conn))
+	})
+}
+
+// serveFrames runs the handshake and the writer of an incoming connection, and calls read for its frames. flags are
+// those of the challenge.
+func serveFrames(
+	ctx context.Context, nc net.Conn, conns *connRegistry, faults *fault.Plan, flags uint16,
+	read func(ctx context.Context, r *reader, nonce, hello []byte) error,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var from io.Reader = nc
 	var receiver *shm.Receiver
-	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: s.cfg.Faults}
-	s.conns.add(c)
-	defer s.conns.remove(c)
+	c := &conn{Conn: nc, wake: make(chan struct{}, 1), out: transport.NewWriter(nc), faults: faults}
+	conns.add(c)
+	defer conns.remove(c)
 	if unix, ok := nc.(*net.UnixConn); ok {
 		receiver = &shm.Receiver{UnixConn: unix}
 		defer receiver.Drop() // in case the worker exits during the handshake
 		from = receiver
 	}
-	r := &reader{host: s, conn: c, frames: transport.NewReader(from), lastPull: make(map[uint32]*lookup)}
-	nonce, hello, err := r.handshake()
+	r := &reader{conn: c, frames: transport.NewReader(from)}
+	nonce, hello, err := r.handshake(flags)
 	if err != nil {
 		return err
 	}
@@ -102,13 +123,13 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 		defer closeConn()
 		c.write(ctx)
 	})
-	if err = r.authenticate(ctx, nonce, hello); err == nil {
-		err = r.run(ctx)
-	}
-	closeConn()
-	writer.Wait()
-	c.shutdown()
-	return errors.Join(err, s.dropRequests(c))
+	r.stop = sync.OnceFunc(func() {
+		closeConn()
+		writer.Wait()
+		c.shutdown()
+	})
+	defer r.stop()
+	return read(ctx, r, nonce, hello)
 }
 
 // dropRequests drops the waiting requests of a closed connection.
@@ -136,13 +157,13 @@ func (s *host) dropRequests(c *conn) (err error) {
 }
 
 // handshake sends a challenge and returns the client's hello.
-func (r *reader) handshake() (nonce, hello []byte, err error) {
+func (r *reader) handshake(flags uint16) (nonce, hello []byte, err error) {
 	if err := r.conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, nil, err
 	}
 	nonce = make([]byte, wire.NonceBytes)
 	rand.Read(nonce) // never returns an error
-	r.conn.out.Frame(&wire.Header{Type: training.FrameChallenge, Flags: training.FlagAdmits}, nonce)
+	r.conn.out.Frame(&wire.Header{Type: training.FrameChallenge, Flags: flags}, nonce)
 	if err := r.conn.out.Flush(); err != nil {
 		return nil, nil, err
 	}
@@ -160,18 +181,14 @@ func (r *reader) handshake() (nonce, hello []byte, err error) {
 	return nonce, hello, r.conn.SetDeadline(time.Time{})
 }
 
-// authenticate waits for an assignment and verifies the hello against the gang's secret.
-func (r *reader) authenticate(ctx context.Context, nonce, hello []byte) error {
-	g, err := r.awaitGang(ctx)
-	if err != nil {
-		return err
-	}
+// verify checks the hello against the gang's secret.
+func (r *reader) verify(secret, nonce, hello []byte) error {
 	proof, taskID := hello[:proofBytes], string(hello[proofBytes:])
-	if !hmac.Equal(proof, prove(g.GetSecret(), nonce, taskID)) {
+	if !hmac.Equal(proof, prove(secret, nonce, taskID)) {
 		return fmt.Errorf("task %q did not present this gang's secret", taskID)
 	}
 	r.frame.Task, r.frame.From = taskID, r.conn.peer
-	_, err = training.TaskIndex(taskID)
+	_, err := training.TaskIndex(taskID)
 	return err
 }
 

@@ -68,6 +68,9 @@ const (
 	FrameGrant                         // server: the push of the replicas [Lo, Hi) may follow
 )
 
+// FrameRoute is the first frame after the hello on a connection to a relay (C9). Its payload is the server's task ID.
+const FrameRoute wire.Type = 0x90
+
 // Replication frames, from server to server. Version is a position in the partition's update stream: the version that
 // an update produces or, in ssp and async, the number of updates so far.
 const (
@@ -109,4 +112,6 @@ const (
 	FlagStandIn = 128
 	// FlagDuplicate marks a FrameGrant for a push that must be omitted, because the partition has those replicas.
 	FlagDuplicate = 256
+	// FlagRelayed marks a push with the sum of several workers' gradients.
+	FlagRelayed = 512
 )

@@ -62,6 +62,18 @@ type Gang struct {
 	Replicated bool
 }
 
+// WorkerIndices returns the index of each replica's worker, in a job without model parallelism.
+func (g *Gang) WorkerIndices() []uint32 {
+	indices := make([]uint32, g.GetReplicas())
+	for _, m := range g.GetWorkers() {
+		index, _ := TaskIndex(m.GetTaskId()) // The coordinators have made the ID.
+		for _, replica := range m.GetIndices() {
+			indices[replica] = index
+		}
+	}
+	return indices
+}
+
 // GangOf decodes an assignment.
 func GangOf(a *weirv1.Assignment) *Gang {
 	g := &Gang{Assignment: a, Partitions: make([]Copies, a.GetPartitions()), Replicated: len(a.GetCopies()) > 0}

@@ -212,7 +212,11 @@ func (c *clientSet) close(client *paramserver.Client) {
 
 // connect returns a client that follows a and all later assignments until ctx is done. Close it with t.clients.close.
 func (t *trainer) connect(ctx context.Context, a *weirv1.Assignment) (*paramserver.Client, error) {
-	client, err := paramserver.Connect(ctx, t.clientConfig(a), a)
+	return t.connectWith(ctx, t.clientConfig(a), a)
+}
+
+func (t *trainer) connectWith(ctx context.Context, cfg paramserver.ClientConfig, a *weirv1.Assignment) (*paramserver.Client, error) {
+	client, err := paramserver.Connect(ctx, cfg, a)
 	if err != nil {
 		return nil, err
 	}

@@ -71,6 +71,8 @@ type gang struct {
 	failure chan *weirv1.TaskFailure
 	// dial opens the connections of tasks.
 	dial func(ctx context.Context, address string) (net.Conn, error)
+	// node is the node of all workers; if it is empty, they use no relay.
+	node string
 	// dialAs, if set, returns the dial function of a task.
 	dialAs func(taskID string) func(ctx context.Context, address string) (net.Conn, error)
 
@@ -175,7 +177,7 @@ func (g *gang) assign(lineage uint32) {
 	}
 	spread := func(tasks []*task, count int) (members []*weirv1.Member) {
 		for i, tk := range tasks {
-			m := &weirv1.Member{TaskId: tk.id, Address: tk.address}
+			m := &weirv1.Member{TaskId: tk.id, Address: tk.address, Node: g.node}
 			for index := count * i / len(tasks); index < count*(i+1)/len(tasks); index++ {
 				m.Indices = append(m.Indices, uint32(index))
 			}

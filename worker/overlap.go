@@ -9,8 +9,14 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// minOverlapValues is the model size from which a transfer takes longer than waking the goroutines that hide it.
-const minOverlapValues = 1 << 16
+// minLargeValues is the model size from which a transfer takes longer than waking the goroutines that hide or share it.
+const minLargeValues = 1 << 16
+
+// isLargeAndDense reports whether each step exchanges one large vector, which is the same for all workers. Embedding
+// rows differ between workers, travel with every partition, and are final last.
+func (o *objective) isLargeAndDense() bool {
+	return o.model.NumParameters() >= minLargeValues && len(o.model.Tables()) == 0 && !o.isSharded() && !o.async
+}
 
 // overlap pushes each partition as soon as all of a worker's replicas have finished its gradient, while their backward
 // passes continue (C8). A nil overlap never does.
@@ -30,12 +36,10 @@ type overlap struct {
 	contributions []paramserver.Contribution // empty before the step's first push
 }
 
-// newOverlap returns nil unless the job is large enough and its gradients become final in parts. Embedding rows travel
-// with every partition, and are final last.
+// newOverlap returns nil unless the job's gradients become final in parts.
 func (t *trainer) newOverlap(client *paramserver.Client, s *replicaSet) *overlap {
 	size, partitions := t.model.NumParameters(), int(t.assignment.GetPartitions())
-	inParts := s.prefetch == nil && t.local == nil && t.scripts == nil && t.sampler == nil && !t.isSharded() && partitions > 1
-	if !inParts || t.async || t.feed != nil || size < minOverlapValues {
+	if !t.isLargeAndDense() || t.local != nil || t.scripts != nil || t.sampler != nil || t.feed != nil || partitions == 1 {
 		return nil
 	}
 	o := &overlap{client: client, set: s, parameters: t.parameters, faults: t.cfg.Faults, totals: make(map[int]shard.Totals)}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/treelog"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
@@ -160,7 +161,10 @@ func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *sp
 	if t.trees != nil {
 		return t.trees.join(ctx, taskCtx, assigned)
 	}
-	client, err := t.connect(ctx, t.assignment)
+	cfg := t.clientConfig(t.assignment)
+	// With speculation, a straggler must not hold back the gradients of its neighbors.
+	cfg.Relay = t.isLargeAndDense() && t.codec == codec.None && t.config.DoubleAfter == 0
+	client, err := t.connectWith(ctx, cfg, t.assignment)
 	if err != nil {
 		return nil, err
 	}

@@ -73,6 +73,9 @@ const (
 	Granted          Point = "granted"
 	PushedHalf       Point = "pushed-half"
 	Pushed           Point = "pushed"
+	RelayReceived    Point = "relay-received"
+	RelayAdded       Point = "relay-added"
+	RelayPulled      Point = "relay-pulled"
 	AnsweredHalf     Point = "answered-half"
 	StepEnded        Point = "step-ended"
 	CheckpointWished Point = "checkpoint-wished"
@@ -160,6 +163,7 @@ const (
 	onlySparse        = "with categories"
 	onlyAdmitted      = "with more than 8 large gradients per step"
 	onlyRemote        = "with a large model and servers on other machines"
+	onlyRelayed       = onlyRemote + ", and several workers on a node"
 	onlyClipped       = "with clip_norm or skip-step"
 	onlyModelParallel = "with model_parallel"
 )
@@ -229,6 +233,9 @@ var points = []PointInfo{
 	{Granted, []Role{Worker}, "was granted room for a gradient, but has not sent it", onlyAdmitted},
 	{PushedHalf, []Role{Worker}, "sent its gradients to some servers", ""},
 	{Pushed, []Role{Worker}, "sent all its gradients, but has no response yet", ""},
+	{RelayReceived, []Role{Worker}, "adds for its node, and received a worker's gradient", onlyRelayed},
+	{RelayAdded, []Role{Worker}, "added its node's gradients, but has not sent the sum", onlyRelayed},
+	{RelayPulled, []Role{Worker}, "received new parameters for its node, but has not passed them on", onlyRelayed},
 	{AnsweredHalf, []Role{Worker}, "received new parameters from some servers", ""},
 	{StepEnded, []Role{Worker}, "finished a training step, but has not reported it", ""},
 	{CheckpointWished, []Role{Worker}, "runs replica 0, and decided to checkpoint the next step", ""},

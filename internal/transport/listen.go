@@ -58,7 +58,7 @@ func allListeners(listener net.Listener) []net.Listener {
 
 // Dial connects to a process over its Unix socket if it is on this machine, and otherwise over TCP.
 func Dial(ctx context.Context, address string) (net.Conn, error) {
-	if conn, err := dialUnix(ctx, address); err == nil {
+	if conn, err := DialUnix(ctx, address); err == nil {
 		return conn, nil
 	}
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)

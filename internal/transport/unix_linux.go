@@ -24,9 +24,9 @@ func ListenUnix(address string) net.Listener {
 	return listener
 }
 
-// dialUnix connects to a process on this machine. Any user can bind an abstract name, so the peer must be this user or
+// DialUnix connects to a process on this machine. Any user can bind an abstract name, so the peer must be this user or
 // root.
-func dialUnix(ctx context.Context, address string) (net.Conn, error) {
+func DialUnix(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", unixName(address))
 	if err != nil {
 		return nil, err

@@ -11,4 +11,5 @@ import (
 // ListenUnix returns nil, so all clients use TCP.
 func ListenUnix(string) net.Listener { return nil }
 
-func dialUnix(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+// DialUnix fails, because there are no such sockets.
+func DialUnix(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported }

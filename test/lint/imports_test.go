@@ -30,7 +30,7 @@ var areas = []area{
 	{"model", "model/... internal/boost internal/model/forest/... internal/model/onnxpb internal/rowfile/...", "platform"},
 	{"data", "dataloader/... internal/sqlquery/...", "platform model"},
 	{"checkpoint", "checkpoint", "platform"},
-	{"training", "training/...", "platform model data"},
+	{"training", "training/... internal/relay", "platform model data"},
 	{"slurm", "internal/slurm/... slurm/batch", ""},
 	{"inference", `internal/serve/... serve/door serve/feedback serve/measure serve/protocol serve/queue serve/route
 		serve/traffic`, "platform model"},

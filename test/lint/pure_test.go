@@ -16,7 +16,7 @@ var pure = []string{
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
 	"coordinator/internal/driftsummary", "internal/evaluation",
 	"training", "training/codec", "training/ledger", "training/optim", "training/server", "training/shard",
-	"training/treelog", "training/worker",
+	"training/treelog", "training/worker", "internal/relay",
 	"workflow", "workflow/proposal", "model",
 	"serve/measure", "serve/protocol", "serve/queue", "serve/route", "serve/traffic",
 	"internal/serve/auth", "internal/serve/sample",

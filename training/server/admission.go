@@ -68,8 +68,9 @@ func (p *Partition) enqueue(f *Frame) error {
 
 // observe drops the grant that a frame uses, and the offers and grants of its sender's earlier requests.
 func (a *admission) observe(from training.Peer, h *wire.Header) {
+	isPush, subtree := h.Type == training.FramePush, shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}
 	a.forget(func(o *offer) bool {
-		return o.from == from && (o.header.Request != h.Request || h.Type == training.FramePush && o.header.Lo == h.Lo)
+		return o.from == from && (o.header.Request < h.Request || isPush && o.header.Request == h.Request && o.Subtree == subtree)
 	})
 }
 

@@ -38,7 +38,9 @@ type Config struct {
 	Window int
 	// PointEvery is the number of versions between points of the loss curve; 0 records none.
 	PointEvery uint64
-	// Now returns the timestamp for those points.
+	// Workers returns the index of each replica's worker, to which a relayed sum is credited. It may be nil.
+	Workers func() []uint32
+	// Now returns the timestamp for a point of the loss curve.
 	Now func() time.Time
 }
 
@@ -415,7 +417,10 @@ func (p *Partition) push(f *Frame, out *Out) error {
 // nameOf returns the name of the contribution in a push or an offer.
 func nameOf(f *Frame) shard.Name {
 	h := &f.Header
-	return shard.Name{Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest, Source: f.Task}
+	return shard.Name{
+		Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss, Digest: h.Digest,
+		Source: f.Task, Relayed: h.Flags&training.FlagRelayed != 0,
+	}
 }
 
 // keepRows copies the row gradients of an update that outlives the call. An update with a single contribution aliases

@@ -24,13 +24,21 @@ func (p *Partition) countWork(contributions []shard.Name) (workCounts []byte) {
 	if p.index() != 0 {
 		return nil
 	}
-	for _, c := range contributions {
-		workerIndex, _ := training.TaskIndex(c.Source) // The transport has validated the ID.
-		leaves := uint64(c.Hi - c.Lo)
+	count := func(workerIndex uint32, leaves uint64) {
 		p.counts[workerIndex] += leaves
 		if len(p.followers) > 0 {
 			workCounts = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(workCounts, workerIndex), leaves)
 		}
+	}
+	for _, c := range contributions {
+		if c.Relayed && p.cfg.Workers != nil {
+			for _, workerIndex := range p.cfg.Workers()[c.Lo:c.Hi] {
+				count(workerIndex, 1)
+			}
+			continue
+		}
+		workerIndex, _ := training.TaskIndex(c.Source) // The transport has validated the ID.
+		count(workerIndex, uint64(c.Hi-c.Lo))
 	}
 	return workCounts
 }

@@ -102,15 +102,40 @@ func (p *Partition) gradient(u *Update, first, end int) []float32 {
 	return sum
 }
 
-// adder sums the gradients of contributions block by block along the fixed tree (C2).
-type adder struct {
+// Adder sums the gradients of contributions block by block along the fixed tree (C2). The zero value is ready for use.
+type Adder struct {
 	contributions []Contribution // not yet added
 	offset        int            // offset of the current block
 	blocks        [][]float32    // scratch for the sums of subtrees, by depth
 }
 
+// Sum sets gradient to the total of a subtree, and returns its other fields. The contributions must cover the subtree.
+// They may be nested, in any order, and must have no rows.
+func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float32) Contribution {
+	var parts []Contribution
+	sum := Fold(node, func(s Subtree) (Contribution, bool) {
+		i := slices.IndexFunc(contributions, func(c Contribution) bool { return c.Subtree == s })
+		if i < 0 {
+			return Contribution{}, false
+		}
+		parts = append(parts, contributions[i])
+		return contributions[i], true
+	}, addTotals)
+	a.addAll(parts, gradient)
+	sum.Subtree, sum.Gradient = node, gradient
+	return sum
+}
+
+// addTotals adds everything but the gradients of two sibling subtrees.
+func addTotals(left, right Contribution) Contribution {
+	left.Control = optim.Merge(left.Control, right.Control)
+	left.Records += right.Records
+	left.Loss += right.Loss
+	return left
+}
+
 // addAll is add for whole gradients.
-func (a *adder) addAll(contributions []Contribution, sum []float32) {
+func (a *Adder) addAll(contributions []Contribution, sum []float32) {
 	for first := 0; first < len(sum); first += blockValues {
 		a.add(contributions, sum[first:min(first+blockValues, len(sum))], first)
 	}
@@ -118,14 +143,14 @@ func (a *adder) addAll(contributions []Contribution, sum []float32) {
 
 // add sets sum to the total of the contributions from offset first. They must be in ascending order and cover a
 // subtree.
-func (a *adder) add(contributions []Contribution, sum []float32, first int) {
+func (a *Adder) add(contributions []Contribution, sum []float32, first int) {
 	last := &contributions[len(contributions)-1]
 	a.contributions, a.offset = contributions, first
 	a.subtree(Subtree{contributions[0].Lo, last.Hi}, sum, 1)
 }
 
 // subtree sets sum to the total of s.
-func (a *adder) subtree(s Subtree, sum []float32, depth int) {
+func (a *Adder) subtree(s Subtree, sum []float32, depth int) {
 	if gradient := a.take(s, len(sum)); gradient != nil {
 		copy(sum, gradient)
 		return
@@ -141,7 +166,7 @@ func (a *adder) subtree(s Subtree, sum []float32, depth int) {
 }
 
 // take consumes the next contribution and returns its current block if it covers exactly s. Otherwise it returns nil.
-func (a *adder) take(s Subtree, size int) []float32 {
+func (a *Adder) take(s Subtree, size int) []float32 {
 	if a.contributions[0].Subtree != s {
 		return nil
 	}
@@ -150,7 +175,7 @@ func (a *adder) take(s Subtree, size int) []float32 {
 	return gradient
 }
 
-func (a *adder) block(depth, size int) []float32 {
+func (a *Adder) block(depth, size int) []float32 {
 	for len(a.blocks) <= depth {
 		a.blocks = append(a.blocks, make([]float32, blockValues))
 	}

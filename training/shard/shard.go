@@ -103,10 +103,12 @@ type Name struct {
 	// Records and Loss are summed over the subtree's replicas; Loss along the same tree as the gradient.
 	Records int
 	Loss    float64
-	// Digest is the gradient's checksum. Two contributions of one subtree must agree in all fields but Source.
+	// Digest is the gradient's checksum. Two contributions of one subtree must agree in it, and in the totals.
 	Digest uint64
 	// Source is the task that computed the contribution, for error messages and statistics.
 	Source string
+	// Relayed means that Source has only added the gradients of its node's workers (C9).
+	Relayed bool
 }
 
 // Contribution is the sum of the gradients of a subtree of replicas for one partition.
@@ -214,7 +216,7 @@ type Partition struct {
 	freeIntegers [][]int64 // buffers for Contribution.Integers
 	integers     [][]int64 // argument of the Reducer
 
-	adder  adder
+	adder  Adder
 	sum    []float32   // buffer of Update.Gradient, until it is applied
 	slices [][]float32 // buffer for changeState
 }

@@ -5,8 +5,6 @@ import (
 	"math"
 	"slices"
 	"sort"
-
-	"github.com/weir-ml/weir/training/optim"
 )
 
 // Add accepts a contribution and reports whether the step is complete, so that Reduce can follow. A duplicate is
@@ -68,7 +66,7 @@ func (p *Partition) Accepted() []Contribution { return p.contributions }
 
 // check validates a contribution against the configuration.
 func (p *Partition) check(c *Contribution) error {
-	if !c.isNode(p.cfg.Replicas) {
+	if !c.IsNode(p.cfg.Replicas) {
 		return fmt.Errorf("invalid replica range [%d, %d): not a subtree of the reduction tree for %d replicas", c.Lo, c.Hi, p.cfg.Replicas)
 	}
 	if p.cfg.Reducer == nil && len(c.Gradient) != p.Len() {
@@ -155,10 +153,7 @@ func (p *Partition) completeAncestor(s Subtree) (node Subtree, parts []Contribut
 func (p *Partition) fold(node Subtree) Contribution {
 	sum := Fold(node, p.find, func(left, right Contribution) Contribution {
 		left.Tables = p.merge(left.Tables, right.Tables)
-		left.Control = optim.Merge(left.Control, right.Control)
-		left.Records += right.Records
-		left.Loss += right.Loss
-		return left
+		return addTotals(left, right)
 	})
 	return Contribution{
 		Name: Name{Subtree: node, Records: sum.Records, Loss: sum.Loss}, Step: sum.Step, Freeze: sum.Freeze, Tables: sum.Tables, Control: sum.Control,

@@ -28,8 +28,8 @@ func (s Subtree) Split() (left, right Subtree) {
 	return Subtree{s.Lo, middle}, Subtree{middle, s.Hi}
 }
 
-// isNode reports whether s is a node of the tree over this number of replicas.
-func (s Subtree) isNode(replicas int) bool {
+// IsNode reports whether s is a node of the tree over this number of replicas.
+func (s Subtree) IsNode(replicas int) bool {
 	if s.Lo < 0 || s.Lo >= s.Hi || s.Hi > replicas {
 		return false
 	}

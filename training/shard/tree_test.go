@@ -43,7 +43,7 @@ func TestNodesAreNestedOrDisjoint(t *testing.T) {
 		for lo := -1; lo <= replicas+1; lo++ {
 			for hi := -1; hi <= replicas+1; hi++ {
 				s := Subtree{lo, hi}
-				if got, want := s.isNode(replicas), slices.Contains(tree, s); got != want {
+				if got, want := s.IsNode(replicas), slices.Contains(tree, s); got != want {
 					t.Fatalf("[%d, %d) of %d replicas: node %v, want %v", lo, hi, replicas, got, want)
 				}
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -123,7 +124,7 @@ func (c *control) reconcile() {
 	}
 	// The assignment of a preempted job has no members, so it is not delivered.
 	if a := run.Steps[0].Assignment; len(a.GetServers()) > 0 && (c.gang == nil || training.Newer(a, c.gang.Assignment)) {
-		c.assign(training.GangOf(a))
+		c.assign(training.GangOf(c.withNodes(a)))
 	}
 	if yield := run.Steps[0].Yield; yield != nil {
 		c.askToYield(yield.Until.AsTime())
@@ -152,6 +153,17 @@ func (c *control) assign(g *training.Gang) {
 	for _, p := range c.tasks {
 		c.sendAssignment(p)
 	}
+}
+
+// withNodes names the node of each worker, as a task stream does.
+func (c *control) withNodes(a *weirv1.Assignment) *weirv1.Assignment {
+	a = proto.CloneOf(a)
+	for _, m := range a.GetWorkers() {
+		if s := c.workers[m.GetTaskId()]; s != nil {
+			m.Node = s.node
+		}
+	}
+	return a
 }
 
 // sendAssignment delivers the latest assignment to a process.

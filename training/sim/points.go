@@ -28,13 +28,14 @@ const (
 	beforeResponse              // a worker has received a response
 	afterCompute                // a worker has computed its gradients
 	partWritten                 // a checkpoint part is written but not reported
+	beforeRelay                 // a relay has received a frame, or is about to send one
 	numPoints
 )
 
 var pointNames = [numPoints]string{
 	"before-handle", "after-handle", "before-answer", "before-piece", "before-follow", "after-follow", "after-heard", "after-catch-up", "after-settle",
 	"after-snapshot", "after-lose", "before-report", "after-report", "before-entry", "after-entry", "before-assign", "after-assign", "half-written",
-	"before-request", "before-answered", "after-compute", "part-written",
+	"before-request", "before-answered", "after-compute", "part-written", "before-relay",
 }
 
 func (p point) String() string { return pointNames[p] }

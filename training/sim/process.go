@@ -79,6 +79,11 @@ type link struct {
 	// client is the worker's client that uses the connection.
 	client *client
 	outbox worker.Outbox
+	server string // that the client's frames are for
+	// relay is the worker that a client has connected to in place of the server. route is set once that worker has
+	// accepted the connection, and on its own connection to the server.
+	relay *simWorker
+	route *simRoute
 	// waiting has the frames that a server defers until it has a newer assignment, and sharedMemory the buffers for
 	// responses, by request ID.
 	waiting      []func()

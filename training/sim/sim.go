@@ -55,6 +55,7 @@ type world struct {
 	steps, checkpointEvery uint64
 	window                 int  // of admission; 0 if workers push without offers
 	overlaps               bool // workers push while they compute
+	relays                 bool // the workers of a node add their gradients
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
@@ -134,6 +135,7 @@ func newWorld(seed uint64, o Options) *world {
 		workers, copies, w.window = 2, 2, 0
 	}
 	w.overlaps = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
+	w.relays = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	c := newControl(w, workers)
 	w.control = c
 	if w.faults = slices.Clone(o.faults); o.faults == nil {
@@ -152,7 +154,7 @@ func newWorld(seed uint64, o Options) *world {
 var typicalHits = [numPoints]int{
 	beforeHandle: 600, afterHandle: 600, beforeRespond: 600, beforePiece: 200, beforeFollow: 200, afterFollow: 200, afterAck: 100, afterCatchUp: 100,
 	beforeRequest: 600, beforeResponse: 300, afterCompute: 60,
-	partWritten: 20,
+	partWritten: 20, beforeRelay: 400,
 }
 
 var taskNames = regexp.MustCompile(`A/train/1/[a-z]+/[0-9]+/[0-9]+`)

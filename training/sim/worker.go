@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/fault/planted"
-	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -20,7 +19,8 @@ type simWorker struct {
 	*process
 	gang      *training.Gang
 	clients   []*client
-	requested uint64 // version of the last checkpoint that it requested
+	routes    map[string]*simRoute // of the relay that it hosts, by server
+	requested uint64               // version of the last checkpoint that it requested
 	// committed is the latest checkpoint that it has learned of.
 	committed   uint64
 	lineage     uint32
@@ -39,9 +39,10 @@ type client struct {
 	extraReplicas []uint32 // replicas that it computes for one step; nil for the main client
 	links         map[string]*link
 	memory        *memory
-	early         *earlyStep // nil unless it pushes while it computes
-	epoch         int        // incremented to cancel a pending computation
-	joined        bool       // it has replicas and has joined
+	direct        map[string]bool // servers to which the next connection avoids the relay
+	early         *earlyStep      // nil unless it pushes while it computes
+	epoch         int             // incremented to cancel a pending computation
+	joined        bool            // it has replicas and has joined
 	version       uint64
 	sent          uint64 // version that the last gradients produce
 }
@@ -67,7 +68,7 @@ func (s *simWorker) contribute(subtree shard.Subtree, g *gradient) contribution 
 }
 
 func (w *world) newWorker(task, node string) *simWorker {
-	s := &simWorker{process: &process{world: w, id: task, node: node}}
+	s := &simWorker{process: &process{world: w, id: task, node: node}, routes: make(map[string]*simRoute)}
 	s.process.onDisconnect = s.disconnected
 	w.workers[task] = s
 	s.clients = []*client{s.newClient(nil)}
@@ -76,7 +77,8 @@ func (w *world) newWorker(task, node string) *simWorker {
 
 func (s *simWorker) newClient(extraReplicas []uint32) *client {
 	c := &client{
-		simWorker: s, extraReplicas: extraReplicas, links: make(map[string]*link), machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
+		simWorker: s, extraReplicas: extraReplicas, links: make(map[string]*link), direct: make(map[string]bool),
+		machine: worker.New(worker.Config{Task: s.id, Async: s.model.async, Staleness: s.model.staleness}),
 	}
 	c.memory = s.newMemory()
 	return c
@@ -113,6 +115,7 @@ func (s *simWorker) assign(g *training.Gang) {
 	for _, c := range slices.Clone(s.clients) {
 		c.next(&worker.Event{Kind: worker.Assigned, Gang: g})
 	}
+	s.reassignRelay()
 	s.repeatFinal = s.repeatFinal || moved && s.model.async && s.finished
 	if isFirst || s.idle() || s.paused || s.repeatFinal && !s.clients[0].hasPending() {
 		s.clients[0].begin()
@@ -223,8 +226,11 @@ func (c *client) connectTo(task string) *link {
 	if l := c.links[task]; l != nil {
 		return l
 	}
-	l := c.connect(c.process, c.servers[task].process)
-	l.client, l.sharedMemory = c, make(map[uint64]*memory)
+	l := c.connectToRelay(task)
+	if l == nil {
+		l = c.connect(c.process, c.servers[task].process)
+	}
+	l.client, l.server, l.sharedMemory = c, task, make(map[uint64]*memory)
 	c.links[task] = l
 	if l.unix() {
 		c.next(&worker.Event{Kind: worker.Connected, From: task})
@@ -250,7 +256,7 @@ type gate struct {
 func (g gate) IsComputing() bool              { return g.early != nil }
 func (g gate) IsFinal(partition uint32) bool  { return int(partition) >= g.early.final }
 func (g gate) SharesMemory() bool             { return g.link.unix() }
-func (g gate) MustOffer(*worker.Request) bool { return g.window > 0 }
+func (g gate) MustOffer(*worker.Request) bool { return g.window > 0 && g.link.relay == nil }
 
 // request sends a frame.
 func (c *client) request(l *link, r *worker.Request) {
@@ -259,6 +265,10 @@ func (c *client) request(l *link, r *worker.Request) {
 	p := int(h.Partition)
 	if r.Contribution >= 0 {
 		h.Digest = noise(h.Version, uint64(h.Lo), uint64(h.Hi)).next()
+	}
+	if l.relay != nil {
+		c.requestOfRelay(l, r, h)
+		return
 	}
 	if h.Type == training.FramePush {
 		push := &m.pushes[r.Contribution]
@@ -321,7 +331,11 @@ func (c *client) request(l *link, r *worker.Request) {
 func (s *simWorker) handleResponse(l *link, r *reply) {
 	c := l.client
 	s.traceFrame(l.other(s.process).id, s.id, &r.header)
-	if c.links[l.other(s.process).id] != l {
+	if c == nil {
+		l.route.receive(r)
+		return
+	}
+	if c.links[l.server] != l {
 		return
 	}
 	if r.gang != nil {
@@ -331,7 +345,7 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 		return
 	}
 	p := int(r.header.Partition)
-	e := worker.Event{Kind: worker.Responded, From: l.other(s.process).id, Header: r.header}
+	e := worker.Event{Kind: worker.Responded, From: l.server, Header: r.header}
 	switch r.header.Type {
 	case training.FrameGrant:
 		s.reach(beforeResponse, s.process)
@@ -381,6 +395,7 @@ func (c *client) complete() {
 		}
 		return
 	}
+	c.enterRelay()
 	c.version = c.machine.Version()
 	replicas := worker.Replicas(c.gang, c.id)
 	c.recordAcked()
@@ -516,69 +531,14 @@ func (c *client) continueHelper() {
 	})
 }
 
-// keysOf returns the keys in partition p that the training step at version needs.
-func (c *client) keysOf(version uint64, p int) (keys []uint64) {
-	replicas := c.extraReplicas
-	if replicas == nil {
-		replicas = worker.Replicas(c.gang, c.id)
-	}
-	for _, r := range replicas {
-		for _, key := range c.reference.at(version).leaves[r].keys {
-			if c.model.owner(key) == p {
-				keys = append(keys, key)
-			}
-		}
-	}
-	slices.Sort(keys)
-	return slices.Compact(keys)
-}
-
 // disconnected is called when a connection has closed.
 func (s *simWorker) disconnected(l *link) {
-	c, server := l.client, l.other(s.process).id
-	if c.links[server] != l {
-		return
+	if l.route != nil && l.route.host == s {
+		l.route.disconnected(l)
 	}
-	delete(c.links, server)
-	c.next(&worker.Event{Kind: worker.Broken, From: server})
-}
-
-// fillRows sets dst to the row gradients for partition p.
-func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, borrowed bool) {
-	if m.keys == nil {
-		return
+	if c := l.client; c != nil && c.simWorker == s && c.links[l.server] == l {
+		c.direct[l.server] = l.relay != nil
+		delete(c.links, l.server)
+		c.next(&worker.Event{Kind: worker.Broken, From: l.server})
 	}
-	n := 0
-	first := -1
-	for i, key := range c.keys {
-		if m.owner(key) == p {
-			if first < 0 {
-				first = i * m.dimension
-			}
-			n++
-		}
-	}
-	rows := &dst[0]
-	rows.Resize(n, m.dimension)
-	if borrowed && n > 0 {
-		rows.Lend(c.rowValues[first : first+n*m.dimension])
-	}
-	n = 0
-	for i, key := range c.keys {
-		if m.owner(key) == p {
-			rows.Keys[n], rows.Counts[n] = key, c.counts[i]
-			copy(rows.Values[n*m.dimension:], c.rowValues[i*m.dimension:(i+1)*m.dimension])
-			n++
-		}
-	}
-}
-
-// decodeRowSums decodes the payload of training.FrameRowSums.
-func decodeRowSums(m *model, b []byte, dst []shard.RowGradients) {
-	n := int(binary.LittleEndian.Uint64(b))
-	dst[0].Resize(n, m.dimension)
-	b = b[8:]
-	b = b[copy(wire.Bytes(dst[0].Keys), b):]
-	b = b[copy(wire.Bytes(dst[0].Counts), b):]
-	copy(wire.Bytes(dst[0].Values), b)
 }

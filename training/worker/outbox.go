@@ -61,19 +61,23 @@ func (o *Outbox) Retain(w *Worker) {
 	o.entries = slices.DeleteFunc(o.entries, func(e entry) bool { return !w.Expects(&e.Header) })
 }
 
-// Grant processes a training.FrameGrant.
-func (o *Outbox) Grant(h *wire.Header) {
-	for i := range o.entries {
-		e := &o.entries[i]
-		if !e.offered || e.Header.Request != h.Request || e.Header.Partition != h.Partition || e.Header.Lo != h.Lo {
-			continue
-		}
-		if e.granted = true; h.Flags&training.FlagDuplicate != 0 {
-			o.entries = slices.Delete(o.entries, i, i+1)
-		}
-		return
+// Grant processes a training.FrameGrant. If that makes a push unnecessary, it returns the push.
+func (o *Outbox) Grant(h *wire.Header) (omitted Request, ok bool) {
+	i := slices.IndexFunc(o.entries, func(e entry) bool {
+		return e.offered && !e.granted && sameRequest(&e.Header, h) && e.Header.Lo == h.Lo && e.Header.Hi == h.Hi
+	})
+	switch {
+	case i < 0:
+	case h.Flags&training.FlagDuplicate == 0:
+		o.entries[i].granted = true
+	default:
+		omitted, ok = o.entries[i].Request, true
+		o.entries = slices.Delete(o.entries, i, i+1)
 	}
+	return omitted, ok
 }
+
+func sameRequest(a, b *wire.Header) bool { return a.Request == b.Request && a.Partition == b.Partition }
 
 // Take appends the frames that can be sent now. In place of a push that needs a grant it appends an offer, once.
 func (o *Outbox) Take(frames []Request, gate Gate) []Request {
@@ -82,7 +86,7 @@ func (o *Outbox) Take(frames []Request, gate Gate) []Request {
 		isPush := e.Header.Type == training.FramePush
 		inUse := computing && (!gate.IsFinal(e.Header.Partition) && !planted.Is(planted.PushesUnfinished) ||
 			!isPush && gate.SharesMemory() && !planted.Is(planted.OverwritesInUse))
-		followsPush := !isPush && len(kept) > 0 && kept[len(kept)-1].Header.Partition == e.Header.Partition
+		followsPush := !isPush && len(kept) > 0 && sameRequest(&kept[len(kept)-1].Header, &e.Header)
 		switch {
 		case followsPush && !planted.Is(planted.PullsEarly), inUse, e.offered && !e.granted:
 		case isPush && !e.offered && gate.MustOffer(&e.Request):

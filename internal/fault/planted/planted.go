@@ -35,5 +35,7 @@ const (
 	PullsEarly            // a worker sends its pull while a push for the same partition still waits for room
 	PushesUnfinished      // a worker pushes a partition before the backward pass has finished it
 	OverwritesInUse       // a worker pulls into the parameters that its backward pass still reads
+	RelayWaitsForever     // a relay keeps waiting for a worker that has disconnected
+	RelayDropsFreeze      // a relay's sum lacks replica 0's request for a checkpoint
 	NumBugs
 )

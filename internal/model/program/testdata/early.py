@@ -1,0 +1,36 @@
+"""Modules whose gradients become final in different ways."""
+
+import torch
+from torch.utils.checkpoint import checkpoint
+
+WIDTH = 130
+
+
+class Tied(torch.nn.Module):
+    """Uses one layer twice, and another never."""
+
+    def __init__(self, inputs, outputs):
+        super().__init__()
+        self.first = torch.nn.Linear(inputs, WIDTH)
+        self.tied = torch.nn.Linear(WIDTH, WIDTH)
+        self.top = torch.nn.Linear(WIDTH, WIDTH)
+        self.unused = torch.nn.Linear(WIDTH, WIDTH)
+        self.last = torch.nn.Linear(WIDTH, outputs)
+
+    def apply_tied(self, x):
+        return self.tied(x)
+
+    def forward(self, x):
+        x = self.first(x).tanh()
+        return self.last(self.top(self.apply_tied(self.apply_tied(x).tanh())).tanh())
+
+
+class Reentrant(Tied):
+    """Accumulates the gradient of the tied layer in two nested backward passes, for batches of at least `records`."""
+
+    def __init__(self, inputs, outputs, records=0):
+        super().__init__(inputs, outputs)
+        self.records = records
+
+    def apply_tied(self, x):
+        return checkpoint(self.tied, x, use_reentrant=True) if self.training and len(x) >= self.records else self.tied(x)
