@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
@@ -24,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/training"
 )
 
 // taskService implements weirv1.TaskServiceServer for workers, parameter servers and serving replicas.
@@ -155,7 +157,12 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 	var current state.Task
 	var lookupErr error
 	changed = c.Watch(fsm.TaskTopic(c.taskID), func(m *state.Machine) {
-		current, lookupErr = m.Task(c.taskID)
+		if c.sent.Spec == nil {
+			current, lookupErr = m.Task(c.taskID)
+		} else {
+			current, lookupErr = m.TaskUpdates(c.taskID)
+			current.Spec = c.sent.Spec
+		}
 		for len(c.pending) > 0 && c.pending[0].canAck(m) {
 			c.pending = c.pending[1:]
 		}
@@ -213,8 +220,8 @@ func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 	if current.Stream != nil && !proto.Equal(current.Stream, c.sent.Stream) { // It precedes the assignment that needs it.
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stream{Stream: current.Stream}})
 	}
-	if current.Assignment != nil && !proto.Equal(current.Assignment, c.sent.Assignment) {
-		order := proto.CloneOf(current.Assignment)
+	if training.Newer(current.Assignment, c.sent.Assignment) {
+		order := shallowCopy(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
 		var seq uint64
 		c.View(func(m *state.Machine) { seq = m.RunNumber(run) })
@@ -238,6 +245,16 @@ func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 	return orders
 }
 
+// shallowCopy returns a copy of an assignment that shares its members and copy lists.
+func shallowCopy(a *weirv1.Assignment) *weirv1.Assignment {
+	copied := new(weirv1.Assignment)
+	a.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		copied.ProtoReflect().Set(field, value)
+		return true
+	})
+	return copied
+}
+
 // sameModel reports whether two states of a deployment require a replica to load the same model.
 func sameModel(a, b *weirv1.Deployment) bool {
 	return b != nil && a.Model == b.Model && a.Version == b.Version && a.Prefix == b.Prefix
@@ -253,8 +270,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	delivery := &weirv1.TaskDelivery{TaskId: c.taskID}
 	switch r := report.Report.(type) {
 	case *weirv1.TaskReport_Progress:
-		if training, advanced := c.progress.Record(c.taskID, r.Progress); advanced {
-			c.liveness.ClearSuspicions(training)
+		if job, advanced := c.progress.Record(c.taskID, r.Progress); advanced {
+			c.liveness.ClearSuspicions(job)
 		}
 		return nil
 	case *weirv1.TaskReport_Pong:

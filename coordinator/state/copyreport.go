@@ -124,10 +124,15 @@ func isHarmless(o taskRef) bool {
 // allMembersLive reports whether every process of the current assignment is alive, so the job needs no replacement to
 // progress.
 func allMembersLive(step *weirv1.Step) bool {
-	isLost := func(member *weirv1.Member) bool {
-		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && isLive(t) })
+	if !isAssigned(step) {
+		return false
 	}
-	return isAssigned(step) && !slices.ContainsFunc(step.Assignment.Workers, isLost) && !slices.ContainsFunc(step.Assignment.Servers, isLost)
+	live := make(map[string]bool, len(step.Tasks))
+	for _, task := range step.Tasks {
+		live[task.Id] = isLive(task)
+	}
+	isLost := func(member *weirv1.Member) bool { return !live[member.TaskId] }
+	return !slices.ContainsFunc(step.Assignment.Workers, isLost) && !slices.ContainsFunc(step.Assignment.Servers, isLost)
 }
 
 // A job keeps progressing without a process that is in a crash loop, so its restart limit never ends the loop.

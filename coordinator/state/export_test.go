@@ -2,7 +2,12 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -16,6 +21,17 @@ func (m *Machine) CheckIndex() error {
 	for id, o := range want.runs {
 		if got := x.runs[id]; got == nil || got.run != o.run || got.removed || !reflect.DeepEqual(got.view, o.view) {
 			return fmt.Errorf("run %s is %+v, want %+v", id, got, o)
+		}
+		if !maps.EqualFunc(x.runs[id].assignments, o.assignments, sameAssignment) {
+			return fmt.Errorf("run %s has outdated shared assignments", id)
+		}
+		for _, step := range o.run.Steps {
+			sorted := slices.Clone(step.Tasks)
+			sortTasks(sorted)
+			attempt := func(task *weirv1.Task) string { return strings.Split(task.Id, "/")[2] }
+			if !slices.Equal(sorted, step.Tasks) || slices.ContainsFunc(sorted, func(t *weirv1.Task) bool { return attempt(t) != attempt(sorted[0]) }) {
+				return fmt.Errorf("the tasks of run %s are unsorted or of several attempts: %v", id, step.Tasks)
+			}
 		}
 	}
 	for name, o := range want.deployments {
@@ -48,6 +64,15 @@ func (m *Machine) CheckIndex() error {
 		return fmt.Errorf("%d receipts, want %d", len(x.receipts), len(want.receipts))
 	}
 	return m.checkNodes()
+}
+
+// sameAssignment ignores nodes, which a rebuilt index does not know for members that have been replaced.
+func sameAssignment(got, want *sharedAssignment) bool {
+	message := proto.CloneOf(got.message)
+	for _, member := range slices.Concat(message.Workers, message.Servers) {
+		member.Node = ""
+	}
+	return got.source == want.source && proto.Equal(message, want.source)
 }
 
 // checkNodes compares the usage of each node with a count of its tasks.

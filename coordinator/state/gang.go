@@ -157,3 +157,14 @@ func sortTasks(tasks []*weirv1.Task) {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Index, b.Index), cmp.Compare(a.Incarnation, b.Incarnation))
 	})
 }
+
+// slotRange returns the range of the sorted tasks of a step that have the role and index of id.
+func slotRange(tasks []*weirv1.Task, id TaskID) (first, end int) {
+	compare := func(t *weirv1.Task, id TaskID) int { return cmp.Or(cmp.Compare(t.Role, id.Role), cmp.Compare(t.Index, id.Index)) }
+	first, _ = slices.BinarySearchFunc(tasks, id, compare)
+	end = first
+	for end < len(tasks) && compare(tasks[end], id) == 0 {
+		end++
+	}
+	return first, end
+}

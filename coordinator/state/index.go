@@ -43,6 +43,8 @@ type index struct {
 	// touched maps the owners that the current entry has accessed to their views before the entry. It is nil between
 	// entries.
 	touched map[*owner]view
+	// startup is set if the current entry has left the view of a touched owner unchanged; see noteStartup.
+	startup startup
 	// added holds the new deployments that flushAdded has yet to insert into the state's list.
 	added []*weirv1.Deployment
 	// scheduleFired is set if a schedule has fired in the current entry.
@@ -66,6 +68,8 @@ type owner struct {
 	epoch      uint64 // when the record was created or last copied
 	removed    bool   // it has been removed from the state
 	view
+	// assignments holds the assignments of a run's active steps, by step name.
+	assignments map[string]*sharedAssignment
 }
 
 // view is the data that the index derives from an owner. It is immutable, so an old view can be compared with a new
@@ -196,6 +200,7 @@ func (x *index) reindex(o *owner) {
 		}
 	}
 	o.view = next
+	o.shareAssignments()
 }
 
 // addCount adds to a counter, and deletes it when it reaches zero.
@@ -334,6 +339,9 @@ func sortOwners(owners func(yield func(*owner) bool)) (runs, deployments []*owne
 type Changes struct {
 	// Runs holds run ids, Deployments and Pools hold names, and Nodes holds the nodes that run their tasks.
 	Runs, Deployments, Pools, Nodes map[string]bool
+	// Starting is the id of a run in Runs if the entry has only recorded that one of its tasks is running or has joined.
+	// The other tasks are unaffected, and Nodes omits their nodes.
+	Starting string
 	// Models lists the models whose versions or aliases have changed.
 	Models []string
 	// Capacity is set if a scheduling pass may now place a process that it could not place before.
@@ -361,6 +369,11 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 	c.Models, x.changedModels = x.changedModels, nil
 	c.Access, x.accessChanged = x.accessChanged, false
 	c.Outboxes, x.outboxesChanged = x.outboxesChanged, false
+	if o := x.startup.owner; o != nil {
+		c.Starting, c.Runs[o.run.Id], c.Nodes[x.startup.node] = o.run.Id, true, true
+		delete(x.touched, o)
+		x.startup = startup{}
+	}
 	for o, oldView := range x.touched {
 		x.reindex(o)
 		if o.run != nil {

@@ -136,6 +136,9 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	raisesFormat := entry.GetFormat() > m.state.Format
 	defer func() {
 		m.flushAdded()
+		if raisesFormat {
+			m.lookup.startup = startup{} // The migration may have changed the run too.
+		}
 		m.changes = m.lookup.finishEntry(entry)
 		m.changes.Rules, m.changes.Capacity = raisesFormat, m.changes.Capacity || raisesFormat
 		m.changes.Schedules, m.changes.QueueSettings = m.changes.Schedules || raisesFormat, m.changes.QueueSettings || raisesFormat

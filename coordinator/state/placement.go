@@ -357,27 +357,36 @@ func (c change) addTask(p *weirv1.Placement) {
 			task.Resources = schedule.FromProto(task.Resources).Plus(schedule.FromProto(p.Rest)).Proto()
 		}
 	}
-	kept := step.Tasks[:0]
-	for _, other := range step.Tasks {
-		if other.Role == task.Role && other.Index == task.Index && len(step.Assignment.GetCopies()) > 0 {
+	first, end := slotRange(step.Tasks, id)
+	slot := []*weirv1.Task{task}
+	for _, other := range step.Tasks[first:end] {
+		if len(step.Assignment.GetCopies()) > 0 {
 			task.FailedStarts = other.FailedStarts
 		}
-		otherID, err := ParseTaskID(other.Id)
-		if err == nil && otherID.Attempt == id.Attempt && other.Role == task.Role && other.Index == task.Index {
-			task.RejectedBy, task.Requeues = other.RejectedBy, other.Requeues
-			if task.Preemptions = other.Preemptions; other.Preempted {
-				task.Preemptions++
-			}
+		if !isOfAttempt(other, id.Attempt) {
+			continue
 		}
-		if err == nil && otherID.Attempt == id.Attempt && (other.Role != task.Role || other.Index != task.Index || other.Leaving && isLive(other)) {
-			kept = append(kept, other)
+		task.RejectedBy, task.Requeues = other.RejectedBy, other.Requeues
+		if task.Preemptions = other.Preemptions; other.Preempted {
+			task.Preemptions++
+		}
+		if other.Leaving && isLive(other) {
+			slot = slices.Insert(slot, len(slot)-1, other)
 		}
 	}
-	step.Tasks = append(kept, task)
-	sortTasks(step.Tasks)
+	sortTasks(slot)
+	if len(step.Tasks) > 0 && !isOfAttempt(step.Tasks[0], id.Attempt) { // All tasks of a step are of the same attempt.
+		first, end = 0, len(step.Tasks)
+	}
+	step.Tasks = slices.Replace(step.Tasks, first, end, slot...)
 	startRound(step, id)
 	if workflow.IsJob(run) {
 		run.Job.Report = nil // The new first node numbers its reports from 1.
 	}
 	c.touch(run)
+}
+
+func isOfAttempt(task *weirv1.Task, attempt uint32) bool {
+	id, err := ParseTaskID(task.Id)
+	return err == nil && id.Attempt == attempt
 }

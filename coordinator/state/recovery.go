@@ -102,6 +102,7 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 		}
 		step.SkippedIncarnations += gap
 		if step.Assignment != nil {
+			step.Assignment = proto.CloneOf(step.Assignment)
 			step.Assignment.Lineage += gap
 			step.Assignment.Copies = nil // The copies may be ahead of the restored state.
 		}

@@ -57,7 +57,8 @@ func (m *Machine) findTask(taskID string) (taskRef, error) {
 	} else {
 		o.run = m.run(id.Run)
 		o.step = findStep(o.run, id.Step)
-		tasks = o.step.GetTasks()
+		first, end := slotRange(o.step.GetTasks(), id)
+		tasks = o.step.GetTasks()[first:end]
 	}
 	for _, task := range tasks {
 		if task.Id == taskID {
@@ -79,6 +80,7 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	c.recordSoftware(o, status.Software)
 	switch status.State {
 	case weirv1.TaskState_TASK_STATE_RUNNING:
+		defer c.noteStartup(o)
 		return errors.Join(c.observeRunning(o, status.Pid), c.recordIdleness(o, status.Idle))
 	case weirv1.TaskState_TASK_STATE_ENDED, weirv1.TaskState_TASK_STATE_LOST:
 		return c.observeEnd(o, status)
@@ -102,6 +104,9 @@ func (c change) observeRunning(o taskRef, pid uint32) error {
 			Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: o.step.Name, TaskId: o.task.Id, Pid: pid,
 			Message: fmt.Sprintf("%s runs on %s", describeSlot(o.id), o.task.Node),
 		})
+		if o.startAwaits(isPlaced) {
+			return nil
+		}
 		return c.startIfReady(o.run, o.step)
 	})
 }
@@ -231,12 +236,9 @@ func (c change) releasePlaced(step *weirv1.Step) {
 
 // joinTask records that a task has connected to the leader, and its address.
 func (c change) joinTask(hello *weirv1.TaskHello) error {
-	o, err := c.findTask(hello.GetTaskId())
+	o, err := c.currentTask(hello.GetTaskId())
 	if err != nil {
 		return err
-	}
-	if !o.isCurrent() {
-		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, hello.TaskId)
 	}
 	if o.id.Role == weirv1.Role_ROLE_PS && hello.Address == "" {
 		return fmt.Errorf("%w: parameter server %s has no address", ErrInvalid, hello.TaskId)
@@ -251,17 +253,20 @@ func (c change) joinTask(hello *weirv1.TaskHello) error {
 	if o.deployment != nil {
 		return nil
 	}
-	return c.update(o.run, func() error { return c.assign(o.run, o.step) })
+	defer c.noteStartup(o)
+	return c.update(o.run, func() error {
+		if o.startAwaits(isJoining) {
+			return nil
+		}
+		return c.assign(o.run, o.step)
+	})
 }
 
 // deliver applies a result that a task has reported. Only tasks that are still desired count.
 func (c change) deliver(delivery *weirv1.TaskDelivery) error {
-	o, err := c.findTask(delivery.GetTaskId())
+	o, err := c.currentTask(delivery.GetTaskId())
 	if err != nil {
 		return err
-	}
-	if !o.isCurrent() {
-		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, delivery.TaskId)
 	}
 	switch reported := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:

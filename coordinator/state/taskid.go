@@ -48,22 +48,35 @@ func RoleName(role weirv1.Role) string {
 	return strings.ToLower(strings.TrimPrefix(role.String(), "ROLE_"))
 }
 
-// ParseTaskID is the inverse of TaskID.String.
+// rolesByName is the inverse of RoleName.
+var rolesByName = func() map[string]weirv1.Role {
+	roles := make(map[string]weirv1.Role)
+	for number := range weirv1.Role_name {
+		roles[RoleName(weirv1.Role(number))] = weirv1.Role(number)
+	}
+	return roles
+}()
+
+// ParseTaskID is the inverse of TaskID.String. It does not allocate for a valid id.
 func ParseTaskID(s string) (TaskID, error) {
-	parts := strings.Split(s, "/")
-	if len(parts) != 6 {
-		return TaskID{}, fmt.Errorf("%w: task id %q has %d parts, want 6", ErrInvalid, s, len(parts))
+	var parts [6]string
+	if n := strings.Count(s, "/") + 1; n != len(parts) {
+		return TaskID{}, fmt.Errorf("%w: task id %q has %d parts, want 6", ErrInvalid, s, n)
 	}
-	id := TaskID{Run: parts[0], Step: parts[1], Role: weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[3])])}
-	for i, number := range map[int]*uint32{2: &id.Attempt, 4: &id.Index, 5: &id.Incarnation} {
-		n, err := strconv.ParseUint(parts[i], 10, 32)
+	for i, rest := 0, s; i < len(parts); i++ {
+		parts[i], rest, _ = strings.Cut(rest, "/")
+	}
+	role, valid := rolesByName[parts[3]]
+	var numbers [3]uint32
+	for i, digits := range [...]string{parts[2], parts[4], parts[5]} {
+		n, err := strconv.ParseUint(digits, 10, 32)
 		if err != nil {
-			return TaskID{}, fmt.Errorf("%w: task id %q: %q is not a number", ErrInvalid, s, parts[i])
+			return TaskID{}, fmt.Errorf("%w: task id %q: %q is not a number", ErrInvalid, s, digits)
 		}
-		*number = uint32(n)
+		numbers[i], valid = uint32(n), valid && (digits[0] != '0' || len(digits) == 1)
 	}
-	if id.String() != s {
+	if !valid {
 		return TaskID{}, fmt.Errorf("%w: invalid task id %q", ErrInvalid, s)
 	}
-	return id, nil
+	return TaskID{Run: parts[0], Step: parts[1], Attempt: numbers[0], Role: role, Index: numbers[1], Incarnation: numbers[2]}, nil
 }

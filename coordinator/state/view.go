@@ -282,7 +282,8 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 // Task is the current configuration of a task, as the leader sends it.
 type Task struct {
 	Spec *weirv1.TaskSpec
-	// Assignment and Checkpoint belong to the task's training job. Either may be nil.
+	// Assignment and Checkpoint belong to the task's training job. Either may be nil. Assignment is shared, and must
+	// not be modified.
 	Assignment *weirv1.Assignment
 	Checkpoint *weirv1.Checkpoint
 	// Yield is set for the workers of a training job that is being preempted.
@@ -297,16 +298,23 @@ type Task struct {
 	Team    string
 }
 
+// currentTask returns the task with the given id, or an error if it is no longer needed.
+func (m *Machine) currentTask(taskID string) (taskRef, error) {
+	o, err := m.findTask(taskID)
+	if err == nil && !o.isCurrent() {
+		err = fmt.Errorf("%w: task %s is no longer needed", ErrStale, taskID)
+	}
+	return o, err
+}
+
 // Task returns the configuration of the task with the given id, or an error if the task is no longer needed.
 func (m *Machine) Task(taskID string) (Task, error) {
-	o, err := m.findTask(taskID)
+	o, err := m.currentTask(taskID)
 	if err != nil {
 		return Task{}, err
 	}
-	if !o.isCurrent() {
-		return Task{}, fmt.Errorf("%w: task %s is no longer needed", ErrStale, taskID)
-	}
-	task := Task{Spec: o.spec()}
+	task := m.updatesOf(o)
+	task.Spec = o.spec()
 	task.Spec.RequiresHealthyNode = m.requiresHealth(o.task.Node)
 	if o.step != nil {
 		task.Spec.Gang, task.Spec.Job = m.gangPosition(o.step, o.id), jobInfo(o)
@@ -319,9 +327,6 @@ func (m *Machine) Task(taskID string) (Task, error) {
 		task.Spec.RunNumber, task.Spec.Workflow = o.run.Number, o.run.Workflow
 	}
 	if o.deployment != nil {
-		if !o.task.Frames {
-			task.Deployment = legacyDeployment(o.deployment)
-		}
 		return task, nil
 	}
 	if o.id.Role != weirv1.Role_ROLE_PS {
@@ -335,35 +340,33 @@ func (m *Machine) Task(taskID string) (Task, error) {
 			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
 		}
 		task.Spec.SkippedCheckpoint = o.step.CommandProgress.GetSkipped()
-		return task, nil
-	}
-	if o.step.Checkpoint != nil {
-		task.Checkpoint = proto.CloneOf(o.step.Checkpoint)
-	}
-	if o.id.Role == weirv1.Role_ROLE_WORKER && o.step.Yield != nil {
-		task.Yield = proto.CloneOf(o.step.Yield)
-	}
-	if o.id.Role == weirv1.Role_ROLE_WORKER && o.step.Stream != nil {
-		task.Stream = proto.CloneOf(o.step.Stream)
-	}
-	if assignment := o.step.Assignment; assignment != nil && isMember(assignment, taskID) {
-		task.Assignment = assignmentWithNodes(o.step)
 	}
 	return task, nil
 }
 
-// assignmentWithNodes returns a copy of a step's assignment in which each member names its node. A member that was
-// replaced and is no longer a task of the step has none.
-func assignmentWithNodes(step *weirv1.Step) *weirv1.Assignment {
-	nodes := make(map[string]string, len(step.Tasks))
-	for _, task := range step.Tasks {
-		nodes[task.Id] = task.Node
+// TaskUpdates is like Task, but omits Spec, Secrets and Team, which a process receives only once. Its cost does not
+// depend on the size of the task's job.
+func (m *Machine) TaskUpdates(taskID string) (Task, error) {
+	o, err := m.currentTask(taskID)
+	if err != nil {
+		return Task{}, err
 	}
-	assignment := proto.CloneOf(step.Assignment)
-	for _, member := range slices.Concat(assignment.Workers, assignment.Servers) {
-		member.Node = nodes[member.TaskId]
+	return m.updatesOf(o), nil
+}
+
+func (m *Machine) updatesOf(o taskRef) (task Task) {
+	switch {
+	case o.deployment != nil:
+		if !o.task.Frames {
+			task.Deployment = legacyDeployment(o.deployment)
+		}
+	case o.id.Role != weirv1.Role_ROLE_COMMAND:
+		task.Assignment, task.Checkpoint = m.assignmentOf(o), proto.CloneOf(o.step.Checkpoint)
+		if o.id.Role == weirv1.Role_ROLE_WORKER {
+			task.Yield, task.Stream = proto.CloneOf(o.step.Yield), proto.CloneOf(o.step.Stream)
+		}
 	}
-	return assignment
+	return task
 }
 
 func isMember(assignment *weirv1.Assignment, taskID string) bool {

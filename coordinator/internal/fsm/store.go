@@ -68,15 +68,17 @@ func RunTopic(id string) Topic { return Topic{"run", id} }
 // NodeTopic returns the topic of the tasks that should run on a node.
 func NodeTopic(name string) Topic { return Topic{"node", name} }
 
-// TaskTopic returns the topic of the run, deployment or pool that a task belongs to.
+// TaskTopic returns the topic of the configuration of a task. All tasks of a run, deployment or pool share it.
 func TaskTopic(id string) Topic {
 	run, rest, _ := strings.Cut(id, "/")
 	if state.OfDeployment(id) {
 		name, _, _ := strings.Cut(rest, "/")
 		return Topic{run, name}
 	}
-	return RunTopic(run)
+	return tasksTopic(run)
 }
+
+func tasksTopic(run string) Topic { return Topic{"tasks", run} }
 
 // New returns an empty store that reports changes to feed. faults may be nil.
 func New(feed *changefeed.Feed, faults *fault.Plan) *Store {
@@ -119,6 +121,9 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 	for id := range changes.Runs {
 		if didChange(id) {
 			s.wake(RunTopic(id))
+			if id != changes.Starting {
+				s.wake(tasksTopic(id))
+			}
 		}
 	}
 	for name := range changes.Nodes {
