@@ -1,6 +1,10 @@
 package workflow
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 // A deployment reserves no CPU unless the spec requests it. All other steps get the default resources.
 func TestDefaultResources(t *testing.T) {
@@ -33,6 +37,47 @@ steps:
 			if got := (amount{group.Resources.CpuMillis, group.Resources.MemoryBytes}); got != want[step.Name] {
 				t.Errorf("step %s: %+v, want %+v", step.Name, got, want[step.Name])
 			}
+		}
+	}
+}
+
+func TestServersHaveTheirOwnResources(t *testing.T) {
+	const spec = `apiVersion: weir/v1
+kind: Workflow
+name: w
+inputs: {data: {type: file, default: a.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  train:
+    operator: train
+    with: {data: "${steps.split.train}", model: {trees: {}}}
+    resources: %s
+`
+	for resources, want := range map[string]string{ // CPU, MiB, and whether the memory grows
+		"{cpu: 2}":                                         "workers 2000 256 true, servers 2000 256 true",
+		"{cpu: 2, servers: {memory: 4GiB}}":                "workers 2000 256 true, servers 2000 4096 false",
+		"{memory: 1GiB, servers: {cpu: 0.5}}":              "workers 250 1024 false, servers 500 1024 false",
+		"{memory: 1GiB, servers: {cpu: 1, memory: 64MiB}}": "workers 250 1024 false, servers 1000 64 false",
+	} {
+		w, err := Compile("spec.yaml", fmt.Sprintf(spec, resources), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for i, g := range w.Steps()[1].Groups {
+			got = append(got, fmt.Sprint([]string{"workers ", "servers "}[i], g.Resources.CpuMillis, g.Resources.MemoryBytes>>20, g.MemoryGrows))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("%s: got %q, want %s", resources, got, want)
+		}
+	}
+	overridden, _, err := WriteSettings(fmt.Sprintf(spec, "{cpu: 2}"), map[string]string{"split.resources.servers.memory": `"1GiB"`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for source, want := range map[string]string{overridden: "it has no parameter servers", fmt.Sprintf(spec, "{servers: {gpus: 1}}"): `unknown field "gpus"`} {
+		if _, err := Compile("spec.yaml", source, Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
 }

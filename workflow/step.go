@@ -59,6 +59,12 @@ var resourcesType = operator.ObjectOf(
 	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
 	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
 	Setting{Name: "devices", Since: edition.Placement, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
+	Setting{Name: "servers", Type: serverResourcesType, Doc: "For the train and replicate operators: resources for each parameter server, if they differ from those of the workers."},
+)
+
+var serverResourcesType = operator.ObjectOf(
+	Setting{Name: "cpu", Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for each parameter server. Default: resources.cpu."},
+	Setting{Name: "memory", Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for each parameter server, such as 4GiB. Default: resources.memory."},
 )
 
 // compileStep compiles one step. It returns nil after reporting a problem.
@@ -94,6 +100,9 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	if n := f.Value.Get("resources").Get("disk"); n != nil && op.Outlives {
 		c.Report(n.At, "%s does not support resources.disk: serving processes have no scratch space; remove it", op.Name)
+	}
+	if n := f.Value.Get("resources").Get("servers"); n != nil && !op.Trains {
+		c.Report(n.At, "%s does not support resources.servers: it has no parameter servers; remove it", op.Name)
 	}
 	c.checkProcessless(op, f)
 	if !ok || !valid {
@@ -135,15 +144,18 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.checkDeployDestinations(step, f.Value.Get("with"))
 	c.compileImage(step, f, settings["image"])
 	for _, place := range op.Gang {
-		requested := resourcesOf(resources)
+		requested, hasMemory := resourcesOf(resources), f.Value.Get("resources").Get("memory") != nil
 		if place.Role == weirv1.Role_ROLE_PS {
-			requested.Gpus, requested.Devices, requested.DiskBytes = 0, nil, 0
+			own, _ := resources["servers"].(map[string]any)
+			merged := map[string]any{"cpu": resources["cpu"], "memory": resources["memory"]}
+			maps.Copy(merged, own)
+			requested, hasMemory = resourcesOf(merged), hasMemory || own["memory"] != nil
 		}
-		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && f.Value.Get("resources").Get("memory") == nil {
+		if n := pythonProcesses(step); place.Role == weirv1.Role_ROLE_WORKER && n > 0 && !hasMemory {
 			requested.MemoryBytes = uint64(n) * pythonMemory
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
-		group.MemoryGrows = f.Value.Get("resources").Get("memory") == nil && memoryDependsOnModel(op, step)
+		group.MemoryGrows = !hasMemory && memoryDependsOnModel(op, step)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {

@@ -48,8 +48,12 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	}
 	switch c.Kind {
 	case kindMemory:
+		setting := "resources.memory"
+		if c.Task.GetRole() == weirv1.Role_ROLE_PS {
+			setting = "resources.servers.memory"
+		}
 		if size := nextMemoryLimit(c.LimitBytes); size > 0 {
-			list = append(list, f.retryWith(c, "resources.memory", Size(size), "Retry with "+formatSize(size)))
+			list = append(list, f.retryWith(c, setting, Size(size), "Retry with "+formatSize(size)))
 		}
 	case kindTimeout:
 		newTimeout := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond

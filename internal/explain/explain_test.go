@@ -63,6 +63,12 @@ func TestFailureReportsRootCause(t *testing.T) {
 			kindMemory, "train failed: worker 1 on b3 ran out of memory (4.0 of 4.0 GiB), third attempt", "weir run retry 7 --set train.resources.memory=8GiB",
 		},
 		{
+			"an out-of-memory server",
+			Facts{ErrorLine: -1, Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", Groups: groups},
+				&weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, outOfMemory.Exit)})},
+			kindMemory, "train failed: server 0 on b3 ran out of memory (4.0 of 4.0 GiB)", "weir run retry 7 --set train.resources.servers.memory=8GiB",
+		},
+		{
 			"an exception in a script",
 			Facts{Run: failedRun(&weirv1.Step{Name: "clean", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: inner.Failure.Task}), Lines: keyError, ErrorLine: errorLine, Location: "clean.py:12"},
 			kindExit, "clean failed: KeyError: 'age' (clean.py:12)", "weir submit FILE --from-run 7",

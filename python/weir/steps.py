@@ -24,6 +24,12 @@ if TYPE_CHECKING:
     File = Table | Path | str
     Dataset = Any
 
+    class OptionsResourcesServers(TypedDict, total=False):
+        cpu: float
+        """CPU cores reserved for each parameter server. Default: resources.cpu."""
+        memory: int | str
+        """Memory for each parameter server, such as 4GiB. Default: resources.memory."""
+
     class OptionsResources(TypedDict, total=False):
         cpu: float
         """CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
@@ -35,6 +41,8 @@ if TYPE_CHECKING:
         """Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."""
         devices: Mapping[str, int]
         """Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."""
+        servers: OptionsResourcesServers
+        """For the train and replicate operators: resources for each parameter server, if they differ from those of the workers."""
 
     class OptionsPython(TypedDict, total=False):
         requirements: Any
