@@ -262,7 +262,7 @@ func (p *pass) tryStart(e *entry, w *Waiting) (started bool) {
 	}
 	// Try its previously reserved nodes first, which leaves the others for the next reservation.
 	if bindings, _ := p.fit(e.shape, p.lastReserved(e), p.freeOn, preference{}); bindings != nil {
-		return p.start(e, w, bindings, false)
+		return p.start(e, w, p.balance(e.shape, bindings, p.freeOn, p.preferenceOf(e)), false)
 	}
 	if bindings := p.findFree(e, unlimitedBorrow); bindings != nil {
 		return p.start(e, w, bindings, false)
@@ -303,7 +303,7 @@ func (p *pass) findFree(e *entry, borrowFor time.Duration) []binding {
 	if bindings == nil {
 		s.refusedFrom = borrowFor
 	}
-	return bindings
+	return p.balance(s, bindings, avail, p.preferenceOf(e))
 }
 
 // openNodes returns the nodes on which a process of the class might fit. A busy cluster has few of them.

@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"testing"
 
@@ -226,7 +227,11 @@ func checkAssignment(entry *weirv1.Entry, before *weirv1.Assignment, step *weirv
 		for _, member := range side.members {
 			assigned = append(assigned, member.Indices...)
 			task := slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId })
-			if task < 0 || step.Tasks[task].Address != member.Address {
+			// A placement that evicts several processes leaves the assignment from before the last server's eviction.
+			replaced := slices.ContainsFunc(entry.GetPlacements().GetPlacements(), func(p *weirv1.Placement) bool {
+				return path.Dir(p.TaskId) == path.Dir(member.TaskId)
+			})
+			if task < 0 && !replaced || task >= 0 && step.Tasks[task].Address != member.Address {
 				return fmt.Errorf("the assignment lists the unknown task %s", member.TaskId)
 			}
 		}
