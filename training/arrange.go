@@ -60,6 +60,25 @@ func Arrange(current []Copies, servers []Server, numCopies int) []Copies {
 	return next
 }
 
+// BalanceBackups evens out the copy lists with which Arrange has started all partitions over. They hold no data yet, so
+// a backup can change its server at once. Primaries stay, and no partition ends up on fewer nodes.
+func BalanceBackups(copies []Copies, servers []Server) {
+	a := newArrangement(copies, servers, 0)
+	for moved := true; moved; {
+		moved = false
+		for i, p := range a.partitions {
+			for k := 1; k < len(p.listed); k++ {
+				from := p.listed[k]
+				if to := a.candidate(slices.Delete(slices.Clone(p.listed), k, k+1), from); to != none && a.load[from]-a.load[to] >= 2 {
+					p.listed[k], copies[i].Listed[k], moved = to, servers[to].Task, true
+					a.load[from]--
+					a.load[to]++
+				}
+			}
+		}
+	}
+}
+
 // Inherit promotes the joining copy of each partition that has lost all listed copies. Only that copy can determine
 // whether it is in sync (B9). If some partition has no copy at all, Inherit returns now unchanged, and all partitions
 // start over.

@@ -240,3 +240,35 @@ func TestDefaultIsTwoCopiesAcrossNodes(t *testing.T) {
 		}
 	}
 }
+
+// With equal nodes, every server starts with the same number of primaries, and with the same number of backups.
+func TestInitialCopiesAreBalanced(t *testing.T) {
+	for numNodes := 2; numNodes <= 6; numNodes++ {
+		for _, c := range []struct{ perNode, perServer, copies int }{{1, 2, 2}, {2, 2, 2}, {1, 3, 2}, {2, 3, 2}, {3, 4, 2}, {1, 3, 3}, {2, 3, 3}} {
+			g := new(gangHistory)
+			for i := range numNodes * c.perNode {
+				g.add(fmt.Sprint("n", i/c.perNode))
+			}
+			numCopies := min(c.copies, numNodes)
+			copies := Arrange(make([]Copies, c.perServer*len(g.servers)), g.servers, numCopies)
+			BalanceBackups(copies, g.servers)
+			primaries, backups := make(map[string]int), make(map[string]int)
+			for _, list := range copies {
+				primaries[list.Primary()]++
+				nodes := map[string]bool{g.server(list.Primary()).Node: true}
+				for _, task := range list.Listed[1:] {
+					backups[task]++
+					nodes[g.server(task).Node] = true
+				}
+				if len(nodes) != numCopies {
+					t.Errorf("%d nodes, %+v: copies %v share a node", numNodes, c, list.Listed)
+				}
+			}
+			if slices.ContainsFunc(g.servers, func(s Server) bool {
+				return primaries[s.Task] != c.perServer || backups[s.Task] != c.perServer*(numCopies-1)
+			}) {
+				t.Errorf("%d nodes, %+v: primaries %v, backups %v", numNodes, c, primaries, backups)
+			}
+		}
+	}
+}

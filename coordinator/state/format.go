@@ -6,9 +6,8 @@ import (
 )
 
 // Format is the newest log and state format that this binary supports. docs/internals/compatibility.md lists the
-// release that introduced each format. Formats up to 6 are released and final: a new Rule has the value 7, and the
-// first one raises Format.
-const Format = 6
+// release that introduced each format. Formats up to 6 are released and final: a new Rule has the value 7.
+const Format = 7
 
 // ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
 // because it cannot compute the cluster's state beyond that point (F3).
@@ -212,6 +211,16 @@ const (
 	// RuleLogicalTime: runs have a logical time and can have a deadline, and schedules can catch up and backfill. It added
 	// logicaltime.proto, backfill.proto, Schedule.catch_up and the deadline fields. See catchup.go and backfill.go.
 	RuleLogicalTime Rule = 6
+)
+
+// Rules introduced by format 7.
+const (
+	// RuleSubtrees: the workers of one node get neighboring replicas, in ranges that are aligned with the summation tree.
+	// Without the rule, replicas are divided evenly in slot order. See training.DivideReplicas.
+	RuleSubtrees Rule = 7
+	// RuleEvenBackups: a lineage starts with its backups evenly divided. Without the rule, the number of copies per server
+	// can differ by two until the next assignment. See training.BalanceBackups.
+	RuleEvenBackups Rule = 7
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

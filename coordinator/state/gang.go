@@ -160,7 +160,9 @@ func sortTasks(tasks []*weirv1.Task) {
 
 // slotRange returns the range of the sorted tasks of a step that have the role and index of id.
 func slotRange(tasks []*weirv1.Task, id TaskID) (first, end int) {
-	compare := func(t *weirv1.Task, id TaskID) int { return cmp.Or(cmp.Compare(t.Role, id.Role), cmp.Compare(t.Index, id.Index)) }
+	compare := func(t *weirv1.Task, id TaskID) int {
+		return cmp.Or(cmp.Compare(t.Role, id.Role), cmp.Compare(t.Index, id.Index))
+	}
 	first, _ = slices.BinarySearchFunc(tasks, id, compare)
 	end = first
 	for end < len(tasks) && compare(tasks[end], id) == 0 {

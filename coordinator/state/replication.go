@@ -157,6 +157,9 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 		next.Restore = proto.CloneOf(step.Checkpoint)
 	}
 	copies := training.Arrange(current, servers, desiredCopies)
+	if rollback && c.Has(RuleEvenBackups) {
+		training.BalanceBackups(copies, servers)
+	}
 	if !rollback && !procs.complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
 		leaveToSuccessors(copies, current)
 	}
@@ -176,7 +179,7 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 			copies[i].Promoted = copies[i].Fence
 		}
 	}
-	next.Workers = assignReplicas(config.numUnits(), old.GetWorkers(), procs)
+	next.Workers = c.assignReplicas(config, old.GetWorkers(), procs)
 	writeServers(next, procs.servers, copies, func(task string) bool {
 		return slices.ContainsFunc(staying, func(s training.Server) bool { return s.Task == task })
 	})
@@ -314,42 +317,59 @@ func memberOf(task *weirv1.Task) *weirv1.Member {
 // assignReplicas distributes replicas over the workers. While a worker is missing, the others keep their replicas,
 // because an assignment interrupts only what it changes (B7), and the least loaded ones take the orphaned replicas. A
 // new worker gets an equal share even if others are still missing.
-func assignReplicas(numUnits uint32, previous []*weirv1.Member, procs roster) []*weirv1.Member {
-	workers := make([]*weirv1.Member, len(procs.workers))
-	for i, task := range procs.workers {
-		workers[i] = memberOf(task)
+func (c change) assignReplicas(config topology, previous []*weirv1.Member, procs roster) []*weirv1.Member {
+	numUnits, before := config.numUnits(), make(map[string][]uint32, len(previous))
+	for _, member := range previous {
+		before[member.TaskId] = member.Indices
 	}
-	known := func(t *weirv1.Task) bool { return hasMember(previous, t.Id) }
-	isGrowing := slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return !known(t) }) &&
-		!slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return t.Leaving })
-	if procs.complete || isGrowing || !slices.ContainsFunc(procs.workers, known) {
+	workers, nodes := make([]*weirv1.Member, len(procs.workers)), make([]string, len(procs.workers))
+	owned, numKnown := make([][]uint32, len(procs.workers)), 0
+	for i, task := range procs.workers {
+		workers[i], nodes[i] = memberOf(task), task.Node
+		if units, known := before[task.Id]; known {
+			owned[i] = slices.DeleteFunc(slices.Clone(units), func(unit uint32) bool { return unit >= numUnits })
+			numKnown++
+		}
+	}
+	isGrowing := numKnown < len(workers) && !slices.ContainsFunc(procs.workers, func(t *weirv1.Task) bool { return t.Leaving })
+	// The units of a model-parallel job are not the leaves of one tree.
+	aligns := c.Has(RuleSubtrees) && config.Parallel.Shards <= 1 && len(workers) <= int(numUnits)
+	switch divides := procs.complete || isGrowing || numKnown == 0; {
+	case divides && aligns:
+		owned = training.DivideReplicas(int(numUnits), nodes)
+	case divides:
 		divideRanges(numUnits, workers)
 		return workers
+	case aligns:
+		training.AdoptReplicas(int(numUnits), nodes, owned)
+	default:
+		adoptSingly(numUnits, owned)
 	}
-	taken := make([]bool, numUnits)
-	for _, worker := range workers {
-		for _, old := range previous {
-			if old.TaskId == worker.TaskId {
-				for _, unit := range old.Indices {
-					if unit < numUnits {
-						worker.Indices, taken[unit] = append(worker.Indices, unit), true
-					}
-				}
-			}
-		}
-	}
-	for unit := range numUnits {
-		if !taken[unit] {
-			leastLoaded := slices.MinFunc(workers, func(a, b *weirv1.Member) int { return len(a.Indices) - len(b.Indices) })
-			leastLoaded.Indices = append(leastLoaded.Indices, unit)
-		}
-	}
-	for _, worker := range workers {
-		slices.Sort(worker.Indices)
+	for i, worker := range workers {
+		worker.Indices = owned[i]
 	}
 	return workers
 }
 
-func hasMember(members []*weirv1.Member, taskID string) bool {
-	return slices.ContainsFunc(members, func(m *weirv1.Member) bool { return m.TaskId == taskID })
+// adoptSingly gives each unit that no worker owns to the worker that has the fewest.
+func adoptSingly(numUnits uint32, owned [][]uint32) {
+	taken := make([]bool, numUnits)
+	for _, unit := range slices.Concat(owned...) {
+		taken[unit] = true
+	}
+	for unit := range numUnits {
+		if taken[unit] {
+			continue
+		}
+		least := 0
+		for i := range owned {
+			if len(owned[i]) < len(owned[least]) {
+				least = i
+			}
+		}
+		owned[least] = append(owned[least], unit)
+	}
+	for _, units := range owned {
+		slices.Sort(units)
+	}
 }
