@@ -25,7 +25,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/training"
 )
 
 // taskService implements weirv1.TaskServiceServer for workers, parameter servers and serving replicas.
@@ -220,7 +219,7 @@ func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
 	if current.Stream != nil && !proto.Equal(current.Stream, c.sent.Stream) { // It precedes the assignment that needs it.
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stream{Stream: current.Stream}})
 	}
-	if training.Newer(current.Assignment, c.sent.Assignment) {
+	if current.Assignment != nil && !proto.Equal(current.Assignment.Fence, c.sent.Assignment.GetFence()) {
 		order := shallowCopy(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
 		var seq uint64
@@ -270,8 +269,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	delivery := &weirv1.TaskDelivery{TaskId: c.taskID}
 	switch r := report.Report.(type) {
 	case *weirv1.TaskReport_Progress:
-		if job, advanced := c.progress.Record(c.taskID, r.Progress); advanced {
-			c.liveness.ClearSuspicions(job)
+		if training, advanced := c.progress.Record(c.taskID, r.Progress); advanced {
+			c.liveness.ClearSuspicions(training)
 		}
 		return nil
 	case *weirv1.TaskReport_Pong:

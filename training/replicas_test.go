@@ -70,7 +70,7 @@ func TestReplicasStayBalanced(t *testing.T) {
 				owned := DivideReplicas(replicas, nodes)
 				check(replicas, nodes, owned, (replicas+workers-1)/workers)
 				if got, most := numSubtrees(replicas, byNode(owned)), numSubtrees(replicas, byNode(even)); got > most {
-					t.Errorf("%d replicas on %d workers, %d per node: the nodes have %d subtrees, but %d if divided evenly", replicas, workers, perNode, got, most)
+					t.Errorf("%d replicas on %d workers, %d per node: %d subtrees, but %d if divided evenly", replicas, workers, perNode, got, most)
 				}
 				lost := replicas % workers
 				nodes, owned = slices.Delete(nodes, lost, lost+1), slices.Delete(owned, lost, lost+1)

@@ -59,12 +59,12 @@ var resourcesType = operator.ObjectOf(
 	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
 	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
 	Setting{Name: "devices", Since: edition.Placement, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
-	Setting{Name: "servers", Type: serverResourcesType, Doc: "For the train and replicate operators: resources for each parameter server, if they differ from those of the workers."},
+	Setting{Name: "servers", Type: serverResourcesType, Doc: "For train and replicate: resources for each parameter server, if they differ from the workers'."},
 )
 
 var serverResourcesType = operator.ObjectOf(
-	Setting{Name: "cpu", Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for each parameter server. Default: resources.cpu."},
-	Setting{Name: "memory", Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for each parameter server, such as 4GiB. Default: resources.memory."},
+	Setting{Name: "cpu", Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores per server. Default: resources.cpu."},
+	Setting{Name: "memory", Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory per server, such as 4GiB. Default: resources.memory."},
 )
 
 // compileStep compiles one step. It returns nil after reporting a problem.

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
 
     class OptionsResourcesServers(TypedDict, total=False):
         cpu: float
-        """CPU cores reserved for each parameter server. Default: resources.cpu."""
+        """CPU cores per server. Default: resources.cpu."""
         memory: int | str
-        """Memory for each parameter server, such as 4GiB. Default: resources.memory."""
+        """Memory per server, such as 4GiB. Default: resources.memory."""
 
     class OptionsResources(TypedDict, total=False):
         cpu: float
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
         devices: Mapping[str, int]
         """Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."""
         servers: OptionsResourcesServers
-        """For the train and replicate operators: resources for each parameter server, if they differ from those of the workers."""
+        """For train and replicate: resources for each parameter server, if they differ from the workers'."""
 
     class OptionsPython(TypedDict, total=False):
         requirements: Any

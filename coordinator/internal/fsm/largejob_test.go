@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/changefeed"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/training"
 )
 
 // largeJob is a training job with one process per node. After each entry, it reads what the woken task streams and
@@ -82,7 +81,7 @@ func (j *largeJob) sendUpdates(id string) {
 			read = m.Task
 		}
 		current, _ := read(id) // A lost task gets nothing.
-		if training.Newer(current.Assignment, sent.Assignment) {
+		if current.Assignment != nil && !proto.Equal(current.Assignment.Fence, sent.Assignment.GetFence()) {
 			j.assignments++
 		}
 		if !proto.Equal(current.Checkpoint, sent.Checkpoint) {
