@@ -207,7 +207,9 @@ func TestJoinMistakesAreExplained(t *testing.T) {
 
 	t.Run("unreachable advertised address", func(t *testing.T) {
 		m := c.addMachine("closed", 40)
-		c.ip("-n", m.prefix+m.name, "addr", "add", "10.99.0.1/32", "dev", "lo")
+		if output, err := m.command(t.Context(), "ip", "addr", "add", "10.99.0.1/32", "dev", "lo").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, output)
+		}
 		output := m.startDaemon("agent", "--join", ourToken+"@"+address, "--host", "10.99.0.1", "--task-ports", "20100-20200").awaitFailure()
 		if !strings.Contains(output, "coordinator c1 cannot reach this machine at 10.99.0.1:20") || !strings.Contains(output, "connect to ports 20100-20200") {
 			t.Errorf("unexpected output:\n%s", output)

@@ -11,14 +11,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/host/netns"
 	"github.com/weir-ml/weir/internal/test/inputs"
 )
 
@@ -27,48 +26,37 @@ type lan struct {
 	t      *testing.T
 	binary string
 	dir    string // holds the home directory of each machine
-	prefix string // of its namespace names
+	bridge *netns.LAN
 	// numCommands counts the weir commands that a user has entered on any of its machines.
 	numCommands int
 }
 
-// numLANs makes the namespace names of each LAN unique.
-var numLANs atomic.Int32
-
 // newLAN creates a LAN, or skips the test if network namespaces are unavailable.
 func newLAN(t *testing.T) *lan {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("SKIPPED: only root can create network namespaces")
+	if err := netns.Check(); err != nil {
+		t.Skip("SKIPPED: ", err)
 	}
-	for _, program := range []string{"ip", "nsenter", "unshare"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skip("SKIPPED: ", err)
-		}
-	}
-	l := &lan{t: t, binary: weirBinary(t), dir: t.TempDir(), prefix: fmt.Sprintf("weir%d-%d-", os.Getpid(), numLANs.Add(1))}
+	l := &lan{t: t, binary: weirBinary(t), dir: t.TempDir()}
 	if err := os.Chmod(filepath.Dir(l.dir), 0o755); err != nil { // Runs execute under separate user IDs, which must be able to traverse this directory.
 		t.Fatal(err)
 	}
-	if output, err := exec.Command("ip", "netns", "add", l.prefix+"wire").CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: no network namespaces here: %v: %s", err, output)
+	var err error
+	if l.bridge, err = netns.NewLAN(); err != nil {
+		t.Skip("SKIPPED: ", err)
 	}
-	t.Cleanup(func() { l.ip("netns", "del", l.prefix+"wire") })
-	l.ip("-n", l.prefix+"wire", "link", "add", "wire", "type", "bridge")
-	l.ip("-n", l.prefix+"wire", "link", "set", "wire", "up")
+	t.Cleanup(func() {
+		if err := l.bridge.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 	return l
-}
-
-func (l *lan) ip(arguments ...string) {
-	l.t.Helper()
-	if output, err := exec.Command("ip", arguments...).CombinedOutput(); err != nil {
-		l.t.Fatalf("ip %s: %v\n%s", strings.Join(arguments, " "), err, output)
-	}
 }
 
 // machine is a network namespace with a home directory that is initially empty.
 type machine struct {
 	*lan
+	host                *netns.Host
 	name, address, home string
 	// environment holds the variables that the machine's user has exported.
 	environment []string
@@ -77,44 +65,28 @@ type machine struct {
 // addMachine attaches a new machine to the LAN. number is the last byte of its IP address.
 func (l *lan) addMachine(name string, number int) *machine {
 	l.t.Helper()
-	m := &machine{lan: l, name: name, address: fmt.Sprintf("10.77.0.%d", number), home: filepath.Join(l.dir, name)}
+	host, err := l.bridge.AddHost(name, number)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	m := &machine{lan: l, host: host, name: name, address: host.Address, home: filepath.Join(l.dir, name)}
 	if err := os.Mkdir(m.home, 0o755); err != nil {
 		l.t.Fatal(err)
 	}
-	namespace := l.prefix + name
-	l.ip("netns", "add", namespace)
-	l.t.Cleanup(func() {
-		l.powerOff(namespace)
-		l.ip("netns", "del", namespace)
-	})
-	l.ip("-n", namespace, "link", "add", "eth0", "type", "veth", "peer", "name", name, "netns", l.prefix+"wire")
-	l.ip("-n", l.prefix+"wire", "link", "set", name, "master", "wire", "up")
-	l.ip("-n", namespace, "addr", "add", m.address+"/24", "dev", "eth0")
-	l.ip("-n", namespace, "link", "set", "eth0", "up")
-	l.ip("-n", namespace, "link", "set", "lo", "up")
+	l.t.Cleanup(m.powerOff) // before the test's later directories are removed
 	return m
 }
 
-// powerOff kills all processes in a namespace. Gateways and serving processes would otherwise outlive their agent.
-func (l *lan) powerOff(namespace string) {
-	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-		output, err := exec.Command("ip", "netns", "pids", namespace).Output()
-		if err != nil || len(output) == 0 {
-			return
-		}
-		for _, text := range strings.Fields(string(output)) {
-			if pid, err := strconv.Atoi(text); err == nil {
-				_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
-			}
-		}
+// powerOff kills all processes of the machine and disconnects it. Gateways and serving processes would otherwise outlive their agent.
+func (m *machine) powerOff() {
+	if err := m.host.PowerOff(); err != nil {
+		m.t.Errorf("%s: %v", m.name, err)
 	}
-	l.t.Errorf("processes are left on %s", namespace)
 }
 
 // command returns a command that runs a program in the machine's home directory.
 func (m *machine) command(ctx context.Context, program string, arguments ...string) *exec.Cmd {
-	nsenterArgs := []string{"--net=/run/netns/" + m.prefix + m.name, "unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, m.name, program}
-	cmd := exec.CommandContext(ctx, "nsenter", append(nsenterArgs, arguments...)...)
+	cmd := m.host.Command(ctx, program, arguments...)
 	cmd.Dir = m.home
 	cmd.Env = append([]string{
 		"HOME=" + m.home, "TMPDIR=" + m.home, "PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true",

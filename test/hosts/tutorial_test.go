@@ -62,8 +62,7 @@ func TestClusterTutorial(t *testing.T) {
 	for _, step := range steps {
 		switch {
 		case step.Text == "sudo poweroff\n":
-			l.powerOff(l.prefix + step.Machines[0])
-			l.ip("-n", l.prefix+"wire", "link", "set", step.Machines[0], "down")
+			nodes[step.Machines[0]].powerOff()
 		case step.Machines[0] != "the workstation":
 			command := weirArgs(t, withToken(step.Text))
 			for _, name := range step.Machines {
