@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
@@ -56,9 +57,10 @@ func Run(ctx context.Context, o Options, group func(context.Context, Options) ([
 	return nil, context.Cause(ctx)
 }
 
-// startChild starts a process that ends with its context and, on Linux, with this process.
+// startChild starts a process that ends with its context and, on Linux, with this process. A command that has
+// its own SysProcAttr must set the parent-death signal there.
 func startChild(command *exec.Cmd) error {
-	command.SysProcAttr, command.WaitDelay = childAttributes(), childGrace
+	command.SysProcAttr, command.WaitDelay = cmp.Or(command.SysProcAttr, childAttributes()), childGrace
 	started := make(chan error)
 	spawner() <- func() { started <- command.Start() }
 	return <-started

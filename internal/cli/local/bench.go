@@ -23,7 +23,7 @@ func NewBenchCommand() *cobra.Command {
 		Use:   "bench",
 		Short: "Benchmark Weir on this machine",
 		Long: `Benchmark kernels, data loading, parameter servers, training, cluster startup, the control
-plane and serving on this machine.
+plane and serving on this machine, and training over simulated network links.
 
 Each benchmark is interleaved with a baseline (the REFERENCE column), so their ratio is
 meaningful even on a busy machine. A benchmark fails if it exceeds --timeout. On Linux,
@@ -48,6 +48,12 @@ its processes end even if the command is killed.`,
 			return bench.ServeReference(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
+	isolated := &cobra.Command{
+		Use: "isolated-network", Short: "Run the network benchmarks in the namespaces of 'weir bench network'", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return bench.IsolatedNetwork(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	}
 	cmd.AddCommand(
 		newSimpleBenchmark("kernel", "Benchmark the compute kernels against plain Go loops", "--seconds 5 -o json", bench.Kernel),
 		newSimpleBenchmark("data", "Benchmark data loading throughput against Go's standard CSV parser", "--seconds 5 -o json", bench.Data),
@@ -59,8 +65,10 @@ its processes end even if the command is killed.`,
 		newSimpleBenchmark("queue", "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", "--seconds 5 -o json", bench.Queue),
 		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
 		newBenchTorchCommand(),
+		newBenchNetworkCommand(),
 		task,
 		listener,
+		isolated,
 	)
 	return cmd
 }
@@ -115,6 +123,32 @@ PyTorch must be installed for python3, or for the interpreter in WEIR_PYTHON.`,
   env WEIR_PYTHON=.venv/bin/python weir bench torch`,
 	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
 		return bench.Torch(ctx, o)
+	})
+}
+
+func newBenchNetworkCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "network", Short: "Benchmark training over slow links against PyTorch DDP and the links' limit", Args: cobra.NoArgs,
+		Long: `Train a model of 6 MB on a cluster whose hosts are network namespaces with links of 200 Mbit/s.
+
+  network/4-hosts/copies-1  4 workers, 4 servers, batch 8, one copy of each partition
+  network/4-hosts/copies-2  the same with two copies
+  network/2-hosts/built-in  2 workers, 2 servers, batch 2,048, one copy
+  network/2-hosts/module    the same with the model as a PyTorch module
+  network/egress            bytes per step that leave a host with four workers, and with one
+
+The time of a training step has three baselines, each in its own row: the least time that the
+links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), and
+PyTorch's DistributedDataParallel on such links (/ddp). A larger --seconds measures more steps.
+
+The command needs Linux, root, and the programs ip and tc. It does not change this machine's
+network, and leaves no processes or files even if it is killed. The module and DDP rows are
+skipped unless PyTorch is installed for python3, or for the interpreter in WEIR_PYTHON.`,
+		Example: `  weir bench network --only 4-hosts/copies-1/limit
+  env WEIR_PYTHON=.venv/bin/python weir bench network --only 2-hosts`,
+	}
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Network(ctx, o, cmd.ErrOrStderr())
 	})
 }
 

@@ -56,9 +56,9 @@ var jobs = []job{
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
 		TestTrainingContinuesDuringUpgrade TestLegacyPortsServeAfterAnUpgrade`)},
-	{name: "network", minutes: 2, contents: "several machines, failed links and a faulty S3 bucket", tests: map[string]string{
+	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
-		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe",
+		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
 	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},

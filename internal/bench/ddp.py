@@ -1,0 +1,51 @@
+"""The PyTorch module of weir bench network, and its reference: one rank of DistributedDataParallel over gloo.
+
+python ddp.py RENDEZVOUS RANK RANKS BATCH WARM_UP WINDOWS STEPS BUCKET... trains once for each bucket size, in MB or "default".
+It prints a JSON list for each: the mean time of a step in milliseconds, in each of WINDOWS windows of STEPS steps.
+"""
+
+import json
+import sys
+import time
+
+import torch
+
+INPUTS, UNITS, LAYERS, CLASSES = 64, 700, 4, 2  # as in networkjob.go
+
+
+class Net(torch.nn.Sequential):
+    def __init__(self, inputs: int, outputs: int) -> None:
+        layers: list[torch.nn.Module] = []
+        for width in [inputs] + [UNITS] * (LAYERS - 1):
+            layers += [torch.nn.Linear(width, UNITS), torch.nn.ReLU()]
+        super().__init__(*layers, torch.nn.Linear(UNITS, outputs))
+
+
+def step_times(bucket: str, batch: int, warm_up: int, windows: int, steps: int) -> list[float]:
+    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES), bucket_cap_mb=None if bucket == "default" else int(bucket))
+    optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9)
+    records, labels = torch.randn(batch, INPUTS), torch.randint(CLASSES, (batch,))
+
+    def window(count: int) -> float:
+        began = time.perf_counter()
+        for _ in range(count):
+            optimizer.zero_grad()
+            torch.nn.functional.cross_entropy(net(records), labels).backward()
+            optimizer.step()
+        return (time.perf_counter() - began) * 1000 / count
+
+    window(warm_up)  # DDP rebuilds its buckets in the second step.
+    return [window(steps) for _ in range(windows)]
+
+
+def main(rendezvous: str, rank: int, ranks: int, batch: int, warm_up: int, windows: int, steps: int, buckets: list[str]) -> None:
+    torch.set_num_threads(1)
+    torch.distributed.init_process_group("gloo", store=torch.distributed.FileStore(rendezvous, ranks), rank=rank, world_size=ranks)
+    print(json.dumps([step_times(bucket, batch, warm_up, windows, steps) for bucket in buckets]))
+    torch.distributed.barrier()
+    torch.distributed.destroy_process_group()
+
+
+if __name__ == "__main__":
+    rank, ranks, batch, warm_up, windows, steps = map(int, sys.argv[2:8])
+    main(sys.argv[1], rank, ranks, batch, warm_up, windows, steps, sys.argv[8:])

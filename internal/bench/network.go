@@ -1,0 +1,238 @@
+package bench
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/internal/host/netns"
+	"github.com/weir-ml/weir/internal/plugin"
+)
+
+const (
+	// linkRate is the nominal rate of a link in each direction, in bits per second.
+	linkRate  = 200_000_000
+	egressRow = "network/egress"
+)
+
+// stepCase is a job whose step time is measured. It has as many hosts as workers, and as many servers.
+type stepCase struct {
+	name string
+	job  networkJob
+	// buckets are the bucket sizes of DDP, in MB or "default". The fastest is the reference.
+	buckets []string
+}
+
+// With a batch of 8, there is no computation with which smaller buckets could overlap.
+var stepCases = []stepCase{
+	{"network/4-hosts/copies-1", networkJob{replicas: 4, workers: 4, servers: 4, copies: 1, batch: 8}, []string{"default"}},
+	{"network/4-hosts/copies-2", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8}, []string{"default"}},
+	{"network/2-hosts/built-in", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048}, []string{"default", "1"}},
+	{"network/2-hosts/module", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048, module: true}, []string{"default", "1"}},
+}
+
+// networkRows returns the names of the rows that contain only, divided by whether they need PyTorch.
+func networkRows(only string) (plain, torch []string) {
+	for _, c := range stepCases {
+		for _, reference := range []string{"/limit", "/tcp", "/ddp"} {
+			switch name := c.name + reference; {
+			case !strings.Contains(name, only):
+			case c.job.module || reference == "/ddp":
+				torch = append(torch, name)
+			default:
+				plain = append(plain, name)
+			}
+		}
+	}
+	if strings.Contains(egressRow, only) {
+		plain = append(plain, egressRow)
+	}
+	return plain, torch
+}
+
+// networkRequest is what Network sends to IsolatedNetwork.
+type networkRequest struct {
+	Rows    []string
+	Seconds float64
+	// Weir is the path of the binary, and Version its version.
+	Weir, Version string
+}
+
+// Network measures training on a cluster whose hosts are network namespaces with slow links. It needs root. The
+// references are PyTorch's DistributedDataParallel and the least time that the links allow. Without PyTorch, it skips
+// the rows that need it and writes the remedy to warnings.
+//
+// A child process ("bench isolated-network") takes the measurements, so that the kernel removes everything that they
+// need however this process ends.
+func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) {
+	names, torchNames := networkRows(o.Only)
+	if len(names)+len(torchNames) == 0 {
+		return nil, nil
+	}
+	if err := netns.Check(); err != nil {
+		return nil, fmt.Errorf("network benchmark: %w", err)
+	}
+	if len(torchNames) > 0 {
+		switch err := checkTorch(ctx); {
+		case err == nil:
+			names = append(names, torchNames...)
+		case len(names) == 0:
+			return nil, err
+		default:
+			fmt.Fprintln(warnings, "Skipping rows:", err)
+		}
+	}
+	weir := o.Weir(ctx).Path
+	request, err := json.Marshal(networkRequest{Rows: names, Seconds: o.Seconds, Weir: weir, Version: o.Version})
+	if err != nil {
+		return nil, err
+	}
+	var stderr strings.Builder
+	child := netns.Isolate(ctx, weir, "bench", "isolated-network")
+	child.Stdin, child.Stderr = bytes.NewReader(request), &stderr
+	output, err := child.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := startChild(child); err != nil {
+		return nil, fmt.Errorf("network benchmark: create PID and mount namespaces: %w", err)
+	}
+	var rows []Row
+	for decoder := json.NewDecoder(output); ; {
+		var row Row
+		if decoder.Decode(&row) != nil { // Wait reports why the output has ended.
+			break
+		}
+		if rows = append(rows, row); o.Report != nil {
+			o.Report(row)
+		}
+	}
+	if err := child.Wait(); err != nil || len(rows) != len(names) {
+		cause := strings.TrimPrefix(strings.TrimSpace(stderr.String()), "weir: ")
+		return nil, errors.New(cmp.Or(cause, fmt.Sprintf("network benchmark: ended after %d of %d rows: %v", len(rows), len(names), err)))
+	}
+	return rows, nil
+}
+
+// checkTorch locates PyTorch without importing it, which takes seconds.
+func checkTorch(ctx context.Context) error {
+	const find = "import sys; from importlib.util import find_spec; sys.exit(not find_spec('torch'))"
+	if exec.CommandContext(ctx, plugin.Interpreter(), "-c", find).Run() != nil {
+		return fmt.Errorf("the DDP and module rows need PyTorch; run '%s -m pip install torch', or set WEIR_PYTHON to an interpreter that has it",
+			plugin.Interpreter())
+	}
+	return nil
+}
+
+// IsolatedNetwork is the child process of Network. It reads a request from in, and writes each row to out as JSON.
+func IsolatedNetwork(ctx context.Context, in io.Reader, out io.Writer) error {
+	n := &networkBench{ddp: make(map[int]ddpResult)}
+	if err := json.NewDecoder(in).Decode(&n.request); err != nil {
+		return fmt.Errorf("read the request of 'weir bench network': %w", err)
+	}
+	n.suite = newSuite(Options{Version: n.request.Version, Report: func(row Row) {
+		_ = json.NewEncoder(out).Encode(row) // Network reports a missing row.
+	}})
+	var err error
+	if n.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(n.dir)
+	if err := writeNetworkInputs(n.dir); err != nil {
+		return err
+	}
+	for _, c := range stepCases {
+		if err := n.measureStep(ctx, c); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+	}
+	if err := n.measureEgress(ctx); err != nil {
+		return fmt.Errorf("%s: %w", egressRow, err)
+	}
+	return nil
+}
+
+type networkBench struct {
+	*suite
+	request networkRequest
+	dir     string
+	// goodput, in bits per second, and ddp, by the number of hosts, are measured once for all rows.
+	goodput float64
+	ddp     map[int]ddpResult
+}
+
+func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
+
+// windowSteps returns the number of training steps in each of the windows whose median is a result.
+func (n *networkBench) windowSteps() int { return int(math.Ceil(min(n.request.Seconds, 1e4))) }
+
+// stepLimit returns the least time in milliseconds for one exchange of gradients and parameters, if every host has a
+// worker and a server. A host sends the other servers their parts of its gradient, and the other workers its part of
+// the parameters, which is as much as in a ring all-reduce. It also sends its part to each further copy.
+func stepLimit(hosts, copies, modelBytes int, bitsPerSecond float64) float64 {
+	parts := 2*(hosts-1) + copies - 1
+	return 1e3 * float64(parts) / float64(hosts) * float64(8*modelBytes) / bitsPerSecond
+}
+
+// measureStep adds the selected rows of a case.
+func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) {
+	if !slices.ContainsFunc(n.request.Rows, func(name string) bool { return strings.HasPrefix(name, c.name+"/") }) {
+		return nil
+	}
+	hosts := c.job.workers
+	samples, err := n.train(ctx, c.job, slices.Repeat([][]string{{"--cpus", "2"}}, hosts), repeats, n.windowSteps())
+	if err != nil {
+		return err
+	}
+	add := func(suffix, description string, references ...float64) {
+		if name := c.name + suffix; n.isSelected(name) {
+			n.add(benchmark{name: name, unit: "ms/step", referenceName: description, clock: "wall"}, stepTimes(samples), references)
+		}
+	}
+	add("/limit", fmt.Sprintf("the links' limit at their nominal %d Mbit/s", linkRate/1_000_000), stepLimit(hosts, c.job.copies, networkModelBytes, linkRate))
+	if n.isSelected(c.name+"/tcp") && n.goodput == 0 {
+		if n.goodput, err = measureGoodput(ctx); err != nil {
+			return fmt.Errorf("measure TCP goodput: %w", err)
+		}
+	}
+	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6), stepLimit(hosts, c.job.copies, networkModelBytes, n.goodput))
+	if n.isSelected(c.name+"/ddp") && n.ddp[hosts].times == nil {
+		if n.ddp[hosts], err = n.measureDDP(ctx, c); err != nil {
+			return err
+		}
+	}
+	add("/ddp", n.ddp[hosts].description, n.ddp[hosts].times...)
+	return nil
+}
+
+// measureEgress adds the row that compares the bytes that leave a host with four workers and with one. Both jobs have
+// four replicas, and one server on another host.
+func (n *networkBench) measureEgress(ctx context.Context) error {
+	if !n.isSelected(egressRow) {
+		return nil
+	}
+	var megabytes []float64
+	for _, workers := range []int{4, 1} {
+		// Only the first host has the device that workers request, and they leave none of its CPUs to the server.
+		agents := [][]string{{"--cpus", fmt.Sprint(workers), "--device", fmt.Sprint(workerDevice, "=", workers)}, {"--cpus", "2"}}
+		job := networkJob{replicas: 4, workers: workers, servers: 1, copies: 1, batch: 8, pinned: true}
+		samples, err := n.train(ctx, job, agents, 1, 3*n.windowSteps())
+		if err != nil {
+			return err
+		}
+		first, last := samples[0], samples[1]
+		megabytes = append(megabytes, float64(last.sentBytes-first.sentBytes)/1e6/float64(last.step-first.step))
+	}
+	b := benchmark{name: egressRow, unit: "MB/step", referenceName: "a host with one worker instead of four", clock: "wall"}
+	n.add(b, megabytes[:1], megabytes[1:])
+	return nil
+}
