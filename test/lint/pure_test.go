@@ -24,7 +24,7 @@ var pure = []string{
 	"internal/apijson", "internal/humanize", "internal/formula",
 	"internal/explain", "internal/explain/health", "internal/explain/timeline",
 	"internal/drift", "internal/series/usage", "internal/drill", "internal/fault", "internal/linkfail", "internal/notify", "internal/security/rbac",
-	"internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
+	"internal/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
 	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",
 }
 
