@@ -270,15 +270,19 @@ func (l *Leadership) watchDisk(ctx context.Context) {
 			defer close(written)
 			_ = l.node.canary() // Only latency matters here; the log reports write errors.
 		})
-		stallTimer := time.AfterFunc(latencies.timeout(limits.canaryTimeout), func() { l.stepDown(time.Since(start)) })
-		select {
-		case <-written:
-			latencies.add(time.Since(start))
-		case <-ctx.Done():
+		if hangs(ctx, written, latencies.timeout(limits.canaryTimeout), l.node.Slack) {
+			l.stepDown(time.Since(start))
+			wait.Until(ctx, written, time.Time{})
 		}
-		stallTimer.Stop()
+		latencies.add(time.Since(start))
 		wait.Until(ctx, nil, start.Add(limits.canaryInterval))
 	}
+}
+
+// hangs waits for a write and reports whether it has timed out. The slack follows the timeout, so a write that was
+// suspended together with this process has time to complete (L8).
+func hangs(ctx context.Context, written <-chan struct{}, timeout time.Duration, slack func() time.Duration) bool {
+	return wait.Until(ctx, written, time.Now().Add(timeout)) && wait.Until(ctx, written, time.Now().Add(slack())) && !wait.IsClosed(written)
 }
 
 // stepDown transfers leadership after a disk stall and makes the coordinator exit. Without a reachable successor, it

@@ -3,6 +3,7 @@ package consensus
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -31,3 +32,16 @@ func TestCanaryTimeoutAdaptsToLatency(t *testing.T) {
 }
 
 func repeat(d time.Duration, n int) []time.Duration { return slices.Repeat([]time.Duration{d}, n) }
+
+func TestStalledProcessWaitsLongerForItsDisk(t *testing.T) {
+	for slack, want := range map[time.Duration]bool{0: true, 500 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			written := make(chan struct{})
+			time.AfterFunc(400*time.Millisecond, func() { close(written) })
+			if got := hangs(t.Context(), written, 300*time.Millisecond, func() time.Duration { return slack }); got != want {
+				t.Errorf("with a slack of %v, hangs returned %v, want %v", slack, got, want)
+			}
+			<-written
+		})
+	}
+}

@@ -32,6 +32,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/overload"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -62,16 +63,19 @@ type Node struct {
 	logger  *slog.Logger
 
 	// Open sets these, and then opened.
-	latch       *tlsLatch
-	raft        *raft.Raft
-	disk        *retryingStorage
-	canary      func() error // see Storage
-	transport   *raft.NetworkTransport
-	disconnects <-chan struct{} // see watchDisconnects
-	opened      atomic.Bool
+	latch      *tlsLatch
+	raft       *raft.Raft
+	disk       *retryingStorage
+	canary     func() error // see Storage
+	transport  *raft.NetworkTransport
+	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
+	opened     atomic.Bool
 
 	diskHung chan error     // see Stuck
 	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
+
+	stallsMu sync.Mutex // guards stalls
+	stalls   overload.Stalls
 }
 
 // New returns a node that applies committed entries to store. A nil storage means cfg.Directory.
@@ -83,7 +87,7 @@ func New(cfg Config, storage *Storage, store *fsm.Store, ring *keyring.Ring, cer
 // and another error if the log has an entry of a newer release.
 func (n *Node) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { n.watchDisconnects(ctx); return nil })
+	group.Go(func() error { n.adaptTimeouts(ctx); return nil })
 	group.Go(func() error { return n.watchMembership(ctx) })
 	group.Go(func() error { return n.watchFormat(ctx) })
 	return group.Wait()
@@ -212,7 +216,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 			return fail(fmt.Errorf("bootstrap log: %w", err))
 		}
 	}
-	n.canary, n.transport, n.disconnects = storage.Canary, transport, streams.disconnects
+	n.canary, n.transport, n.leaderLost = storage.Canary, transport, streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
 	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, transport); err != nil {
@@ -383,6 +387,8 @@ func (n *Node) Lead(ctx context.Context, runTerm func(context.Context)) {
 			end = func() {}
 			if isLeader {
 				end = n.startTerm(ctx, runTerm)
+			} else {
+				wait.Notify(n.leaderLost)
 			}
 		case <-ctx.Done():
 			n.transferLeadership()
@@ -433,51 +439,3 @@ var ErrTermEnded = errors.New("this coordinator is no longer the leader")
 
 // IsProfile reports whether name is a known profile of timeouts.
 func IsProfile(name string) bool { return profiles[name] != timeouts{} }
-
-// Raft detects a failed leader only after one to three heartbeat timeouts, because the leader may just be slow. A dead
-// process, unlike a slow one, closes its connections. A follower that sees a connection close, and then receives
-// nothing for one leader lease, therefore starts an election immediately. It still needs pre-votes from a majority that
-// has also lost the leader, so a single broken connection cannot depose a leader.
-
-// watchDisconnects starts an early election when the leader closes a connection and then sends nothing. It runs until
-// ctx is canceled.
-func (n *Node) watchDisconnects(ctx context.Context) {
-	lease := profiles[n.cfg.Profile].lease
-	var timer <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.disconnects:
-			// All followers see the disconnect simultaneously. Stagger their candidacies to avoid a split vote.
-			rank := slices.IndexFunc(n.servers(), func(s raft.Server) bool { return s.ID == raft.ServerID(n.cfg.Self.ID) })
-			timer = time.After(lease + time.Duration(rank+1)*lease/10)
-		case <-timer:
-			if lastContact := n.raft.LastContact(); n.raft.State() == raft.Follower && !lastContact.IsZero() && time.Since(lastContact) >= lease {
-				n.electEarly(ctx, lastContact)
-			}
-		}
-	}
-}
-
-// electEarly lowers Raft's timeouts to the minimum that it accepts, until there is a leader or a regular election would
-// have started. lastContact is the last contact with the old leader.
-func (n *Node) electEarly(ctx context.Context, lastContact time.Time) {
-	t := profiles[n.cfg.Profile]
-	n.logger.Info("the leader closed its connection; starting an election early")
-	n.setTimeouts(t.lease, t.lease) // Lowering the timeout makes a follower recheck its last contact.
-	defer n.setTimeouts(t.heartbeat, t.election)
-	ctx, cancel := context.WithTimeout(ctx, 2*t.heartbeat)
-	defer cancel()
-	for ctx.Err() == nil && n.raft.State() != raft.Leader && n.raft.LastContact().Equal(lastContact) {
-		wait.Until(ctx, nil, time.Now().Add(t.lease/20))
-	}
-}
-
-func (n *Node) setTimeouts(heartbeat, election time.Duration) {
-	cfg := n.raft.ReloadableConfig()
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout = heartbeat, election
-	if err := n.raft.ReloadConfig(cfg); err != nil {
-		n.logger.Warn("cannot change Raft timeouts", "error", err)
-	}
-}
