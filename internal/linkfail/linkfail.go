@@ -71,6 +71,9 @@ type Verdict struct {
 
 // Tracker holds the failed links of one job. The zero value is ready for use.
 type Tracker struct {
+	// Slack is added to Timeout while the job or the leader is overloaded: a starved process looks like a failed link.
+	Slack time.Duration
+
 	failures  map[link]failure
 	penalties map[string]penalty // by process
 	// replacements counts Replace verdicts since the job last made progress.
@@ -128,7 +131,7 @@ func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	var best Verdict
 	for _, l := range links {
 		f, reporter, peer := t.failures[l], g.active[l.reporter], g.active[l.peer]
-		if f.last.Sub(f.first) < Timeout || !reporter.Responsive || !peer.Responsive {
+		if f.last.Sub(f.first) < Timeout+t.Slack || !reporter.Responsive || !peer.Responsive {
 			continue
 		}
 		// The reported end comes first, so it is chosen in a tie.

@@ -130,3 +130,13 @@ func TestUselessReplacementsBackOff(t *testing.T) {
 		tracker.Applied(v, at(now))
 	}
 }
+
+func TestSlackDelaysTheVerdict(t *testing.T) {
+	tracker, processes := Tracker{Slack: 2 * time.Second}, job("w0@a s0@b!")
+	for second, want := range []Action{None, None, None, None, None, Replace} {
+		report(&tracker, "w0>s0", second, second)
+		if got := tracker.Decide(processes, at(second)).Action; got != want {
+			t.Errorf("action %v after %d seconds, want %v", got, second, want)
+		}
+	}
+}

@@ -148,6 +148,9 @@ func (t *Term) LogArchive() *logarchive.Shipper { return t.deps.LogArchive }
 // Number returns the current Raft term.
 func (t *Term) Number() uint64 { return t.deps.Node.Raft().CurrentTerm() }
 
+// Slack returns the time by which failure detectors extend their timeouts (L8).
+func (t *Term) Slack() time.Duration { return t.deps.Node.Slack() }
+
 // Go runs f in a goroutine that may outlive its caller. f must return when the term ends.
 func (t *Term) Go(f func()) { t.deps.Node.Go(f) }
 

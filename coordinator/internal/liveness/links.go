@@ -73,10 +73,13 @@ func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation
 
 // routeAround applies the next verdict on the failed links of a job. It returns true if it has proposed an entry, after
 // which status is out of date.
-func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus, now time.Time) (proposed bool) {
+func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus, slack time.Duration, now time.Time) (proposed bool) {
 	processes := status.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
 	var v linkfail.Verdict
-	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) { v = links.Decide(processes, now) })
+	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) {
+		links.Slack = slack
+		v = links.Decide(processes, now)
+	})
 	if v.Action == linkfail.None {
 		mon.setLinkReason(status.Training, "")
 		return false

@@ -1,5 +1,5 @@
 // Package liveness detects failed nodes, tasks and links, and commits the entries that replace them or route around them
-// (L1 to L7 in coordinator/DESIGN.md).
+// (L1 to L8 in coordinator/DESIGN.md).
 //
 // The streams of agents and tasks report what they receive to Heartbeats, Sessions and Prober, each of which has its own
 // lock. Monitor owns the three, and its loops alone act on timeouts. All of it is in memory for one term, so a new leader
@@ -68,13 +68,14 @@ func (mon *Monitor) watchNodes(ctx context.Context) {
 	defer ticker.Stop()
 	silent := make(map[string]bool)
 	for wait.Tick(ctx, ticker.C) {
+		lease := mon.term.Config().Lease + mon.term.Slack()
 		for _, node := range mon.connectedNodes() {
 			silence := mon.heartbeats.Silence(node)
 			if now := silence > ShortSilence; now != silent[node] {
 				silent[node] = now
 				mon.feed.NoteNode(node)
 			}
-			if silence <= mon.term.Config().Lease {
+			if silence <= lease {
 				continue
 			}
 			lost := &weirv1.NodeLost{Name: node, Reason: fmt.Sprintf("no heartbeat for %v", silence.Round(time.Second))}
@@ -137,6 +138,7 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 		var tasks map[string]state.SessionTask
 		mon.term.View(func(m *state.Machine) { tasks = m.SessionTasks() })
 		mon.sessions.keepOnly(tasks)
+		slack := mon.term.Slack()
 		for id, task := range tasks {
 			start, ok := mon.heartbeats.aliveSince(task.Node)
 			if !ok {
@@ -153,7 +155,7 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 			if since.Before(start) {
 				since = start
 			}
-			if silence := time.Since(since); absent && silence >= lease && mon.progress.SinceLast(task.Step) >= lease {
+			if silence := time.Since(since); absent && silence >= lease+slack && mon.progress.SinceLast(task.Step) >= lease {
 				mon.replaceSilent(ctx, id, silence)
 			}
 		}

@@ -11,12 +11,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/overload"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
 // A training job that publishes no versions may be waiting for a long training step, for the blob store, or for a
 // frozen or partitioned process. To distinguish these, the leader probes all processes of the job, and marks as late
-// those that do not respond while others do (L5 to L7).
+// those that do not respond while others do (L5 to L8).
 
 const (
 	// stallAfter is the minimum time without a new version before a job is probed. It can be short, because probes are
@@ -37,10 +38,12 @@ type probeLog struct {
 	// probedAt holds the time of each task's oldest unanswered probe.
 	probedAt    map[string]time.Time
 	respondedAt map[string]time.Time
+	// slow holds the delays of each task's responses.
+	slow map[string]overload.Delays
 }
 
 func newProbeLog() *probeLog {
-	return &probeLog{probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time)}
+	return &probeLog{probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time), slow: make(map[string]overload.Delays)}
 }
 
 // recordProbe records that a probe was sent. It does not extend the deadline of an outstanding probe.
@@ -52,6 +55,11 @@ func (l *probeLog) recordProbe(task string, now time.Time) {
 
 // recordResponse records a response. Any message from the task counts as one.
 func (l *probeLog) recordResponse(task string, now time.Time) {
+	if probedAt, open := l.probedAt[task]; open {
+		delays := l.slow[task]
+		delays.Add(now.Sub(probedAt), now)
+		l.slow[task] = delays
+	}
 	delete(l.probedAt, task)
 	l.respondedAt[task] = now
 }
@@ -60,6 +68,17 @@ func (l *probeLog) recordResponse(task string, now time.Time) {
 func (l *probeLog) forget(task string) {
 	delete(l.probedAt, task)
 	delete(l.respondedAt, task)
+	delete(l.slow, task)
+}
+
+// slack returns the time by which the timeouts of a job are extended: for the stalls of the leader, and for the slow
+// responses of the job's slowest process. Other jobs may run on healthy nodes, and are not affected.
+func (l *probeLog) slack(status state.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
+	var slowest time.Duration
+	for _, task := range status.Tasks {
+		slowest = max(slowest, l.slow[task.ID].Slack(now))
+	}
+	return min(stalls+slowest, overload.MaxSlack)
 }
 
 // extendDeadlines extends all outstanding probes by the duration of a leader stall.
@@ -72,7 +91,7 @@ func (l *probeLog) extendDeadlines(pause time.Duration) {
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
 // usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
 // machine that runs all of them is (L6).
-func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime time.Duration, now time.Time) map[string]time.Duration {
+func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime, slack time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range status.Tasks {
 		probedAt, open := l.probedAt[task.ID]
@@ -80,7 +99,7 @@ func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime time.Durat
 			othersResponded = othersResponded || !l.respondedAt[task.ID].IsZero()
 			continue
 		}
-		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, status, stepTime, now) {
+		if silence := now.Sub(probedAt); task.LateSince.IsZero() && silence >= timeoutFor(task, status, stepTime, now)+slack {
 			late[task.ID] = silence
 		}
 	}
@@ -207,12 +226,19 @@ func (p *Prober) isOverdue(task string, now time.Time) bool {
 	return open && now.Sub(probedAt) >= probeTimeout
 }
 
-// probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
-// that have responded again.
-func (p *Prober) probe(w state.TrainingStatus, stepTime time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
+// slack is probeLog.slack.
+func (p *Prober) slack(w state.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late = p.log.unresponsive(w, stepTime, now)
+	return p.log.slack(w, stalls, now)
+}
+
+// probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
+// that have responded again.
+func (p *Prober) probe(w state.TrainingStatus, stepTime, slack time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	late = p.log.unresponsive(w, stepTime, slack, now)
 	for _, task := range w.Tasks {
 		lastHeard := p.log.respondedAt[task.ID]
 		if !task.LateSince.IsZero() && lastHeard.After(task.LateSince) {
@@ -292,8 +318,9 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		job.index, job.at = w.Assigned, now
 	}
 	job.hasUnresponsive, job.async = false, w.Async
-	late, recovered := mon.prober.probe(w, stepTime, now)
-	if mon.routeAround(ctx, w, now) {
+	slack := mon.prober.slack(w, mon.term.Slack(), now)
+	late, recovered := mon.prober.probe(w, stepTime, slack, now)
+	if mon.routeAround(ctx, w, slack, now) {
 		job.hasUnresponsive = true
 		return job
 	}
@@ -329,13 +356,13 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
 		case isAbsent:
 			absentFor, withNode := now.Sub(absentSince), mon.disconnectedWithNode(task, w, absentSince)
-			if absentFor >= control.FailoverTime && (stalled || w.Async) || withNode && absentFor >= timeoutAfterDisconnect(task, w, stepTime, now) {
+			if absentFor >= control.FailoverTime+slack && (stalled || w.Async) || withNode && absentFor >= timeoutAfterDisconnect(task, w, stepTime, now)+slack {
 				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", absentFor.Round(100*time.Millisecond)), WithNode: withNode})
 			}
 		}
 	}
 	for _, task := range w.Awaited { // These have no state to lose, so do not wait for the node's lease.
-		if mon.heartbeats.disconnectedFor(task.Node) >= probeTimeout && !mon.sessions.isConnected(task.ID) {
+		if mon.heartbeats.disconnectedFor(task.Node) >= probeTimeout+slack && !mon.sessions.isConnected(task.ID) {
 			mon.setAside(ctx, task, &weirv1.Exit{Message: "was lost: its node's agent disconnected", WithNode: true})
 		}
 	}

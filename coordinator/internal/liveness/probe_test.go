@@ -58,9 +58,43 @@ func TestUnresponsiveTasks(t *testing.T) {
 				probes.recordResponse(id, at(10))
 			}
 			probes.extendDeadlines(c.leaderStall)
-			got := strings.Join(slices.Sorted(maps.Keys(probes.unresponsive(status, c.stepTime, at(c.atMS)))), " ")
+			got := strings.Join(slices.Sorted(maps.Keys(probes.unresponsive(status, c.stepTime, 0, at(c.atMS)))), " ")
 			if got != c.want {
 				t.Errorf("got late tasks %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestOverloadExtendsProbeTimeouts(t *testing.T) {
+	at := func(ms int) time.Time { return time.Unix(1000, 0).Add(time.Duration(ms) * time.Millisecond) }
+	job := state.TrainingStatus{Tasks: []state.TrainingTask{{ID: "w0", Redundant: true}, {ID: "w1", Redundant: true}, {ID: "w2", Redundant: true}}}
+	for _, c := range []struct {
+		name            string
+		slow            []string // each responds once, after 300 ms
+		stalls          time.Duration
+		frozenAt, after int // when w0 freezes and how much later it is late, in ms
+	}{
+		{name: "a healthy job", frozenAt: 1000, after: 500},
+		{name: "the leader has stalled", stalls: time.Second, frozenAt: 1000, after: 1500},
+		{name: "slow responses add up", slow: []string{"w1", "w1"}, frozenAt: 1000, after: 1100},
+		{name: "the size of the job does not matter", slow: []string{"w1", "w2"}, frozenAt: 1000, after: 800},
+		{name: "another job is slow", slow: []string{"other"}, frozenAt: 1000, after: 500},
+		{name: "the overload is over", slow: []string{"w1", "w1"}, frozenAt: 11_000, after: 500},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			probes := newProbeLog()
+			for _, id := range c.slow {
+				probes.recordProbe(id, at(0))
+				probes.recordResponse(id, at(300))
+			}
+			probes.recordProbe("w0", at(c.frozenAt))
+			probes.recordResponse("w1", at(c.frozenAt))
+			for after, want := range map[int]int{c.after - 1: 0, c.after: 1} {
+				now := at(c.frozenAt + after)
+				if late := probes.unresponsive(job, 0, probes.slack(job, c.stalls, now), now); len(late) != want {
+					t.Errorf("after %d ms, late tasks are %v, want %d", after, late, want)
+				}
 			}
 		})
 	}
