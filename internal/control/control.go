@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/overload"
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 
@@ -114,6 +115,7 @@ type Client struct {
 	known        []string                    // all coordinator addresses, advertised ones first
 	advertised   []string                    // the addresses that the leader advertised
 	suspects     map[string]time.Duration    // by address; see suspectTimeout
+	slowProbes   overload.Delays             // the durations of recent probes that got a response
 	storeMark    string                      // the last value of StoreMarkKey
 	leaderSearch leaderSearch
 	// untrusted holds the addresses whose server is not a coordinator of this cluster.

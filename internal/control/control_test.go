@@ -372,3 +372,33 @@ func TestStreamFailsOverFromHungLeader(t *testing.T) {
 		running.Wait()
 	})
 }
+
+func TestSlowProbesExtendTheTimeoutForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, peers, _ := start(t)
+		c.setLeader("a:1", false)
+		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
+		ctx, cancel := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { _ = session.Run(ctx) }) // It returns an error only if the task is rejected.
+		<-peers["a:1"].joined
+		reconnectsAfter := func(stall time.Duration) bool {
+			c.network.Stall("a")
+			<-time.After(stall)
+			c.network.Resume("a")
+			<-time.After(time.Second)
+			return len(peers["a:1"].joined) > 0
+		}
+		for _, stall := range []time.Duration{1500 * time.Millisecond, 1500 * time.Millisecond, 2900 * time.Millisecond} {
+			if reconnectsAfter(stall) {
+				t.Errorf("the session left an overloaded leader after a stall of %v", stall)
+			}
+		}
+		<-time.After(10 * time.Second)
+		if !reconnectsAfter(2900 * time.Millisecond) {
+			t.Error("the timeout has not returned to normal")
+		}
+		cancel()
+		running.Wait()
+	})
+}

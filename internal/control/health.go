@@ -16,7 +16,7 @@ import (
 const (
 	// probeInterval is the time between health probes of a coordinator that is handling a call or stream. If a probe
 	// takes longer than slowProbeThreshold, the client abandons the coordinator as soon as another one becomes leader.
-	// After probeTimeout it does so in any case, regardless of the state of the connection.
+	// After probeTimeout it does so in any case, regardless of the state of the connection. Slow probes extend that timeout (L8).
 	probeInterval      = 500 * time.Millisecond
 	slowProbeThreshold = 400 * time.Millisecond
 	probeTimeout       = 2 * time.Second
@@ -50,11 +50,12 @@ func (c *Client) monitor(ctx context.Context, conn *grpc.ClientConn, address str
 		case <-c.closing:
 			return
 		}
-		responded := c.isResponsive(ctx, conn, address, timeout)
+		start := time.Now()
+		responded := c.isResponsive(ctx, conn, address, timeout+c.slack())
 		if ctx.Err() != nil {
 			return
 		}
-		c.recordProbe(address, responded)
+		c.recordProbe(address, responded, time.Since(start))
 		if !responded {
 			giveUp()
 			return
@@ -120,11 +121,19 @@ func (c *Client) suspectTimeout(address string) time.Duration {
 	return c.suspects[address]
 }
 
+// slack returns the time by which probe timeouts are extended. A probe is slow if either end is overloaded.
+func (c *Client) slack() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.slowProbes.Slack(time.Now())
+}
+
 // recordProbe records the result of a probe. An unresponsive coordinator is no longer tried first.
-func (c *Client) recordProbe(address string, response bool) {
+func (c *Client) recordProbe(address string, response bool, elapsed time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if response {
+		c.slowProbes.Add(elapsed, time.Now())
 		delete(c.suspects, address)
 		return
 	}
