@@ -5,7 +5,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/overload"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
@@ -43,6 +46,36 @@ func TestOneBrokenConnectionDoesNotDeposeLeader(t *testing.T) {
 		<-time.After(5 * time.Second)
 		if now := leader(t, network); now != leaderID {
 			t.Errorf("%s replaced the leader %s, although only %s was disconnected", now, leaderID, follower)
+		}
+	})
+}
+
+// Repeated elections extend the lease, and it returns to normal when they stop.
+func TestExtendedLeaseOutlastsSilentFollowers(t *testing.T) {
+	withLeader(t, func(t *testing.T, network *memnet.Network, _ string) {
+		client := must(t)(control.New(control.Config{Addresses: []string{"c1:1", "c2:1", "c3:1"}, Token: "secret", Dial: network.Dial})).(*control.Client)
+		defer client.Close()
+		term := func() uint64 {
+			return must(t)(client.Control().GetCluster(t.Context(), &weirv1.GetClusterRequest{})).(*weirv1.GetClusterResponse).Term
+		}
+		survivesStall := func() bool {
+			before := term()
+			resume := network.StallLinks(func(_, _ string) bool { return true })
+			<-time.After(800 * time.Millisecond)
+			resume()
+			<-time.After(time.Second)
+			return term() == before
+		}
+		<-time.After(overload.Window)
+		if survivesStall() {
+			t.Fatal("the leader of a healthy cluster kept its lease for 800ms without a quorum")
+		}
+		if !survivesStall() && !survivesStall() {
+			t.Error("the lease was not extended after two elections")
+		}
+		<-time.After(overload.Window)
+		if survivesStall() {
+			t.Error("the lease has not returned to normal")
 		}
 	})
 }

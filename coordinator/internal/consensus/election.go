@@ -15,7 +15,7 @@ import (
 // nothing for one leader lease, therefore starts an election immediately. So does a leader that has lost its lease. Both
 // still need pre-votes from a majority that has also lost the leader, so a single broken connection cannot depose one.
 //
-// Under overload the timeouts grow instead (L8), because an election that needs longer than its timeout never ends.
+// Under overload the timeouts and the lease grow instead (L8). Otherwise elections and terms end before they are useful.
 
 // raftStatus is what a node knows about the leadership at one time.
 type raftStatus struct {
@@ -45,7 +45,7 @@ func (p *electionPolicy) electEarly(s raftStatus, now time.Time) bool {
 }
 
 // timeouts returns the timeouts that Raft must use now. stalls is the slack for the stalls of this process.
-func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.Time) (heartbeat, election time.Duration) {
+func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.Time) (heartbeat, election, lease time.Duration) {
 	if p.term != 0 && s.term > p.term {
 		if now.Sub(p.termBegan) < overload.Window {
 			p.repeats.Add(p.profile.election, now)
@@ -54,15 +54,16 @@ func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.T
 	}
 	p.term = s.term
 	slack := min(stalls+p.repeats.Slack(now), overload.MaxSlack)
+	heartbeat, election, lease = p.profile.heartbeat, p.profile.election, p.profile.lease+slack
 	switch {
-	case s.state != raft.Leader && now.Before(p.earlyUntil) && s.lastContact.Equal(p.earlyContact):
-		return p.profile.lease, p.profile.lease + slack // Raft accepts no heartbeat timeout below the lease.
-	case s.state == raft.Follower:
-		return p.profile.heartbeat + slack, p.profile.election + slack
+	case s.state == raft.Leader: // Raft derives the interval of its heartbeats from the timeout, so that must not grow.
+		return heartbeat, election, lease
+	case now.Before(p.earlyUntil) && s.lastContact.Equal(p.earlyContact):
+		return p.profile.lease, p.profile.lease + slack, lease // the lowest heartbeat timeout that Raft accepts
+	case s.state == raft.Candidate: // It may become the leader at any time.
+		return heartbeat, election + slack, lease
 	}
-	// A leader sends heartbeats at a tenth to a fifth of this timeout, which must stay well within the lease. A candidate
-	// may become the leader at any time.
-	return p.profile.heartbeat, p.profile.election + slack
+	return heartbeat + slack, election + slack, lease
 }
 
 // Slack returns the time by which failure detectors extend their timeouts, because this process has recently stalled.
@@ -97,13 +98,13 @@ func (n *Node) adaptTimeouts(ctx context.Context) {
 }
 
 // setTimeouts reloads Raft's timeouts. Lowering the heartbeat timeout makes a follower recheck its last contact.
-func (n *Node) setTimeouts(heartbeat, election time.Duration) {
-	cfg := n.raft.ReloadableConfig()
-	if cfg.HeartbeatTimeout == heartbeat && cfg.ElectionTimeout == election {
-		return
+func (n *Node) setTimeouts(heartbeat, election, lease time.Duration) {
+	if cfg := n.raft.ReloadableConfig(); cfg.HeartbeatTimeout != heartbeat || cfg.ElectionTimeout != election {
+		cfg.HeartbeatTimeout, cfg.ElectionTimeout = heartbeat, election
+		setLease(n.raft, min(lease, heartbeat)) // ReloadConfig rejects a longer one.
+		if err := n.raft.ReloadConfig(cfg); err != nil {
+			n.logger.Warn("cannot change Raft timeouts", "error", err)
+		}
 	}
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout = heartbeat, election
-	if err := n.raft.ReloadConfig(cfg); err != nil {
-		n.logger.Warn("cannot change Raft timeouts", "error", err)
-	}
+	setLease(n.raft, lease)
 }

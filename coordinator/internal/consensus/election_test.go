@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -19,17 +20,19 @@ func TestElectionTimeoutsAdaptToOverload(t *testing.T) {
 		contact, stalls     int
 		disconnect          bool
 		heartbeat, election int
+		lease               int // 0 for the profile's
 	}{
 		{name: "the start", state: raft.Follower, term: 1, heartbeat: 1000, election: 1000},
 		{name: "one election is no overload", at: 1000, state: raft.Follower, term: 2, heartbeat: 1000, election: 1000},
-		{name: "a second one is", at: 2000, state: raft.Follower, term: 3, heartbeat: 1500, election: 1500},
-		{name: "a third one adds to it", at: 3000, state: raft.Follower, term: 4, heartbeat: 2000, election: 2000},
-		{name: "stalls add to it", at: 3100, state: raft.Follower, term: 4, stalls: 300, heartbeat: 2300, election: 2300},
-		{name: "the slack is bounded", at: 3200, state: raft.Follower, term: 4, stalls: 5000, heartbeat: 6000, election: 6000},
-		{name: "a leader keeps its heartbeat rate", at: 3300, state: raft.Leader, term: 4, heartbeat: 1000, election: 2000},
-		{name: "a disconnect with recent contact", at: 4000, state: raft.Follower, term: 4, contact: 3900, disconnect: true, heartbeat: 2000, election: 2000},
-		{name: "a dead leader is replaced early", at: 4500, state: raft.Follower, term: 4, contact: 3900, disconnect: true, heartbeat: 500, election: 1500},
-		{name: "contact ends the early election", at: 4600, state: raft.Follower, term: 4, contact: 4550, heartbeat: 2000, election: 2000},
+		{name: "a second one is", at: 2000, state: raft.Follower, term: 3, heartbeat: 1500, election: 1500, lease: 1000},
+		{name: "a third one adds to it", at: 3000, state: raft.Follower, term: 4, heartbeat: 2000, election: 2000, lease: 1500},
+		{name: "stalls add to it", at: 3100, state: raft.Follower, term: 4, stalls: 300, heartbeat: 2300, election: 2300, lease: 1800},
+		{name: "the slack is bounded", at: 3200, state: raft.Follower, term: 4, stalls: 5000, heartbeat: 6000, election: 6000, lease: 5500},
+		{name: "a leader keeps its heartbeat rate", at: 3300, state: raft.Leader, term: 4, heartbeat: 1000, election: 1000, lease: 1500},
+		{name: "so does a candidate", at: 3400, state: raft.Candidate, term: 4, heartbeat: 1000, election: 2000, lease: 1500},
+		{name: "a disconnect after contact", at: 4000, state: raft.Follower, term: 4, contact: 3900, disconnect: true, heartbeat: 2000, election: 2000, lease: 1500},
+		{name: "a dead leader is replaced early", at: 4500, state: raft.Follower, term: 4, contact: 3900, disconnect: true, heartbeat: 500, election: 1500, lease: 1500},
+		{name: "contact ends the early election", at: 4600, state: raft.Follower, term: 4, contact: 4550, heartbeat: 2000, election: 2000, lease: 1500},
 		{name: "the timeouts return to normal", at: 13_000, state: raft.Follower, term: 4, heartbeat: 1000, election: 1000},
 		{name: "campaigns without a quorum do not count", at: 60_000, state: raft.Candidate, term: 4, heartbeat: 1000, election: 1000},
 		{name: "nor does a later single election", at: 61_000, state: raft.Follower, term: 5, heartbeat: 1000, election: 1000},
@@ -38,8 +41,10 @@ func TestElectionTimeoutsAdaptToOverload(t *testing.T) {
 		if step.disconnect {
 			policy.electEarly(status, at(step.at))
 		}
-		if heartbeat, election := policy.timeouts(status, ms(step.stalls), at(step.at)); heartbeat != ms(step.heartbeat) || election != ms(step.election) {
-			t.Errorf("%s: timeouts %v and %v, want %v and %v", step.name, heartbeat, election, ms(step.heartbeat), ms(step.election))
+		heartbeat, election, lease := policy.timeouts(status, ms(step.stalls), at(step.at))
+		got, want := [...]time.Duration{heartbeat, election, lease}, [...]time.Duration{ms(step.heartbeat), ms(step.election), ms(cmp.Or(step.lease, 500))}
+		if got != want {
+			t.Errorf("%s: timeouts %v, want %v", step.name, got, want)
 		}
 	}
 }
