@@ -121,13 +121,29 @@ func (p *pausableCluster) pid(t *testing.T, run *weirv1.Run, slot string) int {
 	return 0
 }
 
-// measureStall starts watching a training job. stop returns the longest interval without a new training step.
-func (p *pausableCluster) measureStall(t *testing.T, run string) (stop func() time.Duration) {
+// versionHistory lists when the leader reported each new version of a training job.
+type versionHistory []seenVersion
+
+type seenVersion struct {
+	version uint64
+	at      time.Time
+}
+
+// longestGap returns the longest interval without a new training step.
+func (h versionHistory) longestGap() (longest time.Duration) {
+	for i := 1; i < len(h); i++ {
+		longest = max(longest, h[i].at.Sub(h[i-1].at))
+	}
+	return longest
+}
+
+// watchVersions records the progress of a training job until stop is called.
+func (p *pausableCluster) watchVersions(t *testing.T, run string) (stop func() versionHistory) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
-	var longest time.Duration
+	var history versionHistory
 	wg.Go(func() {
-		newest, last := uint64(0), time.Now()
+		var newest uint64
 		for ctx.Err() == nil {
 			response, err := p.client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: run})
 			for err == nil {
@@ -137,8 +153,8 @@ func (p *pausableCluster) measureStall(t *testing.T, run string) (stop func() ti
 				}
 				for _, progress := range now.Progress {
 					if progress.Version > newest {
-						longest = max(longest, time.Since(last))
-						newest, last = progress.Version, time.Now()
+						newest = progress.Version
+						history = append(history, seenVersion{newest, time.Now()})
 					}
 				}
 				if now.Run.EndedAt != nil {
@@ -147,10 +163,10 @@ func (p *pausableCluster) measureStall(t *testing.T, run string) (stop func() ti
 			}
 		}
 	})
-	return func() time.Duration {
+	return func() versionHistory {
 		cancel()
 		wg.Wait()
-		return longest
+		return history
 	}
 }
 
@@ -169,10 +185,10 @@ func TestSuspendedProcessDoesNotStallTraining(t *testing.T) {
 	for slot, duration := range map[string]time.Duration{"worker/0": long, "ps/0": long, "worker/2": short, "ps/2": short} {
 		id := train()
 		run := p.await(t, id, func(run *weirv1.Run) bool { return run.Steps[1].Checkpoint != nil })
-		stop := p.measureStall(t, id)
+		stop := p.watchVersions(t, id)
 		pause(t, p.pid(t, run, slot), duration)
 		run = p.await(t, id, hasSucceeded)
-		t.Logf("%s stopped for %v: training stalled for %v", slot, duration, stop().Round(10*time.Millisecond))
+		t.Logf("%s stopped for %v: training stalled for %v", slot, duration, stop().longestGap().Round(10*time.Millisecond))
 		if lost := lostTasks(run); len(lost) > 0 || run.Steps[1].Outputs["digest"] != digest || run.Steps[1].Assignment.GetLineage() > 1 {
 			t.Errorf("%s stopped for %v: lost %v, lineage %d, digest %s, want %s",
 				slot, duration, lost, run.Steps[1].Assignment.GetLineage(), run.Steps[1].Outputs["digest"], digest)

@@ -1,5 +1,5 @@
-// Package mutation checks that the tests detect realistic bugs in permissions, teams, the queue, the step cache and
-// rollouts.
+// Package mutation checks that the tests detect realistic bugs in permissions, teams, the queue, the step cache,
+// rollouts and failure detection.
 //
 // Each mutant in mutants_test.go replaces a piece of source text and names a test that must then fail. Mutants are applied
 // with "go test -overlay", so the working tree is never changed. "make test" only checks that each still applies; "make

@@ -322,6 +322,26 @@ var mutants = map[string][]mutant{
 			"TestCacheKeyCoversBatchScriptAndFileList",
 		},
 	},
+	"overload": {
+		{
+			"timeouts never return to normal", "internal/overload/overload.go",
+			"if !now.Before(recent.expires) {",
+			"if recent.expires.IsZero() {",
+			"TestSlackIsTheSumOfRecentDelays",
+		},
+		{
+			"probes ignore the slack", "coordinator/internal/liveness/probe.go",
+			"timeoutFor(task, status, stepTime, now)+slack",
+			"timeoutFor(task, status, stepTime, now)",
+			"TestOverloadExtendsProbeTimeouts",
+		},
+		{
+			"the leader lease stays fixed", "coordinator/internal/consensus/lease.go",
+			`FieldByName("conf")`,
+			`FieldByName("renamed")`,
+			"TestExtendedLeaseOutlastsSilentFollowers",
+		},
+	},
 	"rollouts": {
 		{
 			"a rollout gets one hash bucket more than its share", "serve/traffic/assign.go",

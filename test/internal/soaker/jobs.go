@@ -51,7 +51,8 @@ var jobs = []job{
 		TestDrillAsyncModes`)},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
-	{name: "pauses", minutes: 3, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
+	{name: "pauses", minutes: 6, contents: "paused processes and overload", tests: e2e(`TestPauses TestSuspendedProcessDoesNotStallTraining
+		TestOverloadDoesNotStopTraining`)},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
