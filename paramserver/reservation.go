@@ -27,7 +27,7 @@ func checkReservation(task *weirv1.TaskSpec, job *training.Spec) error {
 		return reservationError(enough)
 	case has > 0 && has < least:
 		return permanentError{fmt.Errorf("a parameter server has %d MiB of memory, but needs about %d MiB for its share of %d parameters; "+
-			"raise 'memory' in 'server_resources', or use more 'servers' and 'partitions'", has>>20, enough>>20+1, job.Model.NumParameters())}
+			"raise resources.servers.memory, or use more 'servers' and 'partitions'", has>>20, enough>>20+1, job.Model.NumParameters())}
 	}
 	return nil
 }

@@ -79,6 +79,18 @@ func BalanceBackups(copies []Copies, servers []Server) {
 	}
 }
 
+// Interleave reorders the copy lists with which Arrange has started all partitions over, so that neighboring partitions
+// have different primaries. A backward pass finishes neighbors together (C8), and their pushes then use all links.
+func Interleave(copies []Copies) {
+	turns := make(map[string]int)
+	rounds := make([][]Copies, len(copies))
+	for _, c := range copies {
+		rounds[turns[c.Primary()]] = append(rounds[turns[c.Primary()]], c)
+		turns[c.Primary()]++
+	}
+	copy(copies, slices.Concat(rounds...))
+}
+
 // Inherit promotes the joining copy of each partition that has lost all listed copies. Only that copy can determine
 // whether it is in sync (B9). If some partition has no copy at all, Inherit returns now unchanged, and all partitions
 // start over.

@@ -221,6 +221,9 @@ const (
 	// RuleEvenBackups: a lineage starts with its backups evenly divided. Without the rule, the number of copies per server
 	// can differ by two until the next assignment. See training.BalanceBackups.
 	RuleEvenBackups Rule = 7
+	// RuleInterleaved: a lineage on several nodes starts with neighboring partitions on different servers. Without the
+	// rule, each server leads a contiguous range. See training.Interleave.
+	RuleInterleaved Rule = 7
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

@@ -160,6 +160,10 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	if rollback && c.Has(RuleEvenBackups) {
 		training.BalanceBackups(copies, servers)
 	}
+	spansNodes := slices.ContainsFunc(servers, func(s training.Server) bool { return s.Node != servers[0].Node })
+	if rollback && c.Has(RuleInterleaved) && spansNodes && config.Parallel.Shards <= 1 { // A shard's partitions stay together.
+		training.Interleave(copies)
+	}
 	if !rollback && !procs.complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
 		leaveToSuccessors(copies, current)
 	}

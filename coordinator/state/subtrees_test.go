@@ -61,6 +61,21 @@ func TestBackupsStartEvenFromFormat7(t *testing.T) {
 	}
 }
 
+func TestPrimariesAlternateAcrossNodesFromFormat7(t *testing.T) {
+	for _, c := range []struct {
+		format        uint32
+		servers, want string
+	}{{6, "abc", "[0 0 0 1 1 2 2]"}, {7, "abc", "[0 1 2 0 1 2 0]"}, {7, "aaa", "[0 0 0 1 1 2 2]"}} {
+		var primaries []uint32
+		for _, copies := range startJob(t, c.format, `{"replicas": 1, "partitions": 7}`, "a", c.servers).assignment(t).Copies {
+			primaries = append(primaries, copies.Listed[0])
+		}
+		if got := fmt.Sprint(primaries); got != c.want {
+			t.Errorf("format %d, servers on %q: the primaries are %s, want %s", c.format, c.servers, got, c.want)
+		}
+	}
+}
+
 // A join that follows a snapshot copies the run, so it must reindex it although the job has not started.
 func TestJoinsKeepIndexConsistent(t *testing.T) {
 	l := newLog()
