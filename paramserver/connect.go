@@ -2,10 +2,14 @@ package paramserver
 
 import (
 	"bytes"
+	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net"
+	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -14,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -23,6 +28,9 @@ func (p *peer) isRemote() bool { return p.memory == nil }
 
 // open dials the server and reads its challenge.
 func (p *peer) open() error {
+	if p.via == "" {
+		defer p.reportSlowConnect()()
+	}
 	server := p.destination()
 	stream, err := server.Open(p.ctx)
 	if err != nil {
@@ -32,6 +40,23 @@ func (p *peer) open() error {
 	defer p.mu.Unlock()
 	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
 	return nil
+}
+
+// reportSlowConnect reports the server once a second until stop is called, after the time that a fallback to gRPC may
+// need (W6). An attempt that fails takes ten seconds, and new assignments may interrupt each one before its end.
+func (p *peer) reportSlowConnect() (stop func()) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	server, start := p.server.GetTaskId(), time.Now()
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for delay := transport.FallbackTime + pingInterval; wait.Sleep(ctx, delay); delay = pingInterval {
+			p.cfg.Accuse(server, fmt.Sprintf("no connection for %v", time.Since(start).Round(time.Second)))
+		}
+	})
+	return func() {
+		cancel()
+		reporter.Wait()
+	}
 }
 
 // connect opens the connection if there is none.

@@ -22,8 +22,8 @@ const (
 	// two seconds, and then once a second.
 	Detection = 2*time.Second + Timeout + time.Second
 
-	// maxGap is the longest time between two reports of one failure. A process that is reconnecting reports only when
-	// an attempt times out.
+	// maxGap is the longest time between two reports of one failure. A process that is reconnecting reports only from
+	// the eighth second of each attempt.
 	maxGap = 15 * time.Second
 	// firstPenalty is how long a process is set aside. The time doubles, up to maxDoublings times, whenever the process
 	// is chosen again within probation of its return, which means that the link is still down.
@@ -113,8 +113,14 @@ func (t *Tracker) Progress() {
 }
 
 // Penalized reports whether a process must stay set aside, and returns the node at the other end of its failed link.
+// A penalty outlasts the detection of another failure, because the job may need both processes to be set aside.
 func (t *Tracker) Penalized(process string, now time.Time) (peerNode string, ok bool) {
-	p := t.penalties[process]
+	p, known := t.penalties[process]
+	for _, f := range t.failures {
+		if known && f.first.Before(p.until) && now.Sub(f.first) < Detection+t.Slack {
+			return p.peerNode, true
+		}
+	}
 	return p.peerNode, now.Before(p.until)
 }
 
@@ -174,6 +180,12 @@ func (t *Tracker) Applied(v Verdict, now time.Time) {
 	}
 	p.until, p.peerNode = now.Add(firstPenalty<<p.doublings), v.Peer.Node
 	t.penalties[v.Process.ID] = p
+	for id, other := range t.penalties { // Processes on one side of a failed link return together.
+		if _, penalized := t.Penalized(id, now); penalized && other.peerNode == p.peerNode && other.until.Before(p.until) {
+			other.until = p.until
+			t.penalties[id] = other
+		}
+	}
 }
 
 // Rejected records that a verdict was rejected. Its link must be reported for another Timeout before the next verdict.

@@ -111,6 +111,26 @@ func TestPenaltyDoublesWhileTheLinkStaysDown(t *testing.T) {
 	}
 }
 
+// A node has a worker and a server, and the job continues only while both are set aside.
+func TestProcessesBehindOneLinkReturnTogether(t *testing.T) {
+	var tracker Tracker
+	setAside := func(id string, now int) {
+		tracker.Applied(Verdict{Action: SetAside, Process: Process{ID: id}, Peer: Process{Node: "a"}}, at(now))
+	}
+	setAside("s1", 0)
+	report(&tracker, "w1>s0", 3, 6)
+	if _, penalized := tracker.Penalized("s1", at(6)); !penalized {
+		t.Error("the server returns while the worker's failure is being detected")
+	}
+	setAside("w1", 6)
+	tracker.Progress()
+	for now, want := range map[int]bool{10: true, 11: false} {
+		if _, penalized := tracker.Penalized("s1", at(now)); penalized != want {
+			t.Errorf("at second %d the server is penalized: %v, want %v", now, penalized, want)
+		}
+	}
+}
+
 func TestUselessReplacementsBackOff(t *testing.T) {
 	var tracker Tracker
 	now := 0

@@ -95,6 +95,9 @@ const (
 // machine.
 const liveServerTimeout = 2 * time.Second
 
+// FallbackTime is how long Open waits for raw frames on a network that silently drops them.
+const FallbackTime = IdleTimeout + liveServerTimeout
+
 // preferred returns the transport to try first and the response timeout. If the network silently drops raw frames to
 // one server, it probably does so for others, so the timeout is shortened to avoid paying it in full for each.
 func (f *Fallbacks) preferred(address string) (transport, time.Duration) {

@@ -339,7 +339,7 @@ var mutants = map[string][]mutant{
 			"the leader lease stays fixed", "coordinator/internal/consensus/lease.go",
 			`FieldByName("conf")`,
 			`FieldByName("renamed")`,
-			"TestExtendedLeaseOutlastsSilentFollowers",
+			"coordinator.TestExtendedLeaseOutlastsSilentFollowers",
 		},
 	},
 	"rollouts": {
