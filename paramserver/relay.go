@@ -273,8 +273,11 @@ func (r *route) receive(wakeups *wakeList) (err error) {
 	if err := p.r.Payload(into); err != nil {
 		return err
 	}
-	if h.Type == training.FrameValues {
+	switch h.Type {
+	case training.FrameValues:
 		p.cfg.Faults.At(fault.RelayPulled, h.Version)
+	case training.FrameGrant:
+		p.cfg.Faults.At(fault.Granted, h.Version)
 	}
 	r.update(func() {
 		r.responses, err = r.core.Respond(h, r.responses[:0])

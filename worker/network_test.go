@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -86,8 +87,9 @@ func (c countedConn) Read(p []byte) (int, error) {
 }
 
 func TestNodePushesAndPullsOnce(t *testing.T) {
-	traffic := func(workers int) (bytes int64) {
+	traffic := func(workers int, memoryBytes uint64) (bytes int64) {
 		g := newNodeGang(t)
+		g.spec.Resources = &weirv1.Resources{MemoryBytes: memoryBytes}
 		var total atomic.Int64
 		g.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := g.network.Dial(ctx, address)
@@ -101,7 +103,11 @@ func TestNodePushesAndPullsOnce(t *testing.T) {
 		return total.Load()
 	}
 	// In the first two of the 40 steps, the relay may not know all workers yet.
-	if ratio := float64(traffic(4)) / float64(traffic(1)); ratio > 1.25 {
+	one := float64(traffic(1, 256<<20))
+	if ratio := float64(traffic(4, 256<<20)) / one; ratio > 1.25 {
 		t.Errorf("four workers on a node transfer %.2f times as much as one, want at most 1.25", ratio)
+	}
+	if ratio := float64(traffic(4, 2300<<10)) / one; ratio < 3 {
+		t.Errorf("four workers without memory for a relay transfer only %.2f times as much as one", ratio)
 	}
 }

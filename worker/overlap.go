@@ -18,6 +18,18 @@ func (o *objective) isLargeAndDense() bool {
 	return o.model.NumParameters() >= minLargeValues && len(o.model.Tables()) == 0 && !o.isSharded() && !o.async
 }
 
+// spareVectors is how many times the model's size a worker must have besides its gradients, before it spends three of
+// them on overlap and a relay. A job that has less keeps the memory use of earlier releases.
+const spareVectors = 7
+
+// canBufferTransfers reports whether the job's transfers are worth extra buffers, and the worker has room for them.
+func (t *trainer) canBufferTransfers() bool {
+	workers := max(t.config.Workers, 1)
+	vectors := spareVectors + (t.config.Replicas+workers-1)/workers
+	limit := t.step.Spec.GetResources().GetMemoryBytes()
+	return t.isLargeAndDense() && (limit == 0 || limit >= 4*uint64(t.model.NumParameters())*uint64(vectors))
+}
+
 // overlap pushes each partition as soon as all of a worker's replicas have finished its gradient, while their backward
 // passes continue (C8). A nil overlap never does.
 type overlap struct {
@@ -39,7 +51,7 @@ type overlap struct {
 // newOverlap returns nil unless the job's gradients become final in parts.
 func (t *trainer) newOverlap(client *paramserver.Client, s *replicaSet) *overlap {
 	size, partitions := t.model.NumParameters(), int(t.assignment.GetPartitions())
-	if !t.isLargeAndDense() || t.local != nil || t.scripts != nil || t.sampler != nil || t.feed != nil || partitions == 1 {
+	if !t.canBufferTransfers() || t.local != nil || t.scripts != nil || t.sampler != nil || t.feed != nil || partitions == 1 {
 		return nil
 	}
 	o := &overlap{client: client, set: s, parameters: t.parameters, faults: t.cfg.Faults, totals: make(map[int]shard.Totals)}

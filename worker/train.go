@@ -163,7 +163,7 @@ func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *sp
 	}
 	cfg := t.clientConfig(t.assignment)
 	// With speculation, a straggler must not hold back the gradients of its neighbors.
-	cfg.Relay = t.isLargeAndDense() && t.codec == codec.None && t.config.DoubleAfter == 0
+	cfg.Relay = t.canBufferTransfers() && t.codec == codec.None && t.config.DoubleAfter == 0
 	client, err := t.connectWith(ctx, cfg, t.assignment)
 	if err != nil {
 		return nil, err

@@ -152,7 +152,7 @@ func (p *Partition) admit(out *Out) (err error) {
 			i++
 			continue
 		}
-		grant := wire.Header{Type: training.FrameGrant, Lo: o.header.Lo, Hi: o.header.Hi}
+		grant := wire.Header{Type: training.FrameGrant, Version: o.header.Version, Lo: o.header.Lo, Hi: o.header.Hi}
 		if duplicate {
 			grant.Flags = training.FlagDuplicate
 		} else {

@@ -61,6 +61,9 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
+	{name: "large-jobs", minutes: 1, contents: "a drill of 16 workers and 8 servers, and the memory of a server with 32 workers", tests: map[string]string{
+		"test/hosts": "TestDrillOfLargeJob TestServerMemoryDoesNotGrowWithWorkers",
+	}},
 	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
