@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/weir-ml/weir/agent/internal/device"
@@ -206,6 +207,9 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	case cause != nil:
 		exit.Message, exit.WithNode = cause.Error(), true
 	case exit.GetOutOfMemory(): // A shell may exit with 0 although part of its pipeline was killed.
+		if spec.GetRole() == weirv1.Role_ROLE_PS {
+			exit.Message = strings.Replace(exit.GetMessage(), "resources.memory", "resources.servers.memory", 1)
+		}
 	case exit.GetCode() == 0 && exit.GetSignal() == "" && !isRankZero:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case exit.GetCode() == 0 && exit.GetSignal() == "":

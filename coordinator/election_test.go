@@ -70,7 +70,8 @@ func TestExtendedLeaseOutlastsSilentFollowers(t *testing.T) {
 		if survivesStall() {
 			t.Fatal("the leader of a healthy cluster kept its lease for 800ms without a quorum")
 		}
-		if !survivesStall() && !survivesStall() {
+		survivesStall() // may cause the second election
+		if !survivesStall() {
 			t.Error("the lease was not extended after two elections")
 		}
 		<-time.After(overload.Window)

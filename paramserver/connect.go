@@ -28,10 +28,14 @@ func (p *peer) isRemote() bool { return p.memory == nil }
 
 // open dials the server and reads its challenge.
 func (p *peer) open() error {
-	if p.via == "" {
-		defer p.reportSlowConnect()()
-	}
 	server := p.destination()
+	if dial := server.Dial; p.via == "" {
+		defer p.reportAfter(transport.FallbackTime + pingInterval)() // Until then the network may only block raw frames (W6).
+		server.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			defer p.reportAfter(2 * pingInterval)()
+			return dial(ctx, address)
+		}
+	}
 	stream, err := server.Open(p.ctx)
 	if err != nil {
 		return err
@@ -42,14 +46,14 @@ func (p *peer) open() error {
 	return nil
 }
 
-// reportSlowConnect reports the server once a second until stop is called, after the time that a fallback to gRPC may
-// need (W6). An attempt that fails takes ten seconds, and new assignments may interrupt each one before its end.
-func (p *peer) reportSlowConnect() (stop func()) {
+// reportAfter reports the server after a delay, and then once a second until stop is called. An attempt to connect may
+// take ten seconds to fail, and new assignments may interrupt each one before its end.
+func (p *peer) reportAfter(delay time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(p.ctx)
 	server, start := p.server.GetTaskId(), time.Now()
 	var reporter sync.WaitGroup
 	reporter.Go(func() {
-		for delay := transport.FallbackTime + pingInterval; wait.Sleep(ctx, delay); delay = pingInterval {
+		for ; wait.Sleep(ctx, delay); delay = pingInterval {
 			p.cfg.Accuse(server, fmt.Sprintf("no connection for %v", time.Since(start).Round(time.Second)))
 		}
 	})

@@ -46,6 +46,7 @@ type peer struct {
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
 	secret     []byte // overrides that of assignment, because one returned by a server has none
+	onFrame    func() // may be nil
 	routing
 
 	pending int // queries without a response, sent or not
@@ -344,10 +345,16 @@ func (p *peer) readHeader(timeout time.Duration) error {
 		err := p.r.Next(&p.received)
 		interrupted := p.endWait()
 		p.gotFrame = p.gotFrame || err == nil
+		if err == nil && p.onFrame != nil {
+			p.onFrame()
+		}
 		switch {
 		case err == nil && p.received.Type == training.FramePong:
 			if p.received.PayloadBytes > 0 {
 				return fmt.Errorf("%w: invalid ping response size: %d bytes", wire.ErrCorrupt, p.received.PayloadBytes)
+			}
+			if p.received.Flags&training.FlagSilent != 0 {
+				p.cfg.Accuse(p.server.GetTaskId(), "no response to the node's relay")
 			}
 			silence = 0
 		case err == nil:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/relay"
@@ -35,6 +36,7 @@ type route struct {
 	cancel   context.CancelFunc
 	upstream *peer
 	lineage  uint32
+	silent   atomic.Bool // the server was reported, and has sent nothing since
 
 	mu        sync.Mutex // guards the fields below
 	core      *relay.Route
@@ -88,6 +90,8 @@ func (h *relayHost) routeTo(task string) (*route, error) {
 		r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g), readers: make(map[training.Peer]*reader)}
 		r.ctx, r.cancel = context.WithCancel(c.ctx)
 		r.upstream = &peer{ctx: r.ctx, cfg: c.cfg, assignment: g.Assignment, secret: c.secret, server: member, released: make(chan struct{}, 1)}
+		r.upstream.cfg.Accuse = func(string, string) { r.silent.Store(true) }
+		r.upstream.onFrame = func() { r.silent.Store(false) }
 		h.routes[task] = r
 		c.relays.Go(r.run)
 		return r, nil
@@ -143,7 +147,11 @@ func (r *route) handle(from *reader) (err error) {
 	control := from.control
 	switch from.control = nil; f.Header.Type {
 	case training.FramePing:
-		from.reply(wire.Header{Type: training.FramePong})
+		pong := wire.Header{Type: training.FramePong}
+		if r.silent.Load() { // Each worker reports the server, because the leader must route all of them around the link.
+			pong.Flags = training.FlagSilent
+		}
+		from.reply(pong)
 		return from.frames.Discard()
 	case training.FrameControl:
 		from.control = make([]byte, f.Header.PayloadBytes)

@@ -3,6 +3,7 @@ package paramserver
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/training"
@@ -19,7 +20,7 @@ func (e reservationError) Error() string {
 
 // checkReservation compares a server's memory with what its dense parameters need. It returns a reservationError if the
 // server has the default memory and needs more, and refuses a job that cannot fit a fixed amount.
-func checkReservation(task *weirv1.TaskSpec, job *training.Spec) error {
+func checkReservation(task *weirv1.TaskSpec, job *training.Spec, logger *slog.Logger) error {
 	has := task.GetResources().GetMemoryBytes()
 	least, enough := memoryNeeds(job)
 	switch {
@@ -27,7 +28,9 @@ func checkReservation(task *weirv1.TaskSpec, job *training.Spec) error {
 		return reservationError(enough)
 	case has > 0 && has < least:
 		return permanentError{fmt.Errorf("a parameter server has %d MiB of memory, but needs about %d MiB for its share of %d parameters; "+
-			"raise resources.servers.memory, or use more 'servers' and 'partitions'", has>>20, enough>>20+1, job.Model.NumParameters())}
+			"set resources.servers.memory to %[2]dMiB", has>>20, enough>>20+1, job.Model.NumParameters())}
+	case has > 0 && has < enough:
+		logger.Warn(fmt.Sprintf("this server has %d MiB of memory; if it runs out, set resources.servers.memory to %dMiB", has>>20, enough>>20+1))
 	}
 	return nil
 }
@@ -36,6 +39,7 @@ func checkReservation(task *weirv1.TaskSpec, job *training.Spec) error {
 // suffice whichever nodes the workers run on.
 func memoryNeeds(job *training.Spec) (least, enough uint64) {
 	const (
+		runtimeBytes  = 8 << 20
 		overhead      = 64 << 20
 		perConnection = 256 << 10
 		// A value has two versions, the optimizer's state and two gradients in flight, and is copied for checkpoints.
@@ -52,6 +56,6 @@ func memoryNeeds(job *training.Spec) (least, enough uint64) {
 		senders = c.Replicas
 	}
 	gradients := max(min(senders, server.MaxGradients(c.Replicas))-2, 0)
-	least = uint64(2+job.Optimizer.Slots()) * share(1)
+	least = runtimeBytes + uint64(3+job.Optimizer.Slots())*share(1) // two versions and a gradient
 	return least, overhead + perValue*share(copies) + uint64(gradients)*share(1) + perConnection*uint64(max(c.Workers-8, 0))
 }

@@ -3,6 +3,7 @@ package paramserver
 import (
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -27,7 +28,7 @@ func reserve(t *testing.T, workers int, mebibytes uint64, grows bool) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return checkReservation(task, job)
+	return checkReservation(task, job, slog.New(slog.DiscardHandler))
 }
 
 func TestReservation(t *testing.T) {

@@ -206,7 +206,7 @@ func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 	if err != nil {
 		return err
 	}
-	if err := checkReservation(spec, t); err != nil {
+	if err := checkReservation(spec, t, s.cfg.Logger); err != nil {
 		return err
 	}
 	for i := range t.Tables {

@@ -114,4 +114,6 @@ const (
 	FlagDuplicate = 256
 	// FlagRelayed marks a push with the sum of several workers' gradients.
 	FlagRelayed = 512
+	// FlagSilent marks the pong of a relay whose server does not respond.
+	FlagSilent = 1024
 )

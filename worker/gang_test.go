@@ -73,6 +73,8 @@ type gang struct {
 	dial func(ctx context.Context, address string) (net.Conn, error)
 	// node is the node of all workers; if it is empty, they use no relay.
 	node string
+	// workerResources may be nil.
+	workerResources *weirv1.Resources
 	// dialAs, if set, returns the dial function of a task.
 	dialAs func(taskID string) func(ctx context.Context, address string) (net.Conn, error)
 
@@ -134,7 +136,9 @@ func (g *gang) start(role string, index, incarnation int) *task {
 	}
 	logger := slog.New(slog.DiscardHandler)
 	spec := proto.CloneOf(g.spec)
-	spec.TaskId = tk.id
+	if spec.TaskId = tk.id; role == "worker" && g.workerResources != nil {
+		spec.Resources = g.workerResources
+	}
 	tk.order(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}})
 	dial := g.dial
 	if g.dialAs != nil {

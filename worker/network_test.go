@@ -89,7 +89,7 @@ func (c countedConn) Read(p []byte) (int, error) {
 func TestNodePushesAndPullsOnce(t *testing.T) {
 	traffic := func(workers int, memoryBytes uint64) (bytes int64) {
 		g := newNodeGang(t)
-		g.spec.Resources = &weirv1.Resources{MemoryBytes: memoryBytes}
+		g.workerResources = &weirv1.Resources{MemoryBytes: memoryBytes}
 		var total atomic.Int64
 		g.dial = func(ctx context.Context, address string) (net.Conn, error) {
 			conn, err := g.network.Dial(ctx, address)

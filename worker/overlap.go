@@ -24,10 +24,18 @@ const spareVectors = 7
 
 // canBufferTransfers reports whether the job's transfers are worth extra buffers, and the worker has room for them.
 func (t *trainer) canBufferTransfers() bool {
+	return t.isLargeAndDense() && t.missingBufferBytes() == 0
+}
+
+// missingBufferBytes returns by how much the worker's memory limit is too low for overlap and a relay.
+func (t *trainer) missingBufferBytes() uint64 {
 	workers := max(t.config.Workers, 1)
 	vectors := spareVectors + (t.config.Replicas+workers-1)/workers
-	limit := t.step.Spec.GetResources().GetMemoryBytes()
-	return t.isLargeAndDense() && (limit == 0 || limit >= 4*uint64(t.model.NumParameters())*uint64(vectors))
+	limit, needed := t.step.Spec.GetResources().GetMemoryBytes(), 4*uint64(t.model.NumParameters())*uint64(vectors)
+	if limit == 0 || limit >= needed {
+		return 0
+	}
+	return needed - limit
 }
 
 // overlap pushes each partition as soon as all of a worker's replicas have finished its gradient, while their backward

@@ -162,6 +162,9 @@ func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *sp
 		return t.trees.join(ctx, taskCtx, assigned)
 	}
 	cfg := t.clientConfig(t.assignment)
+	if missing := t.missingBufferBytes(); missing > 0 && t.isLargeAndDense() {
+		t.cfg.Logger.Info(fmt.Sprintf("overlap and local aggregation are off; on several nodes, raise resources.memory by %d MiB", missing>>20+1))
+	}
 	// With speculation, a straggler must not hold back the gradients of its neighbors.
 	cfg.Relay = t.canBufferTransfers() && t.codec == codec.None && t.config.DoubleAfter == 0
 	client, err := t.connectWith(ctx, cfg, t.assignment)

@@ -22,7 +22,7 @@ const (
 	// two seconds, and then once a second.
 	Detection = 2*time.Second + Timeout + time.Second
 
-	// maxGap is the longest time between two reports of one failure. A process that is reconnecting reports only from
+	// maxGap is the longest time between two reports of one failure. A process that is reconnecting may report only from
 	// the eighth second of each attempt.
 	maxGap = 15 * time.Second
 	// firstPenalty is how long a process is set aside. The time doubles, up to maxDoublings times, whenever the process

@@ -6,9 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/apijson"
@@ -115,6 +119,46 @@ faults:
 	if want := c.trainLarge("workers=1", "servers=1", "copies=1").Outputs["digest"]; report.Digest != strings.Trim(want, `"`) {
 		t.Errorf("the digest is %s, and %s with one worker and one server", report.Digest, want)
 	}
+}
+
+// TestLargeJobRoutesAroundAFailedLink cuts the link between two nodes that each have a server and several workers.
+func TestLargeJobRoutesAroundAFailedLink(t *testing.T) {
+	soak.Only(t)
+	if _, err := exec.LookPath("nft"); err != nil {
+		t.Skip("SKIPPED: ", err)
+	}
+	c := setUpCluster(t, 1, 0)
+	for range 3 {
+		c.addNode("--cpus", "4", "--memory", "4GiB")
+	}
+	c.awaitReady()
+	c.writeLargeWorkflow("{cpu: 1, memory: 256MiB}", 400, "epochs: 10000", "replicas: 9", "workers: 9", "servers: 3", "copies: 2")
+	c.laptop.mustRun("submit", "large.yaml")
+	advance := func(steps int) {
+		start, from := time.Now(), c.trainingStep()
+		await(t, "progress", c.daemons, func() bool { return c.trainingStep() >= from+steps })
+		t.Logf("%d steps took %v", steps, time.Since(start).Round(100*time.Millisecond))
+	}
+	advance(50)
+	rule := "add table inet fault; add chain inet fault input { type filter hook input priority 0; }; add rule inet fault input ip saddr "
+	if output, err := c.nodes[0].command(t.Context(), "nft", rule+c.nodes[1].address+" drop").CombinedOutput(); err != nil {
+		t.Fatalf("nft: %v: %s", err, output)
+	}
+	for range 4 { // longer than the first penalty, after which the processes return
+		advance(200)
+	}
+}
+
+// trainingStep returns the step that the latest run has reached.
+func (c *cluster) trainingStep() (step int) {
+	output, err := c.laptop.command(c.t.Context(), c.binary, "run", "show").Output()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if match := regexp.MustCompile(`step (\d+)/\d+`).FindSubmatch(output); match != nil {
+		step, _ = strconv.Atoi(string(match[1])) // The pattern admits only digits.
+	}
+	return step
 }
 
 // TestServerMemoryDoesNotGrowWithWorkers uses a codec, so that no relay adds the gradients before they reach the server.

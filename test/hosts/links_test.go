@@ -8,8 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -111,12 +109,7 @@ func TestOneWayLinkFailures(t *testing.T) {
 			return run.EndedAt != "" || condition()
 		})
 	}
-	version := func() (n int) {
-		if match := regexp.MustCompile(`step (\d+)/\d+`).FindSubmatch(runOn(c.laptop, c.binary, "run", "show")); match != nil {
-			n, _ = strconv.Atoi(string(match[1])) // The pattern admits only digits.
-		}
-		return n
-	}
+	version := c.trainingStep
 	finish := func() string {
 		waitFor("the end of the run", func() bool { return false })
 		if lineage := run.Steps[1].Assignment.Lineage; lineage != 1 || run.Steps[1].Outputs["digest"] == nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
-// maxSeeds is far more than needed for the rarest bug, which about one seed in 500 finds. The margin is needed because
+// maxSeeds is far more than needed for the rarest bug, which about one seed in 3,000 finds. The margin is needed because
 // any change to the scheduler changes every seed's schedule.
-const maxSeeds = 5000
+const maxSeeds = 20_000
 
 // TestPlantedBugsAreFound enables each planted bug in turn. Each must violate an invariant.
 func TestPlantedBugsAreFound(t *testing.T) {

@@ -65,6 +65,8 @@ type Group interface {
 	// OutOfMemory reports whether the OOM killer has killed a process of the cgroup, and whether the cgroup has ever
 	// reached its memory limit.
 	OutOfMemory() (killed, limited bool)
+	// SharedBytes returns the shared memory that counts toward the limit: the pages that the cgroup touched first.
+	SharedBytes() uint64
 	// Remove deletes an empty cgroup and its descendants.
 	Remove() error
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/containerd/cgroups/v3/cgroup1"
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/agent/internal/procfs"
 )
 
 // hierarchyV1 implements cgroup v1, which has one tree per controller. A cgroup has the same name in each.
@@ -167,6 +169,11 @@ func (g groupV1) OutOfMemory() (killed, limited bool) {
 		return found && count != "" && count[0] != '0'
 	}
 	return counts("memory.oom_control", "\noom_kill "), counts("memory.failcnt", "")
+}
+
+func (g groupV1) SharedBytes() uint64 {
+	bytes, _ := procfs.Field(os.DirFS(g.dirs.memory()), "memory.stat", "shmem") // a deleted cgroup counts as zero
+	return bytes
 }
 
 func (g groupV1) Resize(lim limits) error { return g.Update(resourcesV1(lim)) }

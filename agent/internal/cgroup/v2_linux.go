@@ -176,6 +176,11 @@ func (g groupV2) OutOfMemory() (killed, limited bool) {
 	return metrics.GetMemoryEvents().GetOomKill() > 0, metrics.GetMemoryEvents().GetMax() > 0
 }
 
+func (g groupV2) SharedBytes() uint64 {
+	metrics, _ := g.StatFiltered(cgroup2.StatMemory) // a deleted cgroup counts as zero
+	return metrics.GetMemory().GetShmem()
+}
+
 func (g groupV2) Resize(lim limits) error {
 	return errors.Join(g.Update(resourcesV2(lim)), g.disableSwap(lim))
 }

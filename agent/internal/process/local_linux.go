@@ -127,6 +127,9 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		}
 		used, cpu := treeUsage(c.PID())
 		used += programs.sample(c.forkServer.PID(), c.PID())
+		if c.group != nil && !c.sharesGroup {
+			used += c.group.SharedBytes()
+		}
 		c.usage.sample(c.PID(), float64(cpu)/ticksPerSecond+programs.cpuSeconds(), used, time.Now())
 		use.peak = max(use.peak, used)
 		if c.group != nil {

@@ -61,8 +61,8 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
-	{name: "large-jobs", minutes: 1, contents: "a drill of 16 workers and 8 servers, and the memory of a server with 32 workers", tests: map[string]string{
-		"test/hosts": "TestDrillOfLargeJob TestServerMemoryDoesNotGrowWithWorkers",
+	{name: "large-jobs", minutes: 2, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
+		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
 	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},
