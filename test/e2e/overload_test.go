@@ -37,7 +37,7 @@ func TestOverloadDoesNotStopTraining(t *testing.T) {
 	for _, job := range []struct {
 		name, layout string
 		epochs       int // per second of pauses, so that the job outlasts them
-	}{{"redundant", "workers: 2, servers: 2, copies: 2", 12}, {"single", "workers: 1, servers: 1", 60}} {
+	}{{"redundant", "workers: 2, servers: 2, copies: 2", 30}, {"single", "workers: 1, servers: 1", 200}} {
 		t.Run(job.name, func(t *testing.T) {
 			t.Parallel() // The test mostly sleeps.
 			trainUnderOverload(t, fmt.Sprintf(overloadedJob, 1000+job.epochs*int(overloadFor.Seconds()), job.layout))

@@ -51,17 +51,17 @@ var jobs = []job{
 		TestDrillAsyncModes`)},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
-	{name: "pauses", minutes: 6, contents: "paused processes and overload", tests: e2e(`TestPauses TestSuspendedProcessDoesNotStallTraining
+	{name: "pauses", minutes: 5, contents: "paused processes and overload", tests: e2e(`TestPauses TestSuspendedProcessDoesNotStallTraining
 		TestOverloadDoesNotStopTraining`)},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
+	{name: "upgrade", minutes: 3, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
 		TestTrainingContinuesDuringUpgrade TestLegacyPortsServeAfterAnUpgrade`)},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
-	{name: "large-jobs", minutes: 2, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
+	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
 	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
