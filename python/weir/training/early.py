@@ -78,7 +78,9 @@ class EarlyGradients:
                     f"the gradient of {name} changed after it was sent, although it did not in earlier steps; "
                     f"pass use_reentrant=False to torch.utils.checkpoint, and do not modify .grad in hooks"
                 )
-            print(f"weir: the gradient of {name} changes after its hook, so transfers do not overlap with the backward pass", file=sys.stderr)
+            print(
+                f"weir: the gradient of {name} changes after its hook, so transfers do not overlap with the backward pass", file=sys.stderr
+            )
             self._hooks_are_final = False
             return
         self._hooks_are_final = True

@@ -63,7 +63,9 @@ class SanityCheck:
                     f"the model modifies parameter {name} in place, but only the parameter servers may update it; modify a copy"
                 )
             if parameter.grad is None:
-                self.notes.append(f"parameter {name} receives no gradient from a test batch; if no batch uses it, it keeps its initial values")
+                self.notes.append(
+                    f"parameter {name} receives no gradient from a test batch; if no batch uses it, it keeps its initial values"
+                )
         values.clear_gradients()
 
     def _check_prepare(self, records: Records) -> None:
